@@ -10,18 +10,18 @@ The log says which batches of commands ran and in which order; this package says
     store/     records in memory in front of those on disk, and checkpoints
     protocol/  replies, errors, limits, feature levels, the format of a batch
 
-Each imports only those below it.
+Each subpackage imports only those listed below it.
 
 Three properties hold everything together:
 
 * *Deterministic* (rule S4). Nothing here looks at a clock, at randomness, at a node's settings or at the
-  order of a set; every bound is a constant in `limits`. So replicas that apply the same log agree, byte for
-  byte, and `digests` lets an operator check it (rule S8).
-* *Total.* Whatever a payload of a known version holds, `apply` returns: a malformed batch changes nothing and
-  raises an alarm, a malformed command gets a refusal. Only an unknown version stops the node, because running
-  on would make replicas diverge.
-* *Atomic.* A command makes all its changes or none; a transaction is collected in an overlay that is merged
-  or dropped as a whole.
+  iteration order of a Python set; every bound is a constant in `limits`. So replicas that apply the same log
+  agree, byte for byte, and `digests` lets an operator check that they do (rule S8).
+* *Total.* Every payload of a known format version can be applied: a malformed batch changes nothing and is
+  counted as an alarm, and a malformed command gets an error reply. An unknown version stops the node, because
+  running on would make replicas diverge.
+* *Atomic.* A command makes all its changes or none; a transaction's writes are buffered, and then merged or
+  dropped as a whole.
 
-Reads run against the same keyspace between entries, or inside one as local slots (rule P6).
+Reads run against the same keyspace between entries, or inside an entry as local slots (rule P6).
 """

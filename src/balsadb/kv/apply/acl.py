@@ -6,7 +6,7 @@ Invariants, on every replica after the same entry:
 * A command runs with the permissions that its user has at the command's position in the log, so a delayed
   batch can't use a revoked permission.
 * A deleted or disabled user has no permissions.
-* `default` is not stored here: it has all permissions, and each node configures its password.
+* The user `default` is not stored here: it has all permissions, and its password is a setting of each node.
 * Only salted hashes of passwords are stored, computed by the node that proposes the change.
 * The number and size of users are bounded by constants.
 """
@@ -47,7 +47,7 @@ from balsadb.util.messagepack import Decoder
 DEFAULT: Final = b"default"
 """The user with all permissions. Its commands are logged without a user name."""
 SECRET: Final = b"(redacted)"
-"""Replaces a password rule in error messages."""
+"""Shown in error messages in place of an ACL SETUSER modifier that holds a password or its hash."""
 _SECRETS: Final = (b">", b"<", b"#", b"!")
 
 _HASH_BYTES: Final = len(b"scrypt:") + 32 + 1 + 64
@@ -71,7 +71,7 @@ class Account:
         return self.rights.reads_all_keys
 
     def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
-        """Return why the user may not run a command, or None."""
+        """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
         return self.rights.refuse(argv) if self.user.on else USER_GONE
 
 
@@ -107,15 +107,18 @@ class Users:
         return self._accounts.get(name)
 
     def find(self, name: bytes, born: int) -> Account | None:
-        """Return the account that a command runs as; None for `default`. A deleted user has no
-        permissions."""
+        """Return the account that a command runs as; None for `default`.
+
+        `born` is the log index at which the user was created. A user that was deleted since gets an account
+        without permissions.
+        """
         if name == DEFAULT:
             return None
         account = self._accounts.get(name)
         return account if account is not None and account.user.born == born else Account(User(name, born))
 
     def may(self, caller: AccountView | None, argv: list[bytes]) -> bool | None:
-        """Tell whether a client may run a command, or None if there is no such command."""
+        """Tell whether `caller` has the ACL permissions for a command; None if the command is unknown."""
         if lookup(argv[0]) is None:
             return None
         return caller is None or caller.refuse(argv) is None
@@ -172,7 +175,7 @@ class Users:
         return None
 
     def remove(self, names: Sequence[bytes]) -> int | ErrorReply:
-        """Delete users; return how many of them there were."""
+        """Delete the named users; return how many existed."""
         if DEFAULT in names:
             return ErrorReply(b"ERR The 'default' user cannot be removed")
         found = [name for name in dict.fromkeys(names) if self._accounts.pop(name, None) is not None]
@@ -182,7 +185,7 @@ class Users:
 
 
 def _encode(salt: bytes, accounts: dict[bytes, Account]) -> bytes:
-    # Omit an empty channel list, so that the bytes match those of members that don't know channels.
+    # Omit an empty channel list, so that the bytes match those of versions without channel permissions.
     users = [msgspec.structs.astuple(account.user) for account in accounts.values()]
     return _ENCODER.encode((salt, [user if user[-1] else user[:-1] for user in users]))
 
@@ -191,7 +194,7 @@ class Draft:
     """A mutable copy of a user, to which ACL SETUSER applies its modifiers."""
 
     def __init__(self, user: User, level: int = NEWEST) -> None:
-        """`level` is the feature level: rules may only name commands that all members know."""
+        """`level` is the feature level: ACL rules may only name commands that all cluster members know."""
         self._level = level
         self._name, self._born = user.name, user.born
         self._on, self._nopass = user.on, user.nopass
@@ -254,7 +257,7 @@ class Draft:
             other = goes_with(name)
             hint = b"" if other is None else b"; the right to it goes with %b" % other
             return b"Unknown command or category name in ACL" + hint
-        # The new rule overrides earlier ones for this command and its subcommands.
+        # A new ACL rule for a command overrides the earlier rules for that command and its subcommands.
         self._rules = [
             rule for rule in self._rules if rule[1:] != name and not rule[1:].startswith(name + b"|")
         ]
@@ -269,7 +272,8 @@ class Draft:
         pattern = prefix + glob
         for place, kept in enumerate(self._patterns):
             if split_pattern(kept)[1] == glob:
-                # %R~ and %W~ on the same glob merge into ~, which also allows a command that does both.
+                # A read pattern (%R~) and a write pattern (%W~) with the same glob merge into a plain ~
+                # pattern, which also allows a command that both reads and writes the key.
                 self._patterns[place] = kept if kept in (pattern, b"~" + glob) else b"~" + glob
                 return None
         if b"~*" in self._patterns:
@@ -288,7 +292,7 @@ class Draft:
 
     def _channel(self, glob: bytes) -> bytes | None:
         if self._level < TYPES or glob in self._channels:
-            return None  # older members ignore channel rules
+            return None  # below `features.TYPES` channel rules are ignored, as older versions do
         if b"*" in self._channels:
             return (
                 b"Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not "
@@ -320,12 +324,12 @@ class Draft:
 
 
 def is_user_name(name: bytes) -> bool:
-    """Tell whether a user name is valid. It has no spaces, because ACL LIST separates fields with them."""
+    """Tell whether a user name is valid. Spaces are not allowed, since they separate ACL LIST's fields."""
     return 0 < len(name) <= USER_NAME_BYTES_MAX and min(name) > 32 and max(name) < 127
 
 
 def is_void(modifier: bytes) -> bool:
-    """Tell whether a modifier is accepted and ignored, because it appears in Redis' ACL LIST output."""
+    """Tell whether an ACL SETUSER modifier is a no-op, accepted so that Redis' ACL LIST can be imported."""
     return modifier.lower() in _VOID
 
 

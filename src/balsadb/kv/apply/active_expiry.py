@@ -4,10 +4,10 @@ No replica removes anything because of its own clock. Every entry carries log ti
 after an expiry time removes what has expired before its own commands run. So all replicas remove the same
 things at the same entry, including one that started from a checkpoint or a snapshot. One entry removes at
 most `EXPIRED_PER_ENTRY_MAX` items and leaves the rest to later entries. While no client writes, the leader
-appends CLOCK entries until nothing expired remains.
+appends CLOCK entries, which only advance log time, until nothing expired remains.
 
-So each part of the state with expiry times must treat an expired item as absent even before its removal, and
-must remove items in an order that depends only on the replicated state.
+So each part of the state with expiry times (keys, sessions) must treat an expired item as absent even before
+its removal, and must remove items in an order that depends only on the replicated state.
 """
 
 from __future__ import annotations
@@ -24,8 +24,9 @@ class Expiring(Protocol):
     def next_deadline_ms(self) -> int | None:
         """Return a lower bound of the earliest expiry time; None if nothing expires.
 
-        The leader uses it to schedule a CLOCK entry. A bound that is too early costs one extra entry, and
-        `expire` at that time must raise the bound, or the CLOCK entries would never end.
+        At that time the leader appends a CLOCK entry, which advances log time. A bound that is too early
+        costs one extra entry. `expire` must then move the bound forward, or the leader would append such
+        entries forever.
         """
 
     def expire(self, index: int, now_ms: int, limit: int) -> int:
@@ -39,7 +40,7 @@ def next_deadline_ms(parts: Iterable[Expiring]) -> int | None:
 
 
 def expire(parts: Iterable[Expiring], index: int, now_ms: int) -> None:
-    """Remove expired items, part by part, up to the limit for one entry."""
+    """Remove expired items from each of `parts` in turn, at most `EXPIRED_PER_ENTRY_MAX` in total."""
     left = EXPIRED_PER_ENTRY_MAX
     for part in parts:
         left -= part.expire(index, now_ms, left)

@@ -14,7 +14,7 @@ from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM
 ANY_KIND: Final = -1
 """The `BlockedOn.kind` of CHANGES, which waits for a change to a key of any type."""
 _KINDS: Final = {b"list": LIST, b"sorted-set": SORTED_SET, b"stream": STREAM}
-"""The type of collection that the blocking commands of each group read."""
+"""For each command group, the type of collection that its blocking commands wait for."""
 
 
 class BlockedOn:
@@ -27,17 +27,17 @@ class BlockedOn:
         places = [place for spec in command.specs if b"access" in spec.access for place in spec.places(argv)]
         self.keys = tuple(dict.fromkeys([argv[place] for place in places]))
         self.prefix = argv[-2] if command.name == b"CHANGES" else None
-        """For CHANGES, the key prefix that it follows."""
+        """The key prefix that a blocked CHANGES watches; None for other commands."""
         self.kind = _KINDS.get(command.group, ANY_KIND)
         """The type of collection that can unblock the command."""
         self.needed = command.kind is Kind.WRITE and self.kind == STREAM
-        """True if deleting a key makes the command fail: XREADGROUP needs its group."""
+        """True if the blocked command must fail when one of its keys is deleted, as XREADGROUP does."""
         self.once = False
-        """True inside a ONCE, whose session stores any reply, including a timeout."""
+        """True if the command is wrapped in ONCE, so its session must store a reply even on a timeout."""
 
 
 def awaited_by(argv: list[bytes], database: int) -> BlockedOn:
-    """Return what a command is blocked on, looking through ONCE and ACL.AS."""
+    """Return what a command is blocked on, after unwrapping it from ONCE or ACL.AS."""
     if argv[0] == RUN_AS:
         return awaited_by(unwrap_run_as(argv), run_as_database(argv))
     command = lookup(argv[0])

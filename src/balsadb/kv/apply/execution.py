@@ -1,8 +1,8 @@
 """Executes commands against a keyspace: singly, as a batch with interleaved reads, or as a transaction.
 
 Every command in a payload of a known version gets a reply, and a command that can't run changes nothing. An
-exception means a bug or lack of memory. In a read it becomes an error reply here; in a logged command it is
-left to the caller (rule S9).
+exception means a bug or lack of memory. An exception in a read becomes an error reply here; one in a logged
+command propagates to the caller (rule S9).
 """
 
 from __future__ import annotations
@@ -62,22 +62,22 @@ _Runner: TypeAlias = tuple[Handler, int, int]
 """A handler with the minimum and maximum length of its argument vector."""
 
 _ONCE: Final = COMMANDS[b"ONCE"]
-_OVER_BUDGET: Final = OVER_BUDGET  # an imported name is looked up each time, compiled or not
+_OVER_BUDGET: Final = OVER_BUDGET  # module-level aliases: mypyc looks up an imported name on every use
 _STATUS: Final = Status
 _TYPES: Final = TYPES
 _SCRIPTING: Final = b"scripting"
 _ANY_COUNT: Final = 2**61
-"""The maximum for a command without one; small enough for mypyc to compare it unboxed."""
+"""The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
 _HEADERS: Final = {EXEC: 2, ONCE_EXEC: 5}
-"""The length of a transaction's header, without the watched keys."""
+"""The number of arguments in each kind of transaction header, not counting the watched keys."""
 _EXHAUSTED: Final = CHANGE_BYTES_MAX + 1
-"""The value of `Keyspace.spent` once a command has exceeded the entry's budget."""
+"""The value of `Keyspace.spent` once a command has exceeded the log entry's write budget."""
 
 
 def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
-    """Return the runners of commands of the given kinds, by name in upper and lower case.
+    """Return handler and arity of all commands of the given kinds, by name in upper and lower case.
 
-    `unlogged` includes the commands that must not be in the log.
+    With `unlogged`, the commands that must never be in the log, such as SCAN, are included.
     """
     found: dict[bytes, _Runner] = {}
     for command in COMMANDS.values():
@@ -94,7 +94,7 @@ def _flags(name: bytes) -> tuple[bytes, ...]:
 
 
 def _of_nodes(handler: Handler) -> Handler:
-    """Restrict an internal command to entries that nodes propose themselves; for any user it is unknown."""
+    """Restrict an internal command to entries that nodes propose themselves; ACL users can't run it."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
         return handler(space, argv) if space.caller is None else unknown_command(argv)
@@ -109,11 +109,11 @@ READS: Final = _runners(Kind.READ, unlogged=True)
 INSIDE: Final = {name: runner for name, runner in LOGGED.items() if b"no_multi" not in _flags(name)}
 """The commands that may run both in a transaction and in a ONCE."""
 _TRANSACTED: Final = {**INSIDE, b"SELECT": (select, 2, 2), b"select": (select, 2, 2)}
-"""The commands that may run in a transaction. Outside of one, the connection handles SELECT."""
+"""The commands that may run in a transaction or script: those of `INSIDE`, and SELECT."""
 for _name, _handler in {**scripting.IN_SCRIPTS, b"KEYS": keys}.items():
     _arity = COMMANDS[_name].arity
     _TRANSACTED[_name] = _TRANSACTED[_name.lower()] = _handler, abs(_arity), max(_arity, 2)
-# Only scripts reach these: clients can't queue them in a MULTI.
+# Only scripts reach the handlers added by this loop: a client's MULTI never puts these commands into the log.
 
 for _name in INSIDE:
     if b"noscript" not in _flags(_name) and COMMANDS[_name.upper()].level != UNSHARED:
@@ -123,8 +123,8 @@ LOGGED.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in 
 READS.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.READS.items()})
 LOGGED[RAISE_LEVEL] = _of_nodes(raise_level), 2, 2
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
-# The internal commands above are not in the command table, so no client can send them, even in a transaction
-# or a ONCE.
+# The internal ACL and RAFT commands added above are not in the command table, so no client can send them,
+# even in a transaction or a ONCE.
 
 
 def run_batch(
@@ -135,8 +135,9 @@ def run_batch(
 ) -> list[Reply]:
     """Run the commands of one entry, interleaved with this node's reads (rule P6).
 
-    Each transaction gives one reply. A read runs before the command at its position or, if that command is
-    part of a transaction, after the transaction.
+    Each transaction gives one reply. `reads` holds (position in the batch, argument vector) pairs. A read
+    runs before the command at its position or, if that command is part of a transaction, after the
+    transaction.
     """
     space.spent = space.read_bytes = 0
     replies: list[Reply] = []
@@ -182,7 +183,7 @@ def _run_for(
         space.caller, space.sessions.caller = account, b"" if account is None else asker.user
         while position < end:
             argv, space.position = commands[position], position
-            # A transaction's header is not a command; its commands are checked one by one as they run.
+            # A transaction's header needs no ACL check; its commands are checked one by one as they run.
             checked = (
                 account is not None and not (argv and argv[0] in _HEADERS) and not _skips(space, position)
             )
@@ -201,7 +202,7 @@ def _run_for(
 
 
 def _repeated(account: AccountView, commands: list[list[bytes]], reply: Reply) -> Reply:
-    """Withhold the stored reply of a repeated ONCE if its user has since lost the permission for it."""
+    """Withhold the stored reply of a retried ONCE if the user has since lost the command's ACL permission."""
     name = commands[0][0] if commands[0] else b""
     if name == ONCE_EXEC and isinstance(reply, list):
         return [_withhold(account, *pair) for pair in zip(commands[1:], reply, strict=False)]
@@ -229,20 +230,22 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             except CommandFailed as refused:
                 reply = refused.refusal
             if reply is _OVER_BUDGET:
-                # Later commands must not overtake a rejected one, so they are rejected too (rule S5).
+                # This command exceeded the write budget. Later ones must not overtake it, so they are
+                # rejected too (rule S5).
                 space.spent = _EXHAUSTED
         elif argv and argv[0] in _HEADERS:
             count = _count(argv, len(commands) - position - 1)
             run = _run_transaction if argv[0] == EXEC else _run_transaction_once
             reply = run(space, commands, position, count)
             position += len(commands) if count is None else count
-            space.position = position  # a read that follows has seen all of the transaction
+            space.position = position  # a read that follows must come after the whole transaction
         elif space.spent > CHANGE_BYTES_MAX:
             reply = OVER_BUDGET
         else:
             reply = _run_oddly_written(space, argv)
         if type(reply) is not _STATUS:
-            # rule S5: a few bytes of log can ask for gigabytes of replies, on every replica.
+            # Replies are charged to the write budget too: a few bytes of log can ask for gigabytes of
+            # replies, on every replica (rule S5).
             space.spent += _size(space, reply)
         replies.append(reply)
         position += 1
@@ -254,7 +257,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
 
 
 def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
-    """The slow path: run a command named in mixed case, or reject an unknown one or a wrong arity."""
+    """Run a command named in mixed case, or reject an unknown command or a wrong arity (slow path)."""
     command = _fitting(argv)
     if isinstance(command, ErrorReply):
         return command
@@ -285,15 +288,16 @@ def _fitting(argv: list[bytes]) -> Command | ErrorReply:
 
 
 def _skips(space: Keyspace, position: int) -> int:
-    """Return how many verdicts are about the command at a position."""
+    """Return how many verdicts say to skip the command at a position of the current entry."""
     return space.skips.count(position) + space.skips.count(ALL_COMMANDS) if space.skips else 0
 
 
 def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
-    """Skip a command or transaction because of a verdict; return the error and its last position.
+    """Skip a command or transaction because of a verdict; return the error and the last skipped position.
 
-    Its session stores the error, or a retry could run although the client was told that nothing was done
-    (rule S2). A second verdict means that even storing the error has raised.
+    If the command is wrapped in ONCE, its session stores the error. Otherwise a retry could run although the
+    client was told that nothing was done (rule S2). After a second verdict nothing is stored, because storing
+    the error has itself raised an exception.
     """
     argv, last = commands[position], position
     refusal = undone(space.index) if position in space.skips else skipped(space.index)
@@ -316,7 +320,7 @@ def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[
 
 
 def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
-    """Return the error reply for a read that has raised. It changed nothing and ran only on this node."""
+    """Return the error reply for a read that raised an exception. A read needs no rollback."""
     if isinstance(error, LocalFault):
         raise error
     space.recover()
@@ -325,7 +329,7 @@ def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
 
 
 def name_of(argv: list[bytes]) -> str:
-    """Return a command's name for diagnostics. It comes from the table and never from client input."""
+    """Return a command's name for diagnostics, taken from the command table and never from client input."""
     inner = unwrap_once(unwrap_run_as(argv))
     if inner is not argv:
         return name_of(inner)
@@ -342,7 +346,8 @@ def name_of(argv: list[bytes]) -> str:
 def _count(header: list[bytes], available: int) -> int | None:
     """Return the number of commands in a transaction's header, or None if it is malformed.
 
-    The count is followed by the watched keys, each with its version at the time of WATCH (rule S7).
+    In the header, the count is followed by the watched keys, each with its version at the time of WATCH
+    (rule S7).
     """
     words = _HEADERS[header[0]]
     fits = len(header) >= words and (len(header) - words) % 2 == 0
@@ -356,10 +361,10 @@ def _run_transaction(
     """Run the transaction whose header is at `position`, atomically.
 
     As in Redis, a failing command does not stop the others. The whole transaction is rejected, without any
-    change, if it is malformed, its reply would be too long, or it exceeds the entry's budget (rule S5).
+    change, if it is malformed, its reply would be too long, or it exceeds the entry's write budget (rule S5).
     """
     if count is None:
-        return BAD_TRANSACTION  # the rest of the batch is skipped too, since the end is unknown
+        return BAD_TRANSACTION  # the rest of the batch is skipped too, since the transaction's end is unknown
     if space.spent > CHANGE_BYTES_MAX:
         return OVER_BUDGET
     watched = commands[position][_HEADERS[commands[position][0]] :]
@@ -374,7 +379,7 @@ def _run_transaction(
 def _run_queued(
     space: Keyspace, inner: Keyspace, commands: Sequence[list[bytes]], start: int, stop: int
 ) -> Reply:
-    """Run the commands of an open transaction, and commit it if it is within the limits."""
+    """Run an open transaction's commands, and commit unless it exceeds the write budget or reply limit."""
     replies: list[Reply] = []
     size, stopwatch = 0, space.observed.stopwatch
     for inner.position in range(start, stop):
@@ -382,7 +387,7 @@ def _run_queued(
         if isinstance(reply, Blocked):
             reply = reply.otherwise  # commands don't block inside a transaction
         if reply is OVER_BUDGET:
-            space.spent = _EXHAUSTED  # discarded work is charged too
+            space.spent = _EXHAUSTED  # the discarded transaction still uses up the entry's write budget
             return TRANSACTION_TOO_LARGE
         size += _size(space, reply)
         if size > REPLY_BYTES_MAX:
@@ -418,8 +423,8 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
     """Run one command of a transaction, script or ONCE; return `refusal` if it is not allowed there."""
     runners = INSIDE if refusal is NOT_ONCE else _TRANSACTED
     if space.level < TYPES:
-        # Older members first check the command inside a ONCE here, so the log may hold one that they don't
-        # know.
+        # Older versions don't check the command inside a ONCE before logging it, so the log may hold a
+        # command that they don't know. Every replica must then reject it as they do.
         runners = INSIDE
         command = lookup(argv[0]) if argv else None
         if command is not None and command.level >= TYPES:
@@ -436,7 +441,7 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
 
 
 def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
-    """Return why a script may not run a command, or None."""
+    """Return the error reply if a script may not call a command; None if it may."""
     command = lookup(argv[0])
     if command is None or command.level == UNSHARED:
         return UNKNOWN_IN_SCRIPT
@@ -453,10 +458,10 @@ def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
 
 
 def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
-    """Tell whether commands run a script that may take long."""
+    """Tell whether any of the commands runs a script that was slow before or has not yet run on this node."""
     for argv in commands:
         if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
-            continue  # the common case, which needs no lookup
+            continue  # the common case, a script known to be fast, needs no lookup in the command table
         command = lookup(argv[0]) if argv else None
         if command is _ONCE:
             argv = unwrap_once(argv)
@@ -484,14 +489,15 @@ def _find_inside(
 
 
 def _size(space: Keyspace, reply: Reply) -> int:
-    """Return the bytes that a reply is charged against the budget of its entry or transaction (rule S5)."""
+    """Return the size that a reply counts as towards the write budget and the reply limit (rule S5)."""
     if isinstance(reply, bytes):
         return len(reply)
-    if space.level < _TYPES:  # older members don't count nested replies
+    if space.level < _TYPES:  # older versions count only the top-level strings of an array
         return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
     if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
         return 0
-    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply)  # short items take memory, too
+    # From `features.ROBUST` on, each element's overhead counts too.
+    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply)
 
 
 # ----------------------------------------------------------------------- reads
@@ -513,15 +519,18 @@ def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.AS name born database command [argument ...]: read with the user's current permissions (rule
-    S7)."""
+    """Run a read with its user's current ACL permissions (rule S7).
+
+    `argv` is `ACL.AS name born database command [argument ...]`, where `born` is the log index at which the
+    user was created.
+    """
     account = space.users.find(argv[1], int(argv[2]))
     command = unwrap_run_as(argv)
     refusal = None if account is None else account.refuse(command)
     if refusal is not None:
         return refusal
     space.select(run_as_database(argv))
-    space.caller = account  # a script's commands are checked one by one as they run
+    space.caller = account  # if the command is a script, each command that it calls gets an ACL check
     reply = run_read(space, command)
     space.caller = None
     space.select(0)
@@ -529,7 +538,7 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _drawing(handler: Handler) -> Handler:
-    """Give each read outside the log a new random seed, so that repeated calls return different samples."""
+    """Wrap a random-sampling handler, so that each call outside the log gets a new seed and a new sample."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
         space.random_reads += 1
@@ -545,7 +554,8 @@ def _drawing(handler: Handler) -> Handler:
 def _without_uses(handler: Handler) -> Handler:
     """Make OBJECT FREQ return the error that `redis-cli --hotkeys` expects when accesses are not counted.
 
-    In the log it returns 0, because a session may store the reply and all versions must store the same.
+    This applies only to reads outside the log. A logged OBJECT FREQ returns 0, because a session may store
+    the reply, and all versions must store the same.
     """
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:

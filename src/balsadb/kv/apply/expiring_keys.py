@@ -27,7 +27,7 @@ class ExpiringKeys:
         return self._store.deadlines.next_ms
 
     def expire(self, index: int, now_ms: int, limit: int) -> int:
-        """Process up to `limit` due entries of the expiry index, and return how many.
+        """Process up to `limit` expiry index entries whose time has passed, and return how many.
 
         The limit counts index entries and not removed keys, because a stale entry costs a lookup too.
         """
@@ -44,7 +44,7 @@ class ExpiringKeys:
         return len(due)
 
     def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
-        """Check a record, in any database, whose expiry index entry is due."""
+        """Expire the key or hash fields that a due expiry index entry names, in any database."""
         space, cell = self._space, self._store.peek(name)
         database = space.databases.find(generation_of(name))
         if cell is not None and database is not None:
@@ -57,7 +57,7 @@ class ExpiringKeys:
             space.select(0)
 
     def _expire_key(self, name: bytes, record: Record, deadline_ms: int, now_ms: int) -> bool:
-        """Remove a key and return True if it has expired. If its TTL was extended, index it again."""
+        """Remove a key and return True if it has expired. If its TTL was extended, index the new time."""
         space, own_ms = self._space, deadline_of(record)
         is_later = own_ms > deadline_ms and space.level >= TYPES
         if own_ms == deadline_ms or (is_later and own_ms <= now_ms):

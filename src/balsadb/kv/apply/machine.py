@@ -54,15 +54,15 @@ from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import LIST, SORTED_SET, Collection, Page
 from balsadb.kv.store.records import VALUE, Record
 
-_READS: Final = READS  # an imported name is looked up each time, compiled or not
+_READS: Final = READS  # module-level aliases: mypyc looks up an imported name on every use
 _ROBUST: Final = ROBUST
 
 _END_OF_ENTRY: Final = 2**32
-"""A position after every command of an entry."""
+"""A position in a batch that is greater than that of any command."""
 ALL_SERVED: Final = 2**62
-"""The capacity of a stream or change feed: a new entry serves every blocked client."""
+"""How many blocked commands a stream or the change feed can serve: all, since reading consumes nothing."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The default size of the record cache. It is local to a node: no reply depends on it."""
+"""The default size of the record cache. Nodes may use different sizes, because no reply depends on it."""
 
 
 @dataclass
@@ -70,9 +70,9 @@ class Origin:
     """The last batch applied from one node, for deduplication (rule P2)."""
 
     boot: int = 0
-    """The newest boot of the node of which a batch ran."""
+    """The boot of the node that proposed the last applied batch."""
     last: int = 0
-    """Sequence of the last batch that ran, within that boot."""
+    """Sequence number of the last applied batch, counted within `boot`."""
 
 
 class Outcome:
@@ -123,8 +123,9 @@ class StateMachine:
     ) -> None:
         """Start from the state in `base` and `metadata`, or empty.
 
-        `members` are the initial members of the cluster (rule P5); a stored membership overrides them. For
-        `cache_bytes_max` and `presence` see `CachedStore`.
+        `members` are the initial members of the cluster (rule P5); a stored membership overrides them.
+        `cache_bytes_max` is the size of the read cache, and `presence` is the store's filter of keys known to
+        be on disk.
         """
         self.applied_index = 0
         """Log index of the last entry applied; 0 before the first."""
@@ -139,10 +140,10 @@ class StateMachine:
         self.configuration = b""
         """The payload of the latest MEMBERSHIP entry; empty before the first."""
         self.appliers = b""
-        """The encoded list of who may apply entries, from the latest entry that had one
-        (`replica.appliers`)."""
+        """The encoded list of the processes that may apply entries (`replica.appliers`), from the latest log
+        entry that carried such a list."""
         self.checksum = 0
-        """Running checksum of the effects of all entries since feature level 4 (rule S10)."""
+        """Running checksum of the changes made by all entries since feature level 4 (rule S10)."""
         self._expiry_paused_ms = 0
         self._records_seen = 0
         self.alarms = 0
@@ -155,23 +156,23 @@ class StateMachine:
             self.sessions,
             ExpiringKeys(self.store, self._space),
         )
-        """The parts of the state with expiry times, in the order in which they are expired."""
+        """Sessions and keys, in the order in which active expiry processes them."""
         self._space.inside = run_inside
         self._space.history = ChangeFeed()
         self.users = Users()
-        """The users against which clients authenticate. A rollback does not revert them."""
+        """The users against which clients authenticate. `roll_back` does not revert them."""
         self._space.users = self._users = self.users
         self._history = self._space.history
         self._replayed_index = 0
-        """After a rollback, the index up to which the replay uses temporary users and a temporary change
-        feed."""
+        """The applied index before the last `roll_back`. Until the log is replayed up to this index, commands
+        use temporary copies of the users and the change feed, so that clients don't see those go back."""
         self._written = self._metadata()
         """The metadata of the last checkpoint written to the backend."""
         if metadata is not None and base is not None:
             self.restore(base, metadata)
 
     def restore(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None = None) -> None:
-        """Replace all state with that in `base` and `metadata`.
+        """Replace all state with the stored state in `base` and `metadata`.
 
         Pass `sessions` if they were already read with `load_sessions`.
         """
@@ -179,7 +180,7 @@ class StateMachine:
         self._load(base, metadata, sessions)
 
     def roll_back(self) -> None:
-        """Revert to the last written checkpoint after `EntryFailed`. No checkpoint may be in flight."""
+        """Revert to the last checkpoint on disk after `EntryFailed`. No checkpoint may be in progress."""
         self._replayed_index = max(self._replayed_index, self.applied_index)
         self._space.users = self._users = Users()
         self._space.history = ChangeFeed()
@@ -230,7 +231,7 @@ class StateMachine:
         return checkpoint
 
     def written(self, checkpoint: Checkpoint) -> None:
-        """Record that the oldest checkpoint in flight has been written to the backend."""
+        """Record that the oldest unwritten checkpoint is now on disk."""
         self.store.written(checkpoint)
         self._written = checkpoint.metadata
 
@@ -268,7 +269,7 @@ class StateMachine:
 
     @property
     def changed_keys(self) -> int:
-        """Keys and sessions that changed since the newest checkpoint."""
+        """Number of keys and sessions that changed since the newest checkpoint."""
         return len(self.store.buffer.changes) + self.sessions.changed
 
     @property
@@ -288,7 +289,7 @@ class StateMachine:
 
     @property
     def ahead_ms(self) -> int:
-        """How far log time is ahead of real time; negative if it lags."""
+        """How many milliseconds log time is ahead of wall-clock time; negative if it lags."""
         return self._space.ahead_ms
 
     def __len__(self) -> int:
@@ -297,7 +298,7 @@ class StateMachine:
 
     @property
     def keys_about(self) -> int:
-        """An estimate of the number of keys that needs no disk read (`KeyCount.estimate`)."""
+        """The number of keys, estimated without reading the disk (`KeyCount.estimate`)."""
         return self.store.key_count.estimate - sum(self._space.databases.pages)
 
     @property
@@ -312,7 +313,7 @@ class StateMachine:
         return self._space.databases.by_type(self.store.key_count.estimate)
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
-        """Yield all keys of a database in their order."""
+        """Yield all keys of a database in byte order."""
         generation = self._space.databases.generations[database]
         if not generation:
             for name in takewhile(lambda name: name < NAMED, self.store):
@@ -330,7 +331,8 @@ class StateMachine:
 
     @property
     def progress(self) -> tuple[int, int, int]:
-        """A value that changes with each command applied and each record read, to tell slow from stuck."""
+        """A value that changes with each command applied and each record read, so that a slow apply can be
+        told from a stuck one."""
         return self.applied_index, self._space.position, self._records_seen + self.store.base_reads
 
     def count_types(self) -> list[Share]:
@@ -352,7 +354,7 @@ class StateMachine:
         """Apply a COMMANDS entry, even a malformed one. The proposing node passes the decoded `batch` too.
 
         `reads` are this node's interleaved reads (rule P6), as (position in the batch, argument vector) in
-        ascending order. Each runs right before the command at its position, or at the end. They change
+        ascending order. Each runs right before the command at its position, or at the end. Reads change
         nothing, so they may differ between replicas. `skips` are the positions that verdicts say to skip
         (rule S9).
 
@@ -371,7 +373,7 @@ class StateMachine:
 
     def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
         if batch is None:
-            self.alarms += 1  # a deterministic no-op: stopping would stop every replica (rule S4)
+            self.alarms += 1  # skip a malformed payload, since raising would stop every replica (rule S4)
             return _MALFORMED
         if not self._admit(batch):
             return Outcome(batch.node, batch.boot, batch.sequence, False, [])
@@ -381,7 +383,7 @@ class StateMachine:
         return Outcome(batch.node, batch.boot, batch.sequence, True, replies)
 
     def _name_at(self, commands: list[list[bytes]], position: int) -> str:
-        """Return the name of the command that has raised, looking inside a transaction."""
+        """Return the name of the command that raised an exception, such as `SET` or `SET in EXEC`."""
         name = name_of(commands[position]) if position < len(commands) else "unknown"
         inner = self._space.inner_position
         if name == "EXEC" and position < inner < len(commands):
@@ -396,11 +398,11 @@ class StateMachine:
         return EntryFailed(Fault(self.applied_index + 1, position, command, error))
 
     def _end(self, ran: bool) -> None:
-        """Finish an entry: add its effects to the checksum, and compute a digest if it asked for one."""
+        """Finish an entry: add its changes to the running checksum, and compute a requested digest."""
         space, sessions = self._space, self.sessions
         try:
             if space.level >= _ROBUST:
-                # Sessions, scripts and users enter the checksum only by their sizes.
+                # Sessions, scripts and users enter the checksum only by their counts and sizes.
                 programs = len(space.scripts), len(space.libraries.kept), len(self._users.data)
                 space.effects.append(
                     (ran, space.skips, len(sessions), sessions.bytes, programs, space.classes)
@@ -420,13 +422,13 @@ class StateMachine:
         return self._space.spent + self._space.read_bytes
 
     def take_steps(self) -> int:
-        """Return the steps that scripts have run since the last call."""
+        """Return how many Lua interpreter steps scripts have run since the last call."""
         scripts = self._space.scripts
         steps, scripts.steps = scripts.steps, 0
         return steps
 
     def take_lines(self) -> Sequence[tuple[int, bytes]]:
-        """Return what scripts have logged since this was called last, each with its level."""
+        """Return the `redis.log` lines that scripts have written since the last call, as (level, text)."""
         scripts = self._space.scripts
         if not scripts.lines:
             return ()
@@ -434,7 +436,7 @@ class StateMachine:
         return lines
 
     def takes_long(self, commands: list[list[bytes]]) -> bool:
-        """Tell whether commands run a script that may take long."""
+        """Tell whether any command runs a script that was slow before or has not yet run on this node."""
         return takes_long(self._space, commands)
 
     def cold_keys(
@@ -444,7 +446,7 @@ class StateMachine:
         batch: Batch | None = None,
         needs: Needs | None = None,
     ) -> list[bytes]:
-        """Return the uncached records that a payload and its interleaved reads need; add them to `needs`."""
+        """Return the storage keys to prefetch for a payload and its reads; also add them to `needs`."""
         batch = batch or decode_batch(payload)
         found: list[bytes] = []
         done = 0
@@ -457,7 +459,7 @@ class StateMachine:
         return found + self.cold_keys_of([argv for _, argv in reads], needs)
 
     def cold_keys_of(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
-        """Return the uncached records that reads need, and add them to `needs`."""
+        """Return the storage keys to prefetch for read commands; also add them to `needs`."""
         return cold_names(self._space, commands, 0, needs)
 
     @property
@@ -467,20 +469,20 @@ class StateMachine:
         return None if deadline_ms is None else max(deadline_ms, self._expiry_paused_ms)
 
     def cold_deadlines(self, time_ms: int) -> bytes | None:
-        """Return from where to load the expiry index before an entry with `time_ms` can be applied.
+        """Return where to start prefetching the expiry index for a log entry with log time `time_ms`.
 
-        None if the part that the entry needs is in memory (rule R5).
+        None if the part of the index that the entry needs is already in memory (rule R5).
         """
         return self.store.deadlines.unknown(time_ms, EXPIRED_PER_ENTRY_MAX)
 
     def cold_slices(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
-        """Return the key ranges, as start and count, that scans need prefetched; none if all is cached."""
+        """Return the (start, count) key ranges to prefetch for SCAN and KEYS; empty if all is cached."""
         if self.store.table.complete:
             return []
         return [found for argv in commands if (found := place(argv, self._space)) is not None]
 
     def cold_due_keys(self, time_ms: int, entries: int) -> list[bytes]:
-        """Return the uncached keys that the next `entries` entries will check for expiry, up to `time_ms`."""
+        """Return the uncached keys due by `time_ms` that the next `entries` log entries will expire."""
         store = self.store
         next_ms = store.deadlines.next_ms
         if next_ms is None or next_ms > time_ms:
@@ -494,7 +496,7 @@ class StateMachine:
         return self._space.observed
 
     def names_of(self, awaited: BlockedOn) -> list[bytes]:
-        """Return the names of the records on which a command is blocked."""
+        """Return the storage keys on which a command is blocked."""
         self._space.select(awaited.database)
         names = [self._space.name(key) for key in awaited.keys]
         if awaited.prefix is not None:
@@ -503,12 +505,15 @@ class StateMachine:
         return names
 
     def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
-        """Tell whether a record has changed after the command at `revision`."""
+        """Tell whether a record was last changed after `revision`, which is (log index, position)."""
         cell = None if is_followed(name) else self.store.peek(name)
         return cell is not None and (cell.index, cell.position) > revision
 
     def offer(self, name: bytes) -> tuple[int, int]:
-        """Return a record's collection type and how many blocked commands it can serve; zeros otherwise."""
+        """Return a key's collection type and how many blocked commands it can serve.
+
+        The result is (0, 0) if the key is missing or holds a string.
+        """
         if is_followed(name):
             return ANY_KIND, ALL_SERVED
         record = self.store.get(name)
@@ -518,7 +523,7 @@ class StateMachine:
         return kind, record[VALUE].count if kind in (LIST, SORTED_SET) else ALL_SERVED
 
     def has_followed(self, index: int) -> bool:
-        """Tell whether `keep_changes` has returned all changes after `index`."""
+        """Tell whether this node has recorded every change after log index `index` for the change feed."""
         return index >= self._space.history.began
 
     def keep_changes(self) -> list[Change]:
@@ -528,7 +533,7 @@ class StateMachine:
     def apply_empty(
         self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
     ) -> None:
-        """Apply a NOOP or CLOCK entry. Raises EntryFailed."""
+        """Apply a log entry without commands (NOOP or CLOCK). Raises EntryFailed."""
         self._advance(index, term, time_ms, skips)
         self.appliers = appliers or self.appliers
         self._end(False)
@@ -543,12 +548,12 @@ class StateMachine:
         payload: bytes,
         skips: tuple[int, ...] = (),
     ) -> None:
-        """Apply a MEMBERSHIP entry: `members` vote or learn from here on, `removed` never come back."""
+        """Apply a MEMBERSHIP entry: `members` are the voters and learners; `removed` can never rejoin."""
         self._advance(index, term, time_ms, skips)
         self.members = frozenset(members)
         self.configuration = payload
         for node in removed:
-            self.origins.pop(node, None)  # rule P5
+            self.origins.pop(node, None)  # a removed node needs no deduplication state (rule P5)
         self._end(False)
 
     def _advance(self, index: int, term: int, time_ms: int, skips: tuple[int, ...]) -> None:
@@ -561,8 +566,8 @@ class StateMachine:
         expires = len(skips) == 0 or EXPIRY not in skips
         try:
             if expires and term > self.applied_term:
-                # A new term extends sessions (rule S6), but not those that have expired: their clients were
-                # told so.
+                # A new term extends all sessions (rule S6). Remove the expired ones first, because their
+                # clients may already have been told that they expired.
                 self.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
             if time_ms > self.log_time_ms:
                 self.log_time_ms = time_ms
@@ -584,9 +589,12 @@ class StateMachine:
         self._space.pass_time(self.log_time_ms, next_ms is not None and next_ms <= self.log_time_ms)
 
     def _admit(self, batch: Batch) -> bool:
-        """Record a batch and tell whether to run it: each runs once, in its origin's order (rule P2)."""
+        """Tell whether to run a batch, and record it if so.
+
+        Each batch runs once, in its origin's order (rule P2).
+        """
         if batch.node not in self.members:
-            return False  # rule P5
+            return False  # batches of non-members are skipped (rule P5)
         origin = self.origins.get(batch.node)
         if origin is None:
             origin = Origin()
@@ -601,14 +609,14 @@ class StateMachine:
     # ------------------------------------------------------------------- reads
 
     def tell_time(self, clock_ms: int) -> None:
-        """Set the leader's clock, from which later reads compute a remaining TTL (rule S6).
+        """Set the leader's clock reading, from which later reads compute a remaining TTL (rule S6).
 
-        It affects only such replies: whether a key exists depends on log time alone.
+        Only the reported TTL depends on this reading: whether a key exists depends on log time alone.
         """
         self._space.now_ms = max(clock_ms, self.log_time_ms)
 
     def read(self, argv: list[bytes]) -> Reply:
-        """Answer a READ command from the state as it is."""
+        """Answer a read-only command from the current state."""
         runner = _READS.get(argv[0]) if argv else None
         try:
             if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._space.events:

@@ -1,6 +1,6 @@
-"""The keyspace event `keymiss`, which is published for reads before their handlers run.
+"""The keyspace event `keymiss`, which is published before a read's handler runs.
 
-Handlers publish all other events of commands themselves, with `Keyspace.notify`.
+All other keyspace events of a command are published by its handler, with `Keyspace.notify`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from balsadb.kv.state.keyspace import Keyspace
 
 
 def notify_misses(space: Keyspace, argv: list[bytes]) -> None:
-    """Publish `keymiss` for each missing key of a read, on the node that answers it."""
+    """Publish `keymiss` for each missing key of a read, on the node that answers the read."""
     command = lookup(argv[0])
     if command is not None and command.name != b"OBJECT":
         space.observed.reading = False  # these lookups must not count as hits or misses

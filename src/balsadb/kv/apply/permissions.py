@@ -1,7 +1,7 @@
 """A user's permissions, as in Redis' ACL: commands by name and category, keys and channels by pattern.
 
 A check uses only the command's name and its key arguments. An unknown command or one with a wrong arity
-passes, because it is rejected later and never runs.
+passes the check, because it is rejected later and never runs.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _CHANNELS: Final = {
     **dict.fromkeys((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"), None),
     **dict.fromkeys((b"PUBLISH", b"SPUBLISH"), 2),
 }
-"""The commands that name channels, with the index after the last channel; None means all arguments."""
+"""The commands that name channels, each with the argv index at which they end; None for the end of argv."""
 
 _MEANT: Final = {
     b"RAFT.DIGEST": b"RAFT|DIGEST",
@@ -55,9 +55,11 @@ _MEANT: Final = {
     b"MEMORY|DOCTOR": b"MEMORY|HELP",
     b"MEMORY|STATS": b"MEMORY|HELP",
 }
-"""The permission that applies to a command without one of its own. An internal command uses that of the
-client command it implements. One that older members don't know uses that of an equally powerful command in
-the same categories."""
+"""For each command without an ACL permission of its own, the permission that is checked instead.
+
+An internal command uses the permission of the client command that it implements. A command that older
+versions don't know uses the permission of an equally powerful command in the same categories.
+"""
 
 
 def _categories() -> dict[bytes, frozenset[bytes]]:
@@ -72,7 +74,7 @@ def _categories() -> dict[bytes, frozenset[bytes]]:
 
 
 NAMES: Final = _categories()
-"""The categories of each command that a rule can name; a subcommand is written `CONFIG|GET`."""
+"""For each command that an ACL rule can name, its ACL categories. A subcommand is written `CONFIG|GET`."""
 
 
 BEFORE_TYPES: Final = frozenset(
@@ -92,11 +94,11 @@ SELECT SESSION SESSION|CLOSE SESSION|HELP SESSION|INFO SESSION|KEEPALIVE SESSION
 SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
 """.split()
 )
-"""Commands that members know before they have agreed on `features.TYPES`. It never changes."""
+"""The commands that ACL rules may name below feature level `features.TYPES`. This set never changes."""
 
 
 def is_known(rule: bytes, level: int) -> bool:
-    """Tell whether all members at a feature level know the command or category that a rule names."""
+    """Tell whether all members at a feature level know the command or category that an ACL rule names."""
     if rule[:1] == b"@":
         return rule[1:] in CATEGORIES
     names = commands_of(rule)
@@ -104,7 +106,7 @@ def is_known(rule: bytes, level: int) -> bool:
 
 
 def commands_of(rule: bytes) -> frozenset[bytes]:
-    """Return the commands that `@read`, `get` or `config|get` covers; empty if the name is unknown."""
+    """Return the commands that a name like `@read`, `get` or `config|get` covers; empty if it is unknown."""
     if rule[:1] == b"@":
         category = rule[1:]
         return frozenset(name for name, categories in NAMES.items() if category in categories)
@@ -122,7 +124,7 @@ def name_of(command: Command, argv: Sequence[bytes]) -> bytes | None:
 
 
 def goes_with(name: bytes) -> bytes | None:
-    """Return the permission that a command uses in place of its own; None if it has one or is unknown."""
+    """Return the ACL permission that is checked in place of a command's own; None if there is none."""
     meant = None if b"." in name else _MEANT.get(name.upper())
     return None if meant is None else meant.lower()
 
@@ -135,7 +137,7 @@ class Permissions:
     def __init__(
         self, user: bytes, rules: Iterable[bytes], patterns: Iterable[bytes], channels: Iterable[bytes] = ()
     ) -> None:
-        """`rules` such as `+@read` and `-get` in their order, `patterns` such as `~app:*` and `%R~*`."""
+        """Compile command `rules`, such as `+@read` and `-get`, and key `patterns`, such as `~app:*`."""
         self._user = user
         allowed: set[bytes] = set()
         for rule in rules:
@@ -152,7 +154,7 @@ class Permissions:
         self._channels = {pattern: Glob(pattern) for pattern in channels}
 
     def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
-        """Return why the user may not run a command, or None."""
+        """Return the NOPERM error if the user may not run a command; None if the user may."""
         command = lookup(argv[0]) if argv else None
         name = _MEANT.get(argv[0] if command is None else command.name) if argv else None
         if command is not None:
@@ -164,7 +166,7 @@ class Permissions:
         if name not in self._allowed:
             return no_permission(self._user, name)
         if name == BACKUP and not self._all_keys:
-            return NO_KEY_PERMISSION  # a backup contains every key
+            return NO_KEY_PERMISSION  # a backup contains every key, so it needs access to all keys
         if command is None:
             return None
         if command.specs and not self._all_keys and self.find_closed_key(command, argv) is not None:
@@ -192,12 +194,12 @@ class Permissions:
         return any(uses & READ and pattern == b"*" for uses, pattern in self._split)
 
     def find_closed_key(self, command: Command, argv: Sequence[bytes]) -> bytes | None:
-        """Return the first key for which the user lacks the access that the command needs, or None."""
+        """Return a command's first key that the user's key patterns forbid; None if all are allowed."""
         for spec in command.specs:
             if b"not_key" in spec.access:
                 continue
             if not spec.first and not spec.keyword:
-                continue  # these keys depend on data, so the handler checks `reads_all_keys`
+                continue  # keys that depend on the data, as for SORT BY, are checked by the handler
             uses = _uses(spec.access)
             if command.name == b"SET" and _READING_OPTIONS.isdisjoint(map(bytes.upper, argv[3:])):
                 uses = WRITE
@@ -209,11 +211,12 @@ class Permissions:
         return None
 
     def find_closed_channel(self, command: Command, argv: Sequence[bytes]) -> bytes | None:
-        """Return the first channel or pattern of channels that the user may not use, or None."""
+        """Return the first channel or channel pattern that the user may not use; None if all are allowed."""
         if b"*" in self._channels:
             return None
         for name in argv[1 : _CHANNELS[command.name]]:
-            literally = command.name == b"PSUBSCRIBE"  # a pattern could match forbidden channels
+            # PSUBSCRIBE needs the very same pattern in the ACL, since another could match forbidden channels.
+            literally = command.name == b"PSUBSCRIBE"
             if name in self._channels if literally else any(g.matches(name) for g in self._channels.values()):
                 continue
             return name
@@ -224,7 +227,7 @@ class Permissions:
 
 
 def _uses(access: Iterable[bytes]) -> int:
-    """Return the READ and WRITE bits for key flags; neither if a command only tests existence."""
+    """Return the READ and WRITE bits that Redis key flags require; 0 if the command only tests existence."""
     uses = 0
     for name in access:
         uses |= _USES.get(name, 0)

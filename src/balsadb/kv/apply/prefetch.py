@@ -1,11 +1,12 @@
 """Finds the records that a command will read, so that they can be cached before it runs (rule R5).
 
-The key arguments name the top-level records. Which pages below a collection's root are needed depends on the
-pages themselves. The most common commands declare how to find them (`kv.commands.prefetch`). Any other
-command gets a dry run against the cache, on an overlay that is discarded; the page that it misses is loaded
-and it is tried again, at most once for each level of the tree.
+The key arguments name the top-level records. The pages below a collection's root are found level by level,
+because each page names its children. The most common commands declare how to find their pages
+(`kv.commands.prefetch`). Any other command gets a dry run against the cache, whose writes are discarded. The
+first uncached page that the dry run reaches is loaded, and the dry run is repeated, at most once for each
+level of the tree.
 
-Many commands need only a key's header (`kv.store.headers`), however long its value is.
+Many commands need only a key's header, which is its record without a long value (`kv.store.headers`).
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import Collection
 
 Needs: TypeAlias = dict[bytes, Need]
-"""The need for each record, by name, in the order of use."""
+"""For each storage key to prefetch, whether its value or only its header is needed; in the order of use."""
 
 _HEADER: Final = Need.HEADER
 _VALUE: Final = Need.VALUE
@@ -47,11 +48,11 @@ _LOOKING: Final = {
 
 
 def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
-    """Return the keys whose records a command needs. With `blind`, omit those that it only overwrites."""
+    """Return the keys that a command reads or writes. With `blind`, omit those that it only overwrites."""
     if not argv:
         return ()
     if argv[0] == EXEC:
-        return argv[2::2]  # the keys that are watched
+        return argv[2::2]  # the WATCHed keys in a transaction's header
     if argv[0] == ONCE_EXEC:
         return argv[5::2]
     command = _LOOKING.get(argv[0])
@@ -72,19 +73,19 @@ def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
 
 
 def _need(argv: list[bytes]) -> Need:
-    """Return how much of its keys' records a command needs."""
+    """Return whether a command needs the values of its keys or only their headers."""
     command = _LOOKING.get(argv[0]) or lookup(unwrap_once(argv)[0])
     if argv[0] in (EXEC, ONCE_EXEC) or command is None:
-        return _HEADER  # the version of a watched key is in its header
+        return _HEADER  # WATCH compares only a key's revision, so the value is not needed
     return command.prefetch.need(argv if argv[0] in _LOOKING else unwrap_once(argv))
 
 
 def cold_names(
     space: Keyspace, commands: Iterable[list[bytes]], database: int = 0, needs: Needs | None = None
 ) -> list[bytes]:
-    """Return the names of the uncached records that commands need, possibly with duplicates.
+    """Return the storage keys of the uncached records that commands need, possibly with duplicates.
 
-    They are added to `needs` too.
+    Each is also added to `needs`, with how much of its record is needed.
     """
     found: list[bytes] = []
     if space.store.table.complete:
@@ -168,7 +169,7 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
     if command is None or command.handler is None or not command.check_arity(len(argv)):
         return None
     if b"no_multi" in command.flags:
-        return None  # such as a nested ONCE: its changes to sessions would bypass the overlay (rule S4)
+        return None  # a dry run of a command such as a nested ONCE would really change sessions (rule S4)
     inner = space.within(_Resident(space.store))
     if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)
         inner.scripts = space.scripts.for_trial()

@@ -1,6 +1,6 @@
-"""The commands, one module per family. Each ends in `COMMANDS`, its part of the table.
+"""The commands, one module per family. Each module defines `COMMANDS`, its part of the command table.
 
 A handler is a function of (keyspace, argument vector). It reads first, decides, and makes its one change
-last, through a `Keyspace` method that does all of it or returns the refusal to answer. It looks at no clock,
-no randomness and nothing of the node it runs on, so that every replica does the same (rule S4).
+last, through a `Keyspace` method that either makes the whole change or returns an error reply. A handler uses
+no clock, no unseeded randomness and no node-local state, so that every replica does the same (rule S4).
 """

@@ -1,8 +1,8 @@
 """ACL: users and their permissions. `kv.apply.acl` states the invariants.
 
-The frontend answers the subcommands that need no replicated state and translates the others into internal
-commands. Those are not in the command table, so clients can't send them. `ACL.SETUSER` carries hashes in
-place of the client's passwords.
+The server's client-facing code answers the subcommands that need no replicated state and translates the
+others into internal commands. These internal commands are not in the command table, so clients can't send
+them. `ACL.SETUSER` carries hashes in place of the client's passwords.
 """
 
 from __future__ import annotations
@@ -21,17 +21,19 @@ _server = Family("server", level=PLAIN)
 
 
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.SETUSER salt name [modifier ...]."""
+    """Run the internal `ACL.SETUSER salt name [modifier ...]`, which creates or changes a user."""
     name = argv[2]
     refusal = space.users.change(name, argv[3:], argv[1], space.index, space.level)
     account = space.users.get(name)
     if account is not None and account.user.born == space.index:
-        space.sessions.end_former(name, space.index)  # left from when sessions outlived their users
+        # A new user must not inherit sessions that a deleted user of the same name left below
+        # `features.TYPES`.
+        space.sessions.end_former(name, space.index)
     return refusal or OK
 
 
 def delete_users(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.DELUSER name [name ...]."""
+    """Run the internal `ACL.DELUSER name [name ...]`, which also ends the users' sessions."""
     removed = space.users.remove(argv[1:])
     if not isinstance(removed, ErrorReply):
         for name in argv[1:]:
@@ -40,7 +42,10 @@ def delete_users(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.GETUSER name [nopass]. The last argument means that `default` needs no password on this node."""
+    """Run the internal `ACL.GETUSER name [nopass]`.
+
+    `nopass` means that `default` has no password on this node.
+    """
     if argv[1] == b"default":
         return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*")
     account = space.users.get(argv[1])
@@ -56,7 +61,7 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _patterns(user: User) -> list[bytes]:
-    """Return a user's key patterns as ACL SETUSER rules, in an order that it accepts."""
+    """Return a user's key patterns as rules that ACL SETUSER accepts again."""
     return [b"~*"] if b"~*" in user.patterns else [write_pattern(pattern) for pattern in user.patterns]
 
 
@@ -81,7 +86,7 @@ def _describe(
 
 
 def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.LIST [nopass]: one line for each user, made of ACL SETUSER rules."""
+    """Run the internal `ACL.LIST [nopass]`: one line for each user, made of ACL SETUSER rules."""
     lines: dict[bytes, bytes] = {
         b"default": b" ".join([b"user default on", *argv[1:], b"~* &* +@all"]),
     }
@@ -94,12 +99,12 @@ def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def user_names(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.USERS."""
+    """Run the internal `ACL.USERS`: the sorted names of all users."""
     return [*sorted([b"default", *(user.name for user in space.users)])]
 
 
 def dry_run(space: Keyspace, argv: list[bytes]) -> Reply:
-    """ACL.DRYRUN name command [argument ...]."""
+    """Run the internal `ACL.DRYRUN name command [argument ...]`."""
     return space.users.dry_run(argv[1], argv[2:])
 
 

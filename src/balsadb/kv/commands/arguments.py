@@ -55,20 +55,20 @@ def take_score(word: bytes, otherwise: ErrorReply = NOT_A_FLOAT) -> float:
 
 
 def check_pairs(argv: list[bytes], before: int) -> None:
-    """Raise the arity error unless the arguments after the first `before` come in pairs."""
+    """Raise the arity error unless the arguments from index `before` on come in pairs."""
     if (len(argv) - before) % 2:
         raise CommandFailed(wrong_arity(argv[0]))
 
 
 def check_lookups(count: int, command: bytes) -> None:
-    """Raise if a command needs more lookups in other keys than `LOOKUPS_MAX`."""
+    """Raise CommandFailed if a multi-key command needs more than `LOOKUPS_MAX` element lookups."""
     if count > LOOKUPS_MAX:
         text = b"ERR %b would have to look up more than %d elements; use fewer keys" % (command, LOOKUPS_MAX)
         raise CommandFailed(ErrorReply(text))
 
 
 def check_reply(size: int) -> None:
-    """Raise if a reply of `size` bytes exceeds the limit."""
+    """Raise CommandFailed if a reply of `size` bytes exceeds `REPLY_BYTES_MAX`."""
     if size > REPLY_BYTES_MAX:
         raise CommandFailed(REPLY_TOO_LONG)
 

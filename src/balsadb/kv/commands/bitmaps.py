@@ -30,7 +30,7 @@ _READS_ONLY: Final = ErrorReply(b"ERR BITFIELD_RO only supports the GET subcomma
 
 
 def take_offset(word: bytes, width: int = 0) -> int:
-    """Parse a bit offset. With the prefix `#` it counts fields of `width` bits."""
+    """Parse a bit offset. `#n` means n times `width` bits, as in BITFIELD."""
     times = 1
     if width and word[:1] == b"#":
         word, times = word[1:], width
@@ -83,7 +83,7 @@ def _bounds(start: int, end: int, size: int) -> tuple[int, int]:
 
 @_bitmap.command("BITCOUNT", -2, "2.6.0", "readonly", "1:RO access", "key [start end [BYTE | BIT]]")
 def bitcount(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how many bits are 1."""
+    """Return the number of set bits in a string or in a range of it."""
     if len(argv) == 3 or len(argv) > 5:
         return SYNTAX_ERROR
     start, end = (take_integer(argv[2]), take_integer(argv[3])) if len(argv) > 2 else (0, -1)
@@ -91,7 +91,7 @@ def bitcount(space: Keyspace, argv: list[bytes]) -> Reply:
     value = space.value(argv[1]) or b""
     space.looked += len(value) // LOOKED_BYTES
     if start < 0 and end < 0 and start > end:
-        return 0  # even if both are before the start, where BITPOS would read the first byte
+        return 0  # a reversed negative range is empty, even if both ends would be clamped to the first byte
     first, behind = _bounds(start, end, len(value) * 8 // unit)
     return _bits(value, first * unit, behind * unit).bit_count()
 
@@ -106,7 +106,7 @@ def _bits(value: bytes, first: int, behind: int) -> int:
 
 @_bitmap.command("BITPOS", -3, "2.8.7", "readonly", "1:RO access", "key bit [start [end [BYTE | BIT]]]")
 def bitpos(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the position of the first bit that is 1, or 0."""
+    """Return the position of the first bit that has the given value."""
     bit = take_integer(argv[2])
     if bit not in (0, 1):
         return _ONE_OR_ZERO
@@ -126,7 +126,8 @@ def bitpos(space: Keyspace, argv: list[bytes]) -> Reply:
     found = bits if bit else bits ^ ((1 << width) - 1)
     if found:
         return first + width - found.bit_length()
-    return -1 if bit or len(argv) > 4 else behind  # the string counts as padded with zeros
+    # Without an end argument, a search for 0 finds the bit after the string, as in Redis.
+    return -1 if bit or len(argv) > 4 else behind
 
 
 @_bitmap.command(
@@ -172,7 +173,7 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _take_type(word: bytes) -> tuple[bool, int]:
-    """Return whether a field is signed, and how many bits it has."""
+    """Parse a BITFIELD type such as `i16` or `u8`; return whether it is signed, and its width in bits."""
     width = int(word[1:]) if word[1:].isdigit() and len(word) < 4 else 0
     if word[:1] not in (b"i", b"u") or not 1 <= width <= (64 if word[:1] == b"i" else 63):
         raise CommandFailed(_BAD_TYPE)
@@ -180,7 +181,7 @@ def _take_type(word: bytes) -> tuple[bool, int]:
 
 
 def _fit(value: int, signed: bool, width: int, overflow: bytes) -> int | None:
-    """Apply the overflow policy to a value; None if it overflows under FAIL."""
+    """Apply BITFIELD's overflow policy (WRAP, SAT or FAIL) to a value; None if it overflows under FAIL."""
     low, high = (-(1 << width - 1), (1 << width - 1) - 1) if signed else (0, (1 << width) - 1)
     if low <= value <= high:
         return value
@@ -233,7 +234,8 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
             replies.append(old)
             continue
         if name == b"SET" and not signed:
-            operand &= (1 << 64) - 1  # a negative number counts as a large unsigned one
+            # A negative value for an unsigned field is read as an unsigned 64-bit number.
+            operand &= (1 << 64) - 1
         new = _fit(operand if name == b"SET" else old + operand, signed, width, overflow)
         if new is None:
             replies.append(None)

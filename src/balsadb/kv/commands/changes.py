@@ -16,7 +16,7 @@ from balsadb.kv.state.keyspace import Keyspace
 _changes = Family("generic", level=UNSHARED)
 
 NOT_KEPT: Final = ErrorReply(b"TRYAGAIN changes are kept from now on")
-"""The reply while the change feed is off. The node that returns it turns the feed on."""
+"""The reply to CHANGES while the change feed is off. The node that sends this reply also enables the feed."""
 
 
 @_changes.command(
@@ -28,7 +28,7 @@ NOT_KEPT: Final = ErrorReply(b"TRYAGAIN changes are kept from now on")
     unlogged=True,
 )
 def changes(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the changes after a revision to keys that start with a prefix, or block until there is one."""
+    """Return the changes since a revision to the keys with a prefix; with BLOCK, wait until there is one."""
     blocks = len(argv) == 5 and argv[1].upper() == b"BLOCK"
     if len(argv) != 3 and not blocks:
         return SYNTAX_ERROR

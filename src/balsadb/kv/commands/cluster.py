@@ -1,4 +1,4 @@
-"""Commands of cluster-aware clients, answered by the node that gets them."""
+"""CLUSTER, READONLY and READWRITE, for cluster-aware clients. The receiving node answers them itself."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The cursor iteration shared by HSCAN, SSCAN and ZSCAN.
 
-As with SCAN, the node that answers remembers the position of a cursor. A collection that is small enough to
-have no pages is returned in one call.
+As with SCAN, the node that answers remembers the position of a cursor. A small collection, which fits into
+one record, is returned in one call.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from balsadb.kv.types.btree import Tree
 
 COUNT: Final = 10
 COUNT_MAX: Final = 1_024
-"""The most items that one call scans, whatever its COUNT."""
+"""The most items that one HSCAN, SSCAN or ZSCAN call visits, even with a higher COUNT."""
 _CURSOR_DIGITS_MAX: Final = 20
 
 
@@ -40,12 +40,12 @@ def take_cursor(text: bytes) -> int:
 
 
 class ScanOptions:
-    """The options that follow the cursor."""
+    """The options of SCAN, HSCAN, SSCAN or ZSCAN that follow the cursor."""
 
     __slots__ = ("count", "glob", "no_values", "type_name")
 
     def __init__(self, words: list[bytes], values: bool = False, types: bool = False) -> None:
-        """With `values`, NOVALUES is accepted too, and with `types`, TYPE."""
+        """Parse MATCH and COUNT; also NOVALUES if `values` is set, and TYPE if `types` is set."""
         self.count, self.no_values = COUNT, False
         self.type_name: bytes | None = None
         pattern, counts = b"*", {b"MATCH": 1, b"COUNT": 1}
@@ -72,7 +72,7 @@ class ScanOptions:
 def scan_tree(
     space: Keyspace, collection: Collection | None, cursor: int, options: ScanOptions
 ) -> tuple[bytes, list[tuple[bytes, Any]]]:
-    """Return the next cursor and the matching items of one batch from a collection's first tree."""
+    """Scan the next fields or members of a collection; return the next cursor and the items that match."""
     if collection is None:
         return b"0", []
     tree = Tree(space, collection)

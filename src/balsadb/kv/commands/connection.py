@@ -1,4 +1,4 @@
-"""Commands about the connection, answered by the node that holds it."""
+"""Commands about a client's connection, such as HELLO and CLIENT. The receiving node answers them itself."""
 
 from __future__ import annotations
 

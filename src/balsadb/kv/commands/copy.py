@@ -1,4 +1,4 @@
-"""COPY and OBJECT: keys of any type."""
+"""COPY and OBJECT, which work on keys of any type."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ _ENCODINGS: Final = {
 
 
 def object_(space: Keyspace, argv: list[bytes]) -> Reply:
-    """OBJECT ENCODING | FREQ | IDLETIME | REFCOUNT key."""
+    """Run `OBJECT ENCODING | FREQ | IDLETIME | REFCOUNT key`."""
     name = argv[1].upper() if len(argv[1]) <= NAME_BYTES_MAX else b""
     if name not in {subcommand.name for subcommand in OBJECT}:
         return unknown_subcommand(b"OBJECT", argv[1])

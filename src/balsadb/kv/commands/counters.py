@@ -20,39 +20,39 @@ _string = Family("string", level=PLAIN)
 
 _SIMPLE_BITS: Final = 512
 _LARGE_FLOAT_BYTES: Final = 512 * 1024
-"""Charged to the entry's byte budget for an operand of thousands of digits, which takes milliseconds to
-add."""
+"""Bytes charged to the log entry's write budget for a very long INCRBYFLOAT operand, which can take
+milliseconds to add."""
 _SUM_ITEMS: Final = 32
-"""The cost of an exact sum in a script, in items visited."""
+"""In a script, one INCRBYFLOAT counts towards the step limit like reading this many collection items."""
 _INFINITE_SUM: Final = ErrorReply(b"ERR increment would produce NaN or Infinity")
 
 
 @_string.command("INCR", 2, "1.0.0", "write denyoom fast", "1:RW access update", "key")
 def incr(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add 1 to the integer of a key, which is 0 when absent, and return it."""
+    """Increment the integer value of a key by 1 and return the result; a missing key counts as 0."""
     return _add(space, argv[1], 1)
 
 
 @_string.command("INCRBY", 3, "1.0.0", "write denyoom fast", "1:RW access update", "key increment")
 def incrby(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add a number to the integer of a key and return it."""
+    """Increment the integer value of a key by a number and return the result."""
     amount = integer(argv[2])
     return NOT_AN_INTEGER if amount is None else _add(space, argv[1], amount)
 
 
 @_string.command("DECR", 2, "1.0.0", "write denyoom fast", "1:RW access update", "key")
 def decr(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Subtract 1 from the integer of a key, which is 0 when absent, and return it."""
+    """Decrement the integer value of a key by 1 and return the result; a missing key counts as 0."""
     return _add(space, argv[1], -1)
 
 
 @_string.command("DECRBY", 3, "1.0.0", "write denyoom fast", "1:RW access update", "key decrement")
 def decrby(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Subtract a number from the integer of a key and return it."""
+    """Decrement the integer value of a key by a number and return the result."""
     amount = integer(argv[2])
     if amount is None:
         return NOT_AN_INTEGER
-    if amount == INTEGER_MIN:  # its negation overflows 64 bits
+    if amount == INTEGER_MIN:  # negating this decrement would overflow 64 bits
         return DECREMENT_OVERFLOW
     return _add(space, argv[1], -amount)
 
@@ -71,7 +71,7 @@ def _add(space: Keyspace, key: bytes, amount: int) -> Reply:
 
 @_string.command("INCRBYFLOAT", 3, "2.6.0", "write denyoom fast", "1:RW access update", "key increment")
 def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add a floating-point number to a key and return the result."""
+    """Increment the value of a key by a floating-point number and return the result."""
     key = argv[1]
     former = space.string(key)
     value = Fraction(0) if former is None else parse_float(former[VALUE])

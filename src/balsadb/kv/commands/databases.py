@@ -32,7 +32,7 @@ def database_number(word: bytes) -> int:
 
 
 def select(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run SELECT inside a transaction or script. Elsewhere the connection handles it."""
+    """Run SELECT inside a transaction or script. Any other SELECT is handled by the client's connection."""
     space.select(database_number(argv[1]))
     return OK
 
@@ -102,7 +102,7 @@ def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
     level=PLAIN,
 )
 def flushdb(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove all keys of the database."""
+    """Remove all keys of the selected database."""
     _check_flush(argv)
     space.clear_database()
     return OK

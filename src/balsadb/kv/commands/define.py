@@ -1,4 +1,4 @@
-"""How commands are declared: `Family.command` for a command, `sub` for each subcommand of a container."""
+"""How commands are declared: `Family.command` for a command, and `sub` for a subcommand such as CLIENT ID."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
 
 _CATEGORY: Final = {"sorted-set": "sortedset", "generic": "keyspace", "transactions": "transaction"}
-"""The ACL categories of the groups whose category has another name."""
+"""The ACL category of each command group whose name is not also the name of its category."""
 
 
 class Family:
@@ -47,12 +47,14 @@ class Family:
     ) -> Callable[[Handler], Handler]:
         """Declare a command. Flags, categories and tips are those of COMMAND INFO, separated by spaces.
 
-        As a decorator it takes the function as the handler and its docstring as the summary. A function that
-        serves several commands is passed as `handler`. A command without a handler is answered by the server.
+        Used as a decorator, this takes the decorated function as the handler and its docstring as the
+        summary. A function that serves several commands is passed as `handler`. A command without a handler
+        is answered by the server, not by the state machine.
 
-        `keys` is in the notation of `key_specs.parse_specs`, and `notes` is a remark on the first of them.
-        `categories` are added to those that follow from the group and the flags; `-name` removes one.
-        `kind` is for a command whose flags don't tell where it runs; it then gets neither @read nor @write.
+        `keys` holds the key specifications in the notation of `key_specs.parse_specs`, and `notes` is a
+        remark on the first specification. `categories` are added to those that follow from the group and the
+        flags; `-name` removes one. `kind` says whether a command is a read or a write when its flags don't;
+        such a command gets neither @read nor @write.
         """
         group = group or self._group
         words = flags.split()
@@ -95,7 +97,7 @@ class Family:
 
 
 def _attach(command: Command, handler: Handler) -> Handler:
-    """Make a command one that the state machine runs."""
+    """Give a command its handler and summary, so that the state machine runs the command."""
     command.handler = handler
     command.summary = _summary(command.summary or (handler.__doc__ or "").encode())
     command.waits = b"blocking" in command.flags
@@ -119,7 +121,7 @@ def sub(
     level: int = PLAIN,
     syntax: str = "",
 ) -> Subcommand:
-    """Declare a subcommand, for the `subcommands` of its container."""
+    """Declare a subcommand, to be passed in `subcommands` to `Family.command`."""
     return Subcommand(
         name.encode(), arity, summary.encode(), _split(flags), _split(categories), level, syntax.encode()
     )
@@ -130,7 +132,7 @@ def _split(text: str) -> tuple[bytes, ...]:
 
 
 def _legacy(specs: tuple[KeySpec, ...]) -> tuple[int, int, int]:
-    """Return first key, last key and step for clients that know no key specifications."""
+    """Return COMMAND INFO's first key, last key and step, for clients that don't use key specifications."""
     ranges = [spec for spec in specs if spec.first and not spec.counted and not spec.keyword]
     if not ranges:
         return 0, 0, 0

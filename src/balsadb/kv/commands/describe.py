@@ -10,7 +10,8 @@ from balsadb.kv.protocol.reply import MapReply, Reply, SetReply, Status
 def describe(command: Command) -> Reply:
     """Return the COMMAND INFO entry of a command.
 
-    Cluster clients use it to locate keys, and some fail every command unless it has all ten fields.
+    Cluster clients use these entries to locate keys. Some clients fail on every command unless each entry has
+    all ten fields of Redis 7.
     """
     return [
         command.name.lower(),
@@ -30,7 +31,7 @@ def _subcommands(command: Command) -> Reply:
 
 
 def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:
-    """Return the COMMAND INFO entry of a subcommand. Its key position, if any, is its container's."""
+    """Return the COMMAND INFO entry of a subcommand. Its key position, if any, is the parent command's."""
     keyed = subcommand.syntax.startswith(b"key")
     return [
         b"%b|%b" % (container.name.lower(), subcommand.name.lower()),

@@ -41,7 +41,7 @@ _FREQUENCY_MAX: Final = 255
 
 @_generic.command("DUMP", 2, "2.6.0", "readonly", "1:RO access", "key", tips="nondeterministic_output")
 def dump_(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return a value in the format of Redis, for RESTORE."""
+    """Return a key's value serialized in Redis' format, for RESTORE."""
     record = space.get(argv[1])
     return None if record is None else dump(_content(space, record[VALUE]))
 
@@ -67,14 +67,15 @@ def _content(space: Keyspace, value: Value) -> Content:
 
 
 def _few_items(tree: Tree) -> list[tuple[bytes, Any]]:
-    check_items(len(tree), b"DUMP", b"XACK first")  # the caller has checked the number of entries
+    # Only a group's pending list can be too long here: the caller has checked the stream's length.
+    check_items(len(tree), b"DUMP", b"XACK first")
     return tree.item_range()
 
 
 def stream_content(
     space: Keyspace, stream: Stream, items: Callable[[Tree], list[tuple[bytes, Any]]]
 ) -> Entries:
-    """Return a stream's entries and consumer groups; `items` reads one of its trees."""
+    """Return a stream's entries and consumer groups; `items` is a function that reads a whole B+-tree."""
     content = Entries(items(stream.entries), stream.last, stream.deleted, stream.added)
     for name in stream.group_names:
         group = stream.find_group(name)
@@ -143,7 +144,7 @@ def _options(argv: list[bytes]) -> set[bytes]:
 
 
 def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
-    """Store a deserialized value with an expiry time; 0 means none."""
+    """Store a deserialized value under a key. `deadline` is its expiry time, or 0 for no expiry."""
     if isinstance(content, bytes) or space.is_due(deadline):
         value = content if isinstance(content, bytes) else b""
         refusal = space.replace(key, value, deadline, space.header(key))
@@ -174,7 +175,7 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
 
 
 def _size(content: Content) -> int:
-    """Return how many bytes storing a collection writes."""
+    """Return the bytes that storing a collection charges to the log entry's write budget."""
     if isinstance(content, Elements):
         return sum(map(len, content.elements))
     if isinstance(content, Scores):

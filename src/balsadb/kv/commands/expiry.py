@@ -118,7 +118,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     record = space.get(key)
     if record is None or not suits(conditions, deadline_of(record), deadline):
         return 0
-    # A time in the past, including 0 and negative ones, deletes the key at once.
+    # An expiry time in the past deletes the key at once. It is raised to at least 1, since 0 means no expiry.
     refusal = space.replace(key, record[VALUE], max(deadline, 1), record)
     if refusal is not None:
         return refusal
@@ -142,7 +142,7 @@ def _conditions(words: list[bytes]) -> set[bytes]:
 
 
 def suits(conditions: set[bytes], former: int, deadline: int) -> bool:
-    """Check NX, XX, GT and LT against the old and new expiry time. 0 is none, which is later than any."""
+    """Tell whether NX, XX, GT and LT allow a new expiry time. A `former` of 0 means no expiry so far."""
     if not conditions:
         return True
     if b"NX" in conditions and former:
@@ -223,7 +223,7 @@ def persist(space: Keyspace, argv: list[bytes]) -> Reply:
     prefetch=Headers(),
 )
 def ttl(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return in how many seconds a key expires; -1 if it does not expire, -2 if there is no key."""
+    """Return a key's time to live in seconds; -1 if it does not expire, -2 if there is no key."""
     left = _left(space, argv[1])
     return left if left < 0 else (left + SECOND_MS // 2) // SECOND_MS
 
@@ -239,26 +239,27 @@ def ttl(space: Keyspace, argv: list[bytes]) -> Reply:
     prefetch=Headers(),
 )
 def pttl(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return in how many milliseconds a key expires; -1 if it does not expire, -2 if there is no key."""
+    """Return a key's time to live in milliseconds; -1 if it does not expire, -2 if there is no key."""
     return _left(space, argv[1])
 
 
 def _left(space: Keyspace, key: bytes) -> int:
     deadline = _deadline(space, key)
-    # The leader's clock may be past an expiry time that log time has not reached. The key still exists then.
+    # The leader's clock may be past an expiry time that log time has not reached. The key then still exists,
+    # with a TTL of 0.
     return deadline if deadline < 0 else max(0, deadline - space.now_ms)
 
 
 @_generic.command("EXPIRETIME", 2, "7.0.0", "readonly fast", "1:RO access", "key", prefetch=Headers())
 def expiretime(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return at which Unix second a key expires; -1 if it does not expire, -2 if there is no key."""
+    """Return a key's expiry time in Unix seconds; -1 if it does not expire, -2 if there is no key."""
     date = _date(space, argv[1])
     return date if date < 0 else (date + SECOND_MS // 2) // SECOND_MS
 
 
 @_generic.command("PEXPIRETIME", 2, "7.0.0", "readonly fast", "1:RO access", "key", prefetch=Headers())
 def pexpiretime(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return at which Unix millisecond a key expires; -1 if it does not expire, -2 if there is no key."""
+    """Return a key's expiry time in Unix milliseconds; -1 if it does not expire, -2 if there is no key."""
     return _date(space, argv[1])
 
 

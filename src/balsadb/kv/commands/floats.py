@@ -11,16 +11,16 @@ from fractions import Fraction
 from typing import Final
 
 _TEXT_BYTES_MAX: Final = 8_192
-"""Longer than any number that INCRBYFLOAT can have written."""
+"""Maximum length of a number's text. It is more than the length of any result of INCRBYFLOAT."""
 _PIECE: Final = 640
-"""Digits converted at a time, since Python's limit on int/str conversion can be set this low."""
+"""Digits converted between int and str at a time. Python's limit on such conversions can be set this low."""
 _MANTISSA_BITS: Final = 64
 _EXPONENT_MIN: Final = -16_445
-"""The exponent of the least significant bit of the smallest subnormal number."""
+"""The exponent of the least significant bit of the smallest subnormal x86 `long double`."""
 _LIMIT: Final = 1 << 16_384
 """The smallest magnitude that overflows to infinity."""
 _POWER_MAX: Final = 6_000
-"""Decimal exponents beyond this are far out of range, and are rejected without computing the power."""
+"""A number with a greater decimal exponent is far out of range, and is rejected without being computed."""
 _POWER_BYTES_MAX: Final = 20
 _DIGITS: Final = 17
 _NUMBER: Final = re.compile(rb"([+-]?)(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d+))?")
@@ -29,7 +29,7 @@ _INFINITE: Final = re.compile(rb"[+-]?inf(?:inity)?", re.IGNORECASE)
 
 
 class Infinite:
-    """Infinity, which parses as an increment but is an error as a result."""
+    """Infinity. It parses as a float, but INCRBYFLOAT returns an error rather than store it."""
 
 
 INFINITE: Final = Infinite()

@@ -1,4 +1,4 @@
-"""FUNCTION: the libraries whose functions FCALL runs."""
+"""The FUNCTION command, which manages the libraries of Lua functions that FCALL runs."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ _BAD_POLICY: Final = ErrorReply(
 _NO_FUNCTION: Final = ErrorReply(b"ERR given type is not a function")
 _UNREADABLE: Final = ErrorReply(b"ERR failed loading the given functions payload")
 _FUNCTION2: Final = b"\xf5"
-"""The RDB opcode that precedes a library."""
+"""The RDB opcode that precedes each library in a FUNCTION DUMP payload."""
 _RDB_VERSION: Final = 10
-"""The first RDB version that has `_FUNCTION2`."""
+"""The first RDB version that has the opcode `_FUNCTION2`."""
 _NO_PATTERN: Final = ErrorReply(b"ERR library name argument was not given")
 
 
@@ -138,12 +138,12 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def function(space: Keyspace, argv: list[bytes]) -> Reply:
-    """FUNCTION LOAD | DELETE | LIST | FLUSH | STATS | KILL | DUMP | RESTORE | HELP."""
+    """Run `FUNCTION LOAD | DELETE | LIST | FLUSH | STATS | KILL | DUMP | RESTORE | HELP`."""
     name = outside_of_scripts(space, subcommand_of(argv, FUNCTION))
     if name != b"LOAD" and name != b"RESTORE":
         return _answer(space, name, argv)
     collects = gc.isenabled()
-    gc.disable()  # loading runs the library, which may leave reference cycles: see `scripting.run`
+    gc.disable()  # loading runs Lua code, so the garbage collector is paused as in `scripting.run`
     try:
         return _read(space, name, argv)
     finally:

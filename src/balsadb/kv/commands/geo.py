@@ -37,7 +37,7 @@ _NO_MEMBER: Final = ErrorReply(b"ERR could not decode requested zset member")
 _BAD_COUNT: Final = ErrorReply(b"ERR COUNT must be > 0")
 _ANY_ALONE: Final = ErrorReply(b"ERR the ANY argument requires COUNT argument")
 _DISTANCE_ITEMS: Final = 8
-"""The cost of computing one distance in a script, in items visited."""
+"""In a script, computing one distance counts towards the step limit like reading this many items."""
 _OPTIONS: Final = {
     b"WITHDIST": 0,
     b"WITHHASH": 0,
@@ -59,7 +59,7 @@ def _take_place(longitude: bytes, latitude: bytes) -> Place:
 
 
 def _take_unit(word: bytes) -> float:
-    """Return how many meters a unit has."""
+    """Parse a distance unit (M, KM, FT or MI); return its length in meters."""
     meters = _METERS.get(word[:3].upper())
     if meters is None:
         raise CommandFailed(_BAD_UNIT)
@@ -82,7 +82,7 @@ def _format_distance(length: float) -> bytes:
     "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
 )
 def geoadd(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Set the positions of members, and return how many members are new."""
+    """Set the longitude and latitude of members, and return how many members are new."""
     at = 2
     while at < len(argv) and argv[at].upper() in (b"NX", b"XX", b"CH"):
         at += 1
@@ -129,7 +129,7 @@ def geodist(space: Keyspace, argv: list[bytes]) -> Reply:
 # --------------------------------------------------------------------- search
 
 _Found = tuple[float, bytes, float]
-"""Distance in meters, member, score."""
+"""One search result: distance from the center in meters, member, and score."""
 
 
 class _Search:
@@ -137,7 +137,7 @@ class _Search:
 
     def __init__(self, ranking: SortedSet | None, name: bytes) -> None:
         self.ranking = ranking
-        """None if the key does not exist; then the arguments are only validated."""
+        """The sorted set to search. None if the key does not exist; then the arguments are only validated."""
         self.name = name
         self.middle: Place | None = None
         self.sides: list[float] = []
@@ -152,24 +152,24 @@ class _Search:
         self.target: bytes | None = None
         """The destination key, if the result is stored."""
         self.by_distance = False
-        """Whether distances are stored as scores."""
+        """True with STOREDIST, which stores distances instead of geohashes as the scores."""
 
     def around_member(self, member: bytes) -> None:
-        """Search around a member."""
+        """Set the center of the search to a member's position."""
         score = None if self.ranking is None else self.ranking.score(member)
         if score is None and self.ranking is not None:
             raise CommandFailed(_NO_MEMBER)
         self.middle = place_of(score or 0.0)
 
     def within(self, radius: bytes, unit: bytes) -> None:
-        """Search in a circle."""
+        """Set the search area to a circle."""
         self.sides = [take_score(radius, _BAD_RADIUS)]
         if self.sides[0] < 0:
             raise CommandFailed(_NEGATIVE_RADIUS)
         self.unit = _take_unit(unit)
 
     def within_box(self, width: bytes, height: bytes, unit: bytes) -> None:
-        """Search in a box."""
+        """Set the search area to a box."""
         self.sides = [take_score(width, _BAD_WIDTH), take_score(height, _BAD_HEIGHT)]
         if min(self.sides) < 0:
             raise CommandFailed(_NEGATIVE_BOX)
@@ -207,7 +207,7 @@ class _Search:
                 case b"BYBOX" if len(self.sides) != 1:
                     self.within_box(*values)
                 case _:
-                    raise CommandFailed(SYNTAX_ERROR)  # it conflicts with an earlier option
+                    raise CommandFailed(SYNTAX_ERROR)  # this option conflicts with an earlier one
         self._check(where)
 
     def _check(self, where: bool) -> None:
@@ -254,7 +254,7 @@ class _Search:
         return found[: self.count or None]
 
     def answer(self, space: Keyspace, event: bytes) -> Reply:
-        """Run the search, and return its result or store it and publish `event`."""
+        """Run the search and return the members, or store them and publish the keyspace event `event`."""
         found = self.find(space)
         if self.target is not None:
             scored = [

@@ -26,7 +26,7 @@ _hash = Family("hash")
 _NOT_AN_INTEGER: Final = ErrorReply(b"ERR hash value is not an integer")
 _NOT_A_FLOAT: Final = ErrorReply(b"ERR hash value is not a float")
 _DEADLINE_MAX: Final = 2**46 - 1
-"""Redis stores the expiry time of a field in 46 bits."""
+"""The latest expiry time of a hash field, because Redis stores that time in 46 bits."""
 _NEGATIVE: Final = ErrorReply(b"ERR invalid expire time, must be >= 0")
 _NO_FIELDS: Final = ErrorReply(b"ERR Mandatory argument FIELDS is missing or not at the right position")
 _BAD_NUMBER: Final = ErrorReply(b"ERR Number of fields must be a positive integer")
@@ -41,7 +41,7 @@ def find(space: Keyspace, key: bytes) -> Hash | None:
 
 
 def own(space: Keyspace, argv: list[bytes]) -> tuple[Hash, Collection]:
-    """Charge a command's arguments to the entry's budget, and return its key's hash for writing."""
+    """Charge a command's arguments to the log entry's write budget, and return the key's hash for writing."""
     space.spend(sum(len(word) for word in argv))
     collection = space.own(argv[1], HASH)
     return Hash(space, collection), collection
@@ -88,7 +88,7 @@ def hmset(space: Keyspace, argv: list[bytes]) -> Reply:
     "HSETNX", 4, "2.0.0", "write denyoom fast", "1:RW insert", "key field value", prefetch=Items(HASH, step=2)
 )
 def hsetnx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Set a field if it is absent; return 1 if it did."""
+    """Set a field only if it does not exist; return 1 if it was set."""
     former = find(space, argv[1])
     if former is not None and former.get(argv[2]) is not None:
         return 0
@@ -151,7 +151,7 @@ def hlen(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_hash.command("HSTRLEN", 3, "3.2.0", "readonly fast", "1:RO", "key field", prefetch=Items(HASH))
 def hstrlen(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how many bytes a field's value has; 0 when there is none."""
+    """Return the length of a field's value in bytes; 0 if the field does not exist."""
     found = find(space, argv[1])
     return 0 if found is None else len(found.get(argv[2]) or b"")
 
@@ -183,7 +183,8 @@ def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     if found is None or len(found) < len(found.tree):  # some fields have expired but are still stored
         return [field for field, _ in _all(found, argv)]
     check_items(len(found), b"HKEYS", b"HSCAN")
-    fields = found.tree.all_keys(0, len(found))  # without the values, which may exceed the reply limit
+    # `all_keys` skips the values, whose size may exceed the reply limit.
+    fields = found.tree.all_keys(0, len(found))
     check_reply(sum(len(field) for field in fields))
     return list(fields)
 
@@ -204,7 +205,7 @@ def hvals(space: Keyspace, argv: list[bytes]) -> Reply:
     prefetch=Items(HASH, step=2),
 )
 def hincrby(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add a number to the integer of a field, which is 0 when absent, and return it."""
+    """Increment the integer value of a field by a number and return the result."""
     amount = take_integer(argv[3])
     former = find(space, argv[1])
     value = None if former is None else former.get(argv[2])
@@ -229,7 +230,7 @@ def hincrby(space: Keyspace, argv: list[bytes]) -> Reply:
     prefetch=Items(HASH, step=2),
 )
 def hincrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add a floating-point number to a field and return the result."""
+    """Increment the value of a field by a floating-point number and return the result."""
     amount = parse_float(argv[3])
     if amount is None:
         return NOT_A_FLOAT
@@ -308,7 +309,7 @@ def hscan(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
-    """Parse `FIELDS numfields field [field ...]`, which starts at `at`."""
+    """Parse `FIELDS numfields field [field ...]`, which starts at `argv[at]`."""
     if len(argv) <= at + 1 or argv[at].upper() != b"FIELDS":
         raise CommandFailed(_NO_FIELDS)
     count = take_integer(argv[at + 1], _BAD_NUMBER)
@@ -320,14 +321,14 @@ def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
 
 
 def _spend_values(space: Keyspace, found: Hash, fields: list[bytes]) -> None:
-    """Charge the fields' values to the entry's budget: changing an expiry time rewrites the value."""
+    """Charge the fields' values to the entry's write budget, since a new expiry time rewrites the value."""
     if space.level >= ROBUST:
         for field in fields:
             space.spend(len(found.get(field) or b""))
 
 
 def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
-    """HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...], and its variants."""
+    """Run `HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]` or a variant of it."""
     seen = find(space, argv[1])  # Redis reports WRONGTYPE before errors in the arguments
     time = take_integer(argv[2])
     if time < 0:
@@ -388,7 +389,7 @@ def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _tell(unit_ms: int, relative: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    """HTTL key FIELDS numfields field [field ...], and its variants."""
+    """Run `HTTL key FIELDS numfields field [field ...]` or a variant of it."""
     found, fields = find(space, argv[1]), _take_fields(argv, 2)
     replies: list[Reply] = []
     for field in fields:

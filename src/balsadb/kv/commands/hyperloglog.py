@@ -60,8 +60,8 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
 def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the estimated number of distinct elements in the union of HyperLogLogs."""
     count = estimate(_union(space, argv[1:]))
-    # Replies and sessions hold 64-bit integers. A script gets a double, which must match what older members
-    # compute.
+    # The estimate is capped, because replies and sessions hold 64-bit integers. A script gets it uncapped, as
+    # a double, because older versions do the same and all replicas must agree.
     return count if space.scripting else min(count, INTEGER_MAX)
 
 
@@ -69,7 +69,7 @@ def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
     "PFMERGE", -2, "2.8.9", "write denyoom", "1:RW access insert; 2..-1:RO access", "destkey [sourcekey ...]"
 )
 def pfmerge(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Merge HyperLogLogs into a key."""
+    """Merge HyperLogLogs into the destination key."""
     former = _find(space, argv[1])
     return update_string(space, argv[1], sketch_of(_union(space, argv[1:])), former, b"pfadd") or OK
 

@@ -22,24 +22,26 @@ from balsadb.kv.state.keyspace import Keyspace
 _generic = Family("generic", level=PLAIN)
 
 _RANDOM_CHOICES: Final = 10
-"""RANDOMKEY picks one of this many keys after its random point."""
+"""RANDOMKEY seeks to a random point in key order, and picks one of this many keys that follow it."""
 SCAN_KEYS_MAX: Final = 512
-"""The most keys that one SCAN visits, whatever its COUNT: about a millisecond of work."""
+"""The most keys that one SCAN visits, even with a higher COUNT: about a millisecond of work."""
 KEYS_BYTES_MAX: Final = 1 << 20
-"""The most bytes of keys that KEYS matches against its pattern."""
+"""Limit on the total length of the keys that one KEYS command matches against its pattern."""
 RANDOM_ALL_MAX: Final = 64
-"""With up to this many keys, RANDOMKEY is uniform."""
+"""In a database with up to this many keys, RANDOMKEY picks each key with the same probability."""
 RANDOM_SLICES_MAX: Final = 4
-"""How many slices RANDOMKEY searches for an unexpired key: from its random point, then from the start."""
+"""How many runs of `SCAN_KEYS_MAX` keys RANDOMKEY searches for an unexpired key after its random point, and
+then as many from the first key."""
 SCAN_BYTES_MAX: Final = 64 * 1024
-"""The most bytes of keys that one SCAN matches against its pattern; the next call continues from there."""
+"""Limit on the total length of the keys that one SCAN call matches against its pattern."""
 KEYS_MAX: Final = 8_192
 """The most keys that KEYS visits. If the pattern has a literal prefix, it visits only keys with that
 prefix."""
 
 _TOO_MANY: Final = ErrorReply(b"ERR KEYS would have to look at more than %d keys; use SCAN" % KEYS_MAX)
 _KEYS_LOOKS: Final = 512
-"""The fixed cost of KEYS in a script, in items: a slice also reads records past the last matching key."""
+"""In a script, KEYS counts towards the step limit like reading this many more collection items, because it
+also reads records past the last matching key."""
 
 
 @_generic.command(
@@ -53,7 +55,7 @@ _KEYS_LOOKS: Final = 512
     unlogged=True,
 )
 def scan(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return some keys, and a cursor for the call that returns the next ones; 0 begins and ends."""
+    """Return the next keys of an iteration and the cursor to continue with; cursor 0 begins and ends it."""
     cursor, options = take_cursor(argv[1]), ScanOptions(argv[2:], types=True)
     return _scan(space, cursor, min(options.count, SCAN_KEYS_MAX), options.glob, options.type_name)
 
@@ -74,7 +76,8 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | No
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
-    cell = space.records.peek(space.name(key))  # not counted as a keyspace hit
+    # Read the store directly, so that this lookup is not counted as a keyspace hit.
+    cell = space.records.peek(space.name(key))
     return cell is not None and type_of(cell.value).text == kind
 
 
@@ -90,7 +93,7 @@ def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
     unlogged=True,
 )
 def keys(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return all keys that match a pattern; refused if it would scan too many."""
+    """Return all keys that match a pattern, or an error if too many keys would have to be scanned."""
     if len(argv[1]) > PATTERN_BYTES_MAX:
         return PATTERN_TOO_LONG
     glob = Glob(argv[1])
@@ -103,7 +106,8 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
         looked = looked + count if size <= KEYS_BYTES_MAX else KEYS_MAX + 1
         if looked <= KEYS_MAX:
             found += [key for key in some if glob.matches(key)]
-    space.looked += looked  # the cost in a script is the same on all replicas (rule S4)
+    # This count, unlike the number of records read, is the same on all replicas (rule S4).
+    space.looked += looked
     space.tree_looked += _KEYS_LOOKS
     return found if looked <= KEYS_MAX else _TOO_MANY
 
@@ -123,7 +127,7 @@ _generic.command(
 )
 def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
     """Internal: return a key at or after a random point chosen by the node."""
-    # The 8 bytes of chance say where between the first and the last key to look.
+    # The argument is 8 random bytes, which select a point between the first and the last key.
     chance = int.from_bytes(argv[1][:8], "big")
     some, then, _ = space.slice(b"", RANDOM_ALL_MAX)
     if some and then is None:

@@ -44,7 +44,7 @@ def exists(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_generic.command("DBSIZE", 1, "1.0.0", "readonly fast", group="server", categories="keyspace")
 def dbsize(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the number of keys."""
+    """Return the number of keys in the selected database."""
     return len(space)
 
 
@@ -89,7 +89,7 @@ def type_of(value: Value) -> Status:
 @_generic.command("RENAME", 3, "1.0.0", "write", "1:RW access delete; 2:OW update", "key newkey")
 def rename(space: Keyspace, argv: list[bytes]) -> Reply:
     """Rename a key, overwriting the destination."""
-    # The key keeps its deadline.
+    # The key keeps its expiry time.
     refusal = _move(space, argv[1], argv[2])
     return OK if refusal is None else refusal
 
@@ -113,7 +113,8 @@ def _move(space: Keyspace, key: bytes, to: bytes) -> ErrorReply | None:
         return None
     refusal = space.rename(key, to, record)
     if refusal is None:
-        space.notify(events.NEW, b"new", to)  # as in Redis, even if it replaces a key
+        # As in Redis, `new` is published even if the destination existed.
+        space.notify(events.NEW, b"new", to)
         space.notify(events.GENERIC, b"rename_from", key)
         space.notify(events.GENERIC, b"rename_to", to)
     return refusal

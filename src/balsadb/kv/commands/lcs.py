@@ -1,8 +1,8 @@
 """LCS: the longest common subsequence of two strings.
 
-The lengths for all prefixes form a table, of which each row rises by 0 or 1 from one column to the next. So a
-row is an integer with a 0 for each rise, and follows from the row above in a few operations on whole integers
-(Hyyrö, "Bit-parallel LCS-length computation revisited", 2004).
+The usual dynamic-programming table holds the LCS length for each pair of prefixes. Along a row, the length
+rises by 0 or 1 per column. So a row is stored as one big integer, with a 0 bit for each rise, and is computed
+from the row above in a few integer operations (Hyyrö, "Bit-parallel LCS-length computation revisited", 2004).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _BOTH: Final = ErrorReply(b"ERR If you want both the length and indexes, please 
 _TOO_LONG: Final = ErrorReply(b"ERR LCS compares strings of up to %d bytes" % LENGTH_MAX)
 
 _Match = tuple[int, int, int]
-"""A common run: its start in each string, and its length."""
+"""A run of bytes that both strings share: its start in each string, and its length."""
 
 
 @_string.command(
@@ -38,7 +38,7 @@ _Match = tuple[int, int, int]
     "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
 )
 def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the longest common subsequence of two strings, its length, or its positions."""
+    """Return the longest common subsequence of two strings, or its length (LEN) or match positions (IDX)."""
     records = [space.get(key) for key in argv[1:3]]
     if any(record is not None and isinstance(record[VALUE], Collection) for record in records):
         return _NO_STRINGS
@@ -73,7 +73,10 @@ def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _rows(one: bytes, other: bytes) -> list[int]:
-    """Return the row of each prefix of `one`, the empty one first. Each byte of `other` has a bit."""
+    """Return the rows of the LCS table: one integer for each prefix of `one`, starting with the empty prefix.
+
+    Bit i of a row is 0 if including `other[i]` makes the LCS longer.
+    """
     places: dict[int, int] = {}
     for at, byte in enumerate(other):
         places[byte] = places.get(byte, 0) | 1 << at
@@ -88,7 +91,7 @@ def _rows(one: bytes, other: bytes) -> list[int]:
 
 
 def _matches(one: bytes, other: bytes, rows: list[int]) -> list[_Match]:
-    """Return the common runs from last to first, breaking ties as Redis does."""
+    """Return the contiguous matches that make up the LCS, from last to first, breaking ties as Redis does."""
     found: list[_Match] = []
     row, column = len(one), len(other)
     while row and column:

@@ -57,7 +57,7 @@ def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
     space.spend(len(key))
     found: list[bytes] = []
     if count > 1 and (seen := find(space, key)) is not None and len(seen) > 1:
-        # May raise, so it comes before any change.
+        # Reading may exceed the reply limit and raise, so it comes before any change.
         found = seen.value_range(0 if left else max(0, len(seen) - count), count)
     collection = space.own(key, LIST)
     tree = Tree(space, collection)
@@ -103,13 +103,13 @@ def rpush(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_list.command("LPUSHX", -3, "2.2.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
 def lpushx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Prepend elements, only if the list exists."""
+    """Prepend elements to a list, only if the list exists."""
     return 0 if find(space, argv[1]) is None else push(space, argv[1], argv[2:], True)
 
 
 @_list.command("RPUSHX", -3, "2.2.0", "write denyoom fast", "1:RW insert", "key element [element ...]")
 def rpushx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Append elements, only if the list exists."""
+    """Append elements to a list, only if the list exists."""
     return 0 if find(space, argv[1]) is None else push(space, argv[1], argv[2:], False)
 
 
@@ -173,7 +173,7 @@ def lmove(space: Keyspace, argv: list[bytes]) -> Reply:
     "RPOPLPUSH", 3, "1.2.0", "write denyoom", "1:RW access delete; 2:RW insert", "source destination"
 )
 def rpoplpush(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove the last element of a list, add it as the first of another, and return it."""
+    """Remove the last element of a list, prepend it to another list, and return it."""
     return move(space, argv[1], argv[2], False, True)
 
 
@@ -195,10 +195,11 @@ def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to
     assert root is not None
     size = len(source) + len(destination) + len(element) + space.rewritten_bytes(root)
     space.check_room(destination, size)
-    # Redis publishes the push first.
+    # Redis publishes the keyspace event of the push before that of the pop.
     space.notify(events.LIST, b"lpush" if to_left else b"rpush", destination, new)
     if source == destination and len(tree) == 1:
-        space.own(source, LIST)  # popping would delete the key and lose its expiry time
+        # Rotating a one-element list: popping would delete the key and lose its expiry time.
+        space.own(source, LIST)
         space.notify(events.LIST, b"lpop" if from_left else b"rpop", source)
     else:
         pop(space, source, 1, from_left)
@@ -215,7 +216,7 @@ def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to
     "numkeys key [key ...] LEFT | RIGHT [COUNT count]",
 )
 def lmpop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Pop elements from the first non-empty list, and return its key with them."""
+    """Pop elements from the first non-empty list, and return the list's key and the elements."""
     keys, left, count = take_mpop(argv, 1)
     for key in keys:
         if find(space, key) is not None:
@@ -226,7 +227,7 @@ def lmpop(space: Keyspace, argv: list[bytes]) -> Reply:
 def take_mpop(
     argv: list[bytes], at: int, ends: tuple[bytes, bytes] = (b"LEFT", b"RIGHT")
 ) -> tuple[list[bytes], bool, int]:
-    """Parse LMPOP or ZMPOP: the keys, whether the first of `ends` was chosen, and the count."""
+    """Parse LMPOP or ZMPOP; return the keys, whether `ends[0]` (LEFT or MIN) was given, and the count."""
     number = take_integer(argv[at], _BAD_NUMKEYS)
     if number < 1:
         raise CommandFailed(_BAD_NUMKEYS)
@@ -284,7 +285,7 @@ _MOVED: Final = "1:RW access delete; 2:RW insert"
     "source destination LEFT | RIGHT LEFT | RIGHT timeout",
 )
 def blmove(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Do what LMOVE does, or wait for an element."""
+    """Pop an element from one list and push it onto another, blocking until the source has one."""
     from_left, to_left = take_end(argv[3]), take_end(argv[4])
     return _move_or_wait(space, argv, from_left, to_left)
 
@@ -293,7 +294,7 @@ def blmove(space: Keyspace, argv: list[bytes]) -> Reply:
     "BRPOPLPUSH", 4, "2.2.0", "write denyoom noscript blocking", _MOVED, "source destination timeout"
 )
 def brpoplpush(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Do what RPOPLPUSH does, or wait for an element."""
+    """Move the last element of a list to the front of another, blocking until the source has one."""
     return _move_or_wait(space, argv, False, True)
 
 
@@ -312,7 +313,7 @@ def _move_or_wait(space: Keyspace, argv: list[bytes], from_left: bool, to_left: 
     "timeout numkeys key [key ...] LEFT | RIGHT [COUNT count]",
 )
 def blmpop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Do what LMPOP does, or wait for an element."""
+    """Pop elements from the first non-empty list, blocking until one of the lists has an element."""
     timeout_ms = take_timeout(argv[1])
     found = lmpop(space, argv[1:])
     return space.block(timeout_ms, found) if isinstance(found, NullArray) else found
@@ -323,14 +324,14 @@ def blmpop(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_list.command("LLEN", 2, "1.0.0", "readonly fast", "1:RO", "key")
 def llen(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the length of a list; 0 when there is none."""
+    """Return the length of a list; 0 if the key does not exist."""
     tree = find(space, argv[1])
     return 0 if tree is None else len(tree)
 
 
 @_list.command("LINDEX", 3, "1.0.0", "readonly", "1:RO access", "key index", prefetch=Positions(LIST, 3))
 def lindex(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the element at a position, which counts from the end when it is negative."""
+    """Return the element at an index; a negative index counts from the end."""
     tree = find(space, argv[1])
     if tree is None:
         return None
@@ -341,7 +342,7 @@ def lindex(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_list.command("LSET", 4, "1.0.0", "write denyoom", "1:RW update", "key index element")
 def lset(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Set the element at a position."""
+    """Set the element at an index."""
     tree = find(space, argv[1])
     if tree is None:
         return NO_SUCH_KEY
@@ -357,7 +358,7 @@ def lset(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_list.command("LRANGE", 4, "1.0.0", "readonly", "1:RO access", "key start stop", prefetch=Positions(LIST, 4))
 def lrange(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the elements between two positions, both included."""
+    """Return the elements between two indexes, both included."""
     start, stop = take_integer(argv[2]), take_integer(argv[3])
     tree = find(space, argv[1])
     if tree is None:
@@ -369,7 +370,7 @@ def lrange(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_list.command("LTRIM", 4, "1.0.0", "write", "1:RW delete", "key start stop")
 def ltrim(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Keep only the elements between two positions, both included."""
+    """Keep only the elements between two indexes, both included."""
     start, stop = take_integer(argv[2]), take_integer(argv[3])
     tree = find(space, argv[1])
     if tree is None:
@@ -384,13 +385,14 @@ def ltrim(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _keep(space: Keyspace, key: bytes, tree: Tree, start: int, count: int) -> None:
-    """Remove all but `count` elements from `start` on."""
+    """Keep the `count` elements from index `start` on, and remove all others."""
     size = len(tree)
     space.spend(len(key))
     if not count:
         space.drop(key)
     elif size - count > count and (kept := _few(tree, start, count)):
-        # Most of the list is removed: drop it in constant time and write the rest again.
+        # Most of the list is removed: drop the whole list in constant time, and insert the kept elements
+        # again.
         tree = Tree(space, space.renew(key, LIST))
         for element in kept:
             tree.insert(len(tree), element)
@@ -402,7 +404,7 @@ def _keep(space: Keyspace, key: bytes, tree: Tree, start: int, count: int) -> No
 
 
 def _few(tree: Tree, start: int, count: int) -> list[bytes]:
-    """Return a range of elements, or an empty list if it is too large for one command to rewrite."""
+    """Return a range of elements, or an empty list if the range is too large for one command to rewrite."""
     try:
         return tree.value_range(start, count) if count <= ITEMS_MAX else []
     except CommandFailed:
@@ -413,7 +415,7 @@ def _few(tree: Tree, start: int, count: int) -> list[bytes]:
 
 
 def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int) -> list[int]:
-    """Return the positions of up to `most` matches among the first or last `passed` elements."""
+    """Return up to `most` indexes of `element` among a list's first (`backwards`: last) `passed` elements."""
     found: list[int] = []
     size = len(tree)
     passed = min(passed, size)
@@ -436,7 +438,7 @@ def _check_passed(count: int, command: bytes, instead: bytes) -> None:
 
 @_list.command("LREM", 4, "1.0.0", "write", "1:RW delete", "key count element")
 def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Remove count matches of an element (negative: from the end; 0: all), and return how many."""
+    """Remove `count` occurrences of an element (from the end if negative, all if 0), and return how many."""
     count = take_negatable(argv[2])
     tree = find(space, argv[1])
     if tree is None:
@@ -484,7 +486,7 @@ def linsert(space: Keyspace, argv: list[bytes]) -> Reply:
     "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
 )
 def lpos(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the position of one or more matches of an element."""
+    """Return the indexes of one or more occurrences of an element."""
     rank, count, passed = 1, -1, 0
     for option, values in each_option(argv[3:], {b"RANK": 1, b"COUNT": 1, b"MAXLEN": 1}):
         if option == b"RANK":

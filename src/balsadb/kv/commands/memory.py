@@ -1,4 +1,4 @@
-"""MEMORY USAGE. The server answers the subcommands about the node's own memory."""
+"""MEMORY USAGE. The subcommands about a node's own memory, STATS and DOCTOR, are answered in `server`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _server = Family("server")
 _RECORD_BYTES: Final = 64
 """The approximate overhead of a key, beyond its name and value."""
 _LEGACY_PAGE_BYTES: Final = 4_096
-"""What members before `features.ROBUST` count for each page."""
+"""The size that MEMORY USAGE assumes for each B+-tree page below feature level `features.ROBUST`."""
 MEMORY: Final = (
     sub("DOCTOR", 2, "", "Say what takes more of the node's memory than it should", level=UNSHARED),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
@@ -55,7 +55,7 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
         lines = [b"MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
         for subcommand in MEMORY:
             if subcommand.name in OF_NODE:
-                continue  # a session may store this reply, so it must match that of older members
+                continue  # a session may store the HELP reply, so it must list only what older versions list
             lines += [subcommand.name, b"    %b." % subcommand.summary]
         return [Status(line) for line in lines]
     if name != b"USAGE":

@@ -9,13 +9,13 @@ from balsadb.kv.store.records import Record
 
 
 def notify_expiry(space: Keyspace, key: bytes, deadline: int, existed: bool = True) -> None:
-    """Publish that a key got an expiry time, or that it was deleted because that time has passed."""
+    """Publish `expire` for a key that got an expiry time, or `del` if that time has already passed."""
     if space.events:
         space.notify(events.GENERIC, b"del" if existed and space.is_due(deadline) else b"expire", key)
 
 
 def notify_stored(space: Keyspace, kind: int, event: bytes, key: bytes, existed: bool, count: int) -> None:
-    """Publish that a result of `count` items has replaced a key; an empty result deletes it."""
+    """Publish `event` for a key that now holds `count` items, or `del` if an empty result deleted it."""
     if count:
         space.notify(kind, event, key, not existed)
     elif existed:
@@ -25,7 +25,7 @@ def notify_stored(space: Keyspace, kind: int, event: bytes, key: bytes, existed:
 def update_string(
     space: Keyspace, key: bytes, value: bytes, former: Record | None, event: bytes
 ) -> ErrorReply | None:
-    """Do what `Keyspace.update` does, and publish `event` if it succeeds."""
+    """Set a string and keep its TTL (`Keyspace.update`); on success, publish the keyspace event `event`."""
     refusal = space.update(key, value, former)
     if refusal is None and space.events:
         space.notify(events.STRING, event, key, former is None)

@@ -1,4 +1,4 @@
-"""The inputs of a union, intersection or difference, without holding all in memory at once (rule S5)."""
+"""The input sets of a union, intersection or difference, read with bounded memory (rule S5)."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.btree import Tree
 
 HELD_BYTES_MAX: Final = 256 * 1024
-"""The most bytes of root pages that a command holds. Others are looked up at each use; no reply depends on
-it."""
+"""Limit on the total size of the input sets' root records that a command keeps referenced. Further inputs are
+looked up again at each use. No reply depends on this limit."""
 
 
 class Operand:
@@ -28,7 +28,8 @@ class Operand:
         self._held = Tree(space, collection) if holds else None
 
     def tree(self) -> Tree:
-        """Return the tree of members. The caller must not keep it, or the memory bound is lost."""
+        """Return the B+-tree of members. The caller must not keep it, or memory could exceed
+        `HELD_BYTES_MAX`."""
         if self._held is not None:
             return self._held
         collection = self._space.records.value(self._name)

@@ -15,7 +15,8 @@ def each_option(
     """Yield each option's name in upper case with its values. `counts` says how many values each one takes.
 
     An unknown option, or one that lacks values, raises CommandFailed with a syntax error or `error(option)`.
-    That happens only when the caller gets to it, so the leftmost error wins, as in Redis.
+    The error is raised only when the iteration reaches that option, so the leftmost error is reported, as in
+    Redis.
     """
     at = 0
     while at < len(words):

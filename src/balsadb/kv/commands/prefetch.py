@@ -1,6 +1,7 @@
 """What a command declares about its reads, so that `kv.apply.prefetch` can cache them before it runs.
 
-A declaration only saves time: a record or page that it misses is read from disk when the command runs.
+A declaration only saves time: a record or page that is not prefetched is read from disk when the command
+runs.
 """
 
 from __future__ import annotations
@@ -18,16 +19,16 @@ from balsadb.kv.types.hashes import has_deadlines
 
 
 class Need(IntEnum):
-    """How much of a record is needed. If two commands need it, the greater need wins."""
+    """How much of a record to prefetch. If two commands need the same record, the higher value applies."""
 
     HEADER = 0
     UNKNOWN = 1
-    """For a script's key: the value is loaded if the prefetch budget allows, otherwise only the header."""
+    """For a script's key: prefetch the value if the prefetch byte limit allows, otherwise the header."""
     VALUE = 2
 
 
 class Prefetch:
-    """The default: the values of all keys, and the pages that a dry run of the command misses.
+    """The default prefetch strategy: the values of all keys, and the uncached pages that a dry run reaches.
 
     A dry run takes several times as long as the command, so the most common commands use a subclass.
     """
@@ -37,40 +38,40 @@ class Prefetch:
         return False
 
     def need(self, argv: list[bytes]) -> Need:
-        """Return how much of its keys' records the command reads."""
+        """Return whether the command needs the values of its keys or only their headers."""
         return Need.VALUE
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Return the next uncached pages that the command needs of its one key; None asks for a dry run."""
+        """Return the next uncached pages that a single-key command needs; None to find them by a dry run."""
         return None
 
 
 class Headers(Prefetch):
-    """For commands that read only the headers of their keys (`kv.store.headers`)."""
+    """Prefetching for commands that need a key's type, length or expiry time, but not its value."""
 
     def need(self, argv: list[bytes]) -> Need:
-        """Ask for the headers."""
+        """Prefetch only the headers: the records without long values (`kv.store.headers`)."""
         return Need.HEADER
 
 
 class Overwrite(Headers):
-    """For commands that replace their keys with strings, whatever they held."""
+    """Prefetching for commands that replace their keys with strings, whatever the keys held."""
 
     def is_blind(self, argv: list[bytes]) -> bool:
-        """Ask for nothing, where the keyspace allows blind writes."""
+        """Return True, so that nothing is prefetched in a database where SET need not read the old value."""
         return True
 
 
 class ScriptKeys(Prefetch):
-    """For commands that run a script, whose use of its keys is unknown."""
+    """Prefetching for commands that run a script, which may use its keys in any way."""
 
     def need(self, argv: list[bytes]) -> Need:
-        """Ask for the values as far as the budget allows."""
+        """Prefetch the values, as far as the byte limit for prefetching allows."""
         return Need.UNKNOWN
 
 
 class Items(Prefetch):
-    """For commands that name fields or members in `argv[2::step]`."""
+    """Prefetching for commands that name hash fields or set members in `argv[2::step]`."""
 
     def __init__(self, kind: int, step: int = 1, removes: bool = False) -> None:
         self._kind = kind
@@ -78,7 +79,7 @@ class Items(Prefetch):
         self._removes = removes
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Follow the path to each item."""
+        """Return the first uncached page on the B+-tree path to each field or member; None for a dry run."""
         if collection.kind != self._kind or has_deadlines(collection):
             return None
         tree = Tree(space, collection)
@@ -88,18 +89,22 @@ class Items(Prefetch):
             if isinstance(leaf, bytes):
                 found.append(leaf)
             elif self._removes and leaf.count < len(argv):
-                return None  # removing an emptied leaf may read its neighbours
+                # The command may empty this leaf, and freeing it may read a neighbor, so do a dry run.
+                return None
         return found
 
 
 class Members(Prefetch):
-    """For commands that need members in both trees of a sorted set. With `scored`, a score precedes each."""
+    """Prefetching for commands that look up sorted set members both by name and by score.
+
+    With `scored`, each member in the arguments is preceded by its new score, as in ZADD.
+    """
 
     def __init__(self, scored: bool = False) -> None:
         self._step = 2 if scored else 1
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Follow the path to each member, and then those to its old and new score."""
+        """Return the first uncached page on the paths to each member and its scores; None for a dry run."""
         if collection.kind != SORTED_SET:
             return None
         members, ranks = Tree(space, collection, 0), Tree(space, collection, 1)
@@ -127,14 +132,17 @@ class Members(Prefetch):
 
 
 class ListEnd(Prefetch):
-    """For commands that push or pop at one end of a list."""
+    """Prefetching for commands that push or pop at one end of a list."""
 
     def __init__(self, left: bool, pops: bool = False) -> None:
         self._left = left
         self._pops = pops
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Follow the path to the end. A pop that has a count or empties the leaf needs a dry run."""
+        """Return the first uncached page on the path to the list's end.
+
+        None asks for a dry run, which a pop needs if it has a count or empties the leaf.
+        """
         if collection.kind != LIST:
             return None
         tree = Tree(space, collection)
@@ -145,7 +153,10 @@ class ListEnd(Prefetch):
 
 
 class Positions(Prefetch):
-    """For commands that read the positions from `argv[2]` to `argv[-1]`, when `argv` has a given length."""
+    """Prefetching for commands that read the index range from `argv[2]` to `argv[-1]`, such as LRANGE.
+
+    A call that does not have exactly `length` arguments gets a dry run instead.
+    """
 
     def __init__(self, kind: int, length: int, tree: int = 0) -> None:
         self._kind = kind
@@ -153,7 +164,7 @@ class Positions(Prefetch):
         self._tree = tree
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Walk the leaves of the range up to the first uncached page."""
+        """Return the first uncached page of the index range; None for a dry run."""
         if collection.kind != self._kind or len(argv) != self._length:
             return None
         first, last = integer(argv[2]), integer(argv[-1])

@@ -1,4 +1,4 @@
-"""PUBLISH and SPUBLISH, which go through the log, and the commands of subscribers."""
+"""PUBLISH and SPUBLISH, which go through the log, and the declarations of SUBSCRIBE and related commands."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """RAFT, the operator's command, and the internal commands that implement RAFT DIGEST (rule S8).
 
-A digest goes through the log, so that all replicas compute it over the same state. The frontend turns `RAFT
-DIGEST` into the write `RAFT.DIGEST`, and `RAFT DIGEST <index>` into the read `RAFT.DIGESTAT <index>`.
+A digest is a hash of all replicated state. The request for one goes through the log, so that all replicas
+hash the same state. The receiving node turns `RAFT DIGEST` into the write `RAFT.DIGEST`, and `RAFT DIGEST
+<index>` into the read `RAFT.DIGESTAT <index>`.
 """
 
 from __future__ import annotations
@@ -82,7 +83,10 @@ SAY_AHEAD: Final = b"RAFT.AHEAD"
 
 
 def say_ahead(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RAFT.AHEAD ms: record how far log time is ahead of real time (rule S6). Only the leader proposes it."""
+    """Run `RAFT.AHEAD ms`, which records how far log time is ahead of wall-clock time (rule S6).
+
+    Only the leader proposes it.
+    """
     space.ahead_ms = integer(argv[1]) or 0
     return OK
 

@@ -18,7 +18,7 @@ _TOO_MANY: Final = ErrorReply(b"ERR no more than %d elements are drawn at a time
 
 
 def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
-    """Parse `[count [option]]`: the count, None if absent, and whether the option is given."""
+    """Parse `[count [option]]`; return the count (None if absent), and whether the option is given."""
     if len(argv) == 2:
         return None, False
     count = take_negatable(argv[2])

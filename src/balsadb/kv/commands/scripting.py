@@ -1,7 +1,7 @@
 """EVAL, EVALSHA, FCALL and SCRIPT.
 
-A script runs on every node, on an overlay of the store, so it is atomic. A script that ends with an error
-changes nothing, unlike in Redis, which keeps the changes made before the error.
+A script runs on every node, and its writes are buffered until it ends, so it is atomic. A script that ends
+with an error changes nothing, unlike in Redis, which keeps the changes made before the error.
 """
 
 from __future__ import annotations
@@ -58,8 +58,8 @@ NOT_BUSY: Final = ErrorReply(b"NOTBUSY No scripts in execution right now.")
 _NO_DEBUGGER: Final = ErrorReply(b"ERR scripts can't be debugged here; use redis-cli --ldb with a Redis")
 _FORMS: Final = Forms(Status, ErrorReply, NullArray, MapReply, SetReply, Pairs, Verbatim)
 _NOTICE: Final = 2
-"""redis.log drops lines below this level, as Redis does with its default `loglevel`."""
-_OK: Final = OK  # an imported name is looked up each time, compiled or not
+"""`redis.log` drops lines below this log level, as Redis does with its default `loglevel`."""
+_OK: Final = OK  # module-level aliases: mypyc looks up an imported name on every use
 _NOT_IN_SCRIPT: Final = NOT_IN_SCRIPT
 _collects: Final = gc.isenabled
 _stop_collecting: Final = gc.disable
@@ -67,19 +67,20 @@ _start_collecting: Final = gc.enable
 
 READS: Final = 1
 WRITES: Final = 2
-"""Values of `Keyspace.scripting`."""
+"""Values of `Keyspace.scripting`: `READS` while a read-only script runs, `WRITES` while any other does."""
 DIRECT: Final[dict[bytes, Command]] = {}
-"""The commands that a writing script may run without checks, by name; filled by `kv.apply.execution`."""
+"""The commands whose handlers a script that may write can call directly, without the checks of `run_inside`.
+Keyed by name, and filled by `kv.apply.execution`."""
 _TYPES: Final = TYPES
 _ROBUST: Final = ROBUST
 
 
 class _Exhausted(Exception):
-    """The script writes more than the byte budget of a log entry."""
+    """Raised when a script's writes exceed the write budget of a whole log entry."""
 
 
 class _Commands(Host):
-    """Runs the commands of one script, in its transaction."""
+    """Runs the `redis.call` commands of one script, inside the transaction that buffers its writes."""
 
     def __init__(self, space: Keyspace, inner: Keyspace, known: dict[bytes, Command]) -> None:
         self._known = known
@@ -87,7 +88,8 @@ class _Commands(Host):
         self._inner = inner
         is_watched = inner.caller is not None or inner.observed.tracking
         self._is_direct = inner.scripting == WRITES and inner.level >= _TYPES and not is_watched
-        """True when a command in `DIRECT` needs nothing but its handler."""
+        """True if commands in `DIRECT` can skip all checks: the script may write, and neither ACL permissions
+        nor client tracking apply."""
 
     def forms(self) -> Forms:
         return _FORMS
@@ -112,8 +114,10 @@ class _Commands(Host):
         return 0 if isinstance(reply, PublishCount) else reply
 
     def _find(self, name: bytes) -> Command | None:
-        """Look up a command. The cache is keyed by the script's own string objects, which compare by
-        identity."""
+        """Look up a command in `DIRECT`, through a per-script cache.
+
+        The cache is keyed by the script's own string objects, so a hit needs only an identity comparison.
+        """
         command = self._known.get(name)
         if command is None and (command := DIRECT.get(name)) is not None:
             self._known[name] = command
@@ -143,16 +147,18 @@ class _Commands(Host):
 
 
 _TRANSACTION_STEPS: Final = 4 * STEPS_MAX
-"""The step limit for all scripts of a transaction together, since nothing else can run between them."""
+"""Limit on the Lua steps of all scripts in one transaction, since nothing else can run between them."""
 _GARBAGE_STEPS: Final = 4_000
-"""A script with more steps may leave over 64 KB of cyclic garbage; the GC would wait for 2,000 objects."""
+"""After a script with more steps than this, the garbage collector is run at once. Such a script may leave
+over 64 KB of cyclic garbage, and Python would collect only after 2,000 new objects."""
 
 
 def run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) -> Reply:
     """Run a script or function, given the arguments of EVAL or FCALL.
 
     Lua tables with reference cycles become garbage when the script ends, and only the garbage collector frees
-    them. It is paused meanwhile, or it would promote them to an old generation that it never scans again.
+    them. The collector is paused while the script runs, or it would promote those tables to an old
+    generation, which is never collected.
     """
     collects = _collects()
     _stop_collecting()
@@ -184,16 +190,16 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 
 
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
-    """Run a program with `number` keys in the open transaction `inner`, and commit unless it fails."""
+    """Run a script with `number` keys in the open transaction `inner`, and commit unless the script fails."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
     steps = min(STEPS_MAX, _TRANSACTION_STEPS - space.steps)
     try:
         reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
     except ScriptError as error:
-        space.spent += inner.spent  # discarded work is charged too
+        space.spent += inner.spent  # a failed script's discarded writes still count towards the write budget
         return ErrorReply(error.text)
     except _Exhausted:
-        space.spent = CHANGE_BYTES_MAX + 1  # discarded work is charged too
+        space.spent = CHANGE_BYTES_MAX + 1  # the discarded script still uses up the entry's write budget
         return SCRIPT_TOO_LARGE
     finally:
         if space.in_transaction:
@@ -219,7 +225,7 @@ def _time(space: Keyspace, _: list[bytes]) -> Reply:
 
 
 IN_SCRIPTS: Final = {b"PING": _ping, b"ECHO": _echo, b"TIME": _time}
-"""Handlers for commands that the server answers locally, for when a script calls them."""
+"""Handlers of PING, ECHO and TIME for scripts. Outside scripts the server answers these commands itself."""
 
 
 def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
@@ -245,7 +251,7 @@ def _fcall(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 _LONG_STEPS: Final = 250_000
-"""A script with more steps, about 50 ms, counts as slow."""
+"""A script that runs more Lua steps than this, which take about 50 ms, counts as slow."""
 
 
 def takes_long(space: Keyspace, command: Command, argv: list[bytes]) -> bool:
@@ -305,9 +311,9 @@ for _name, _handler, _first, _since, _what in (
 
 
 def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
-    """Return a subcommand of SCRIPT or FUNCTION, or raise CommandFailed inside a script, as Redis does.
+    """Return `subcommand`, or raise CommandFailed if a script called SCRIPT or FUNCTION, as Redis does.
 
-    Compiling a script can take seconds, which the step cost of a command does not cover.
+    Compiling a script can take seconds, and the calling script's step limit would not account for that time.
     """
     if space.scripting and space.level >= _ROBUST and subcommand != b"HELP":
         raise CommandFailed(NOT_IN_SCRIPT)
@@ -315,7 +321,7 @@ def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
 
 
 def script(space: Keyspace, argv: list[bytes]) -> Reply:
-    """SCRIPT LOAD script | EXISTS sha1 [sha1 ...] | FLUSH [ASYNC | SYNC] | KILL | DEBUG mode | HELP."""
+    """Run `SCRIPT LOAD script | EXISTS sha1 [sha1 ...] | FLUSH [ASYNC | SYNC] | KILL | DEBUG mode | HELP`."""
     match outside_of_scripts(space, subcommand_of(argv, SCRIPT)):
         case b"LOAD":
             try:

@@ -1,4 +1,4 @@
-"""SENTINEL: how clients of Redis Sentinel find a node, answered by the node that gets it."""
+"""SENTINEL, with which clients of Redis Sentinel find a node. The receiving node answers it itself."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands about the server, answered by the node that gets them."""
+"""Commands about the server, such as INFO and CONFIG. The receiving node answers them itself."""
 
 from __future__ import annotations
 

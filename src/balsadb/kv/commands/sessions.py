@@ -34,12 +34,15 @@ from balsadb.kv.state.sessions import Session
 _sessions = Family("sessions", level=PLAIN)
 
 LAST: Final = b"!"
-"""A suffix of `ack` that marks the final attempt of a blocking command, after its timeout. Its reply is
-stored, so that an earlier attempt still in flight can't pop an element for a client that is gone."""
+"""A suffix of ONCE's `ack` argument that marks the final attempt of a blocking command, after its timeout.
+
+The session stores that attempt's reply, so that an earlier attempt still in flight can't pop an element for a
+client that has stopped waiting.
+"""
 
 
 class Attempt:
-    """One delivery of a command that must run exactly once."""
+    """One attempt (the first try or a retry) of a command that must run exactly once."""
 
     __slots__ = ("_is_last", "_note", "_sequence", "_session")
 
@@ -50,9 +53,10 @@ class Attempt:
         self._note = note
 
     def begin(self, space: Keyspace, header: list[bytes]) -> Reply:
-        """Look up the sequence number. Unless the attempt is then `admitted`, the result is its reply.
+        """Check the attempt against its session. If `admitted` is then False, the result is the reply to
+        send.
 
-        `header` starts with ONCE, id, sequence and ack.
+        `header` starts with ONCE, the session id, the sequence number and the acknowledged sequence number.
         """
         self._is_last = header[3].endswith(LAST)
         sequence, ack = integer(header[2]), integer(header[3].removesuffix(LAST))
@@ -68,14 +72,14 @@ class Attempt:
 
     @property
     def admitted(self) -> bool:
-        """Tell whether the command is to run now."""
+        """Tell whether the command must run now, rather than be rejected or get a stored reply."""
         return self._session is not None
 
     def end(self, space: Keyspace, reply: Reply) -> Reply:
         """Store the reply in the session, and return it.
 
-        A command that exceeded the entry's budget or that blocks has not run, so its sequence number stays
-        free for a retry.
+        A command that exceeded the entry's write budget or that blocks has not run, so its sequence number
+        stays free for a retry.
         """
         assert self._session is not None
         if self._is_last and isinstance(reply, Blocked):
@@ -92,21 +96,22 @@ def once(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a command exactly once in a session, however often it is sent."""
     command = unwrap_once(argv)
     if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
-        return EXEC_WITHOUT_MULTI  # after a MULTI the frontend would have sent ONCE_EXEC instead
+        # A ONCE around an EXEC that ends a MULTI is logged as ONCE.EXEC, so this EXEC has no MULTI.
+        return EXEC_WITHOUT_MULTI
     attempt = Attempt(space.sessions.newest.note(space.position))
     reply = attempt.begin(space, argv)
     return attempt.end(space, space.inside(space, command, NOT_ONCE)) if attempt.admitted else reply
 
 
 def last_attempt(argv: list[bytes]) -> list[bytes] | None:
-    """Return the final attempt of a blocked ONCE that has timed out; None if the command is not a ONCE."""
+    """Return a blocked ONCE marked as its final attempt, for its timeout; None for other commands."""
     if not is_once(argv[0]):
         return None
     return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *unwrap_once(argv)]
 
 
 def session(space: Keyspace, argv: list[bytes]) -> Reply:
-    """SESSION OPEN nonce ttl-ms | KEEPALIVE id | CLOSE id | INFO id | HELP."""
+    """Run `SESSION OPEN nonce ttl-ms | KEEPALIVE id | CLOSE id | INFO id | HELP`."""
     name = argv[1].upper() if len(argv[1]) <= NAME_BYTES_MAX else b""
     found = _SUBCOMMANDS.get(name)
     if found is None:

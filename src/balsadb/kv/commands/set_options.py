@@ -26,31 +26,31 @@ class Options:
     """The parsed options of SET or GETEX."""
 
     absent: bool = False
-    """NX."""
+    """True with NX: set the key only if it does not exist."""
     present: bool = False
-    """XX."""
+    """True with XX: set the key only if it exists."""
     old: bool = False
-    """GET."""
+    """True with GET: return the old value."""
     keep: bool = False
-    """KEEPTTL."""
+    """True with KEEPTTL: keep the key's expiry time."""
     persist: bool = False
-    """PERSIST."""
+    """True with PERSIST: remove the key's expiry time."""
     equal: bytes | None = None
-    """IFEQ: the value that the key must have."""
+    """The argument of IFEQ: the value that the key must have. None without IFEQ."""
     unit_ms: int = 0
     relative: bool = False
     time: bytes | None = None
     """The unparsed argument of EX, PX, EXAT or PXAT."""
 
     def deadline(self, space: Keyspace, command: bytes) -> int | ErrorReply:
-        """Return the expiry time in log time; 0 means none."""
+        """Return the expiry time that the options set, in log time; 0 if they set none."""
         if self.time is None:
             return 0
         return positive_deadline(space, self.time, self.unit_ms, self.relative, command)
 
 
 def parse_options(words: list[bytes], *, setting: bool) -> Options | ErrorReply:
-    """Parse the options of SET, or of GETEX. If one is repeated, the last wins."""
+    """Parse the options of SET if `setting`, or else of GETEX. Of a repeated option, the last wins."""
     options = Options()
     expiring = b""
     position = 0

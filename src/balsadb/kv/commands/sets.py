@@ -129,7 +129,8 @@ def smove(space: Keyspace, argv: list[bytes]) -> Reply:
         Tree(space, collection).pop(member)
         space.notify(events.SET, b"srem", source)
         space.settle(source, collection)
-        if target is None or target.get(member) is ABSENT:  # an unchanged destination must not trigger WATCH
+        # Leave the destination untouched if it has the member, or WATCH would see a change.
+        if target is None or target.get(member) is ABSENT:
             Tree(space, space.own(destination, SET)).add(member)
             space.notify(events.SET, b"sadd", destination, target is None)
     return 1
@@ -198,7 +199,8 @@ def sscan(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 _PASSED_BEYOND: Final = 64
-"""When a LIMIT ends an intersection early, a script is charged for this many members past the last match."""
+"""When LIMIT ends an intersection early, this many members past the last match still count towards a script's
+step limit."""
 
 
 def _present(space: Keyspace, keys: list[bytes]) -> list[Operand]:
@@ -206,7 +208,7 @@ def _present(space: Keyspace, keys: list[bytes]) -> list[Operand]:
 
 
 def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> list[bytes]:
-    """Return up to `most` members that all sets have."""
+    """Return up to `most` members of the intersection of sets."""
     present = _present(space, keys)
     if len(present) < len(keys):
         return []
@@ -227,7 +229,9 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         found += members
         size += sum(len(member) for member in members)
         check_reply(size)
-        if len(found) >= most:  # a script's cost must not depend on where the leaf ends
+        # Count only up to the last match, since a script's step count must not depend on where a B+-tree leaf
+        # ends.
+        if len(found) >= most:
             needed = chunk[: chunk.index(found[most - 1]) + 1]
             passed += sum(looks_at(len(member)) for member in needed) + min(smallest.count, _PASSED_BEYOND)
             space.tree_looked = before + min(passed * len(present), LOOKUPS_MAX)
@@ -259,7 +263,7 @@ def _diff(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
 
 
 def without(members: list[bytes], others: list[Operand | None], command: bytes) -> list[bytes]:
-    """Return the members that none of the others has."""
+    """Return those of `members` that are in none of the sets `others`."""
     lookups = 0
     for other in others:
         if other is not None:
@@ -272,19 +276,19 @@ def without(members: list[bytes], others: list[Operand | None], command: bytes) 
 
 @_set.command("SINTER", -2, "1.0.0", "readonly", "1..-1:RO access", "key [key ...]", tips=_UNSORTED)
 def sinter(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the members that all sets have."""
+    """Return the intersection of sets."""
     return _members(_inter(space, argv[1:], 2**62, b"SINTER"))
 
 
 @_set.command("SUNION", -2, "1.0.0", "readonly", "1..-1:RO access", "key [key ...]", tips=_UNSORTED)
 def sunion(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the members that any of the sets has."""
+    """Return the union of sets."""
     return _members(_union(space, argv[1:], b"SUNION"))
 
 
 @_set.command("SDIFF", -2, "1.0.0", "readonly", "1..-1:RO access", "key [key ...]", tips=_UNSORTED)
 def sdiff(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the members of the first set that none of the others has."""
+    """Return the members of the first set that are in none of the other sets."""
     return _members(_diff(space, argv[1:], b"SDIFF"))
 
 
@@ -292,7 +296,7 @@ def sdiff(space: Keyspace, argv: list[bytes]) -> Reply:
     "SINTERCARD", -3, "7.0.0", "readonly movablekeys", "1#:RO access", "numkeys key [key ...] [LIMIT limit]"
 )
 def sintercard(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how many members all sets have, counting up to a limit."""
+    """Return the size of the intersection of sets, counting up to an optional limit."""
     keys = take_keys(argv)
     limit = take_limit(argv, 2 + len(keys))
     return len(_inter(space, keys, limit or 2**62, b"SINTERCARD"))
@@ -309,7 +313,7 @@ def take_keys(argv: list[bytes]) -> list[bytes]:
 
 
 def take_limit(argv: list[bytes], start: int) -> int:
-    """Parse the LIMIT of SINTERCARD or ZINTERCARD from `start` on; 0 means none."""
+    """Parse the LIMIT option of SINTERCARD or ZINTERCARD from `argv[start]` on; 0 means no limit."""
     limit = 0
     for _, values in each_option(argv[start:], {b"LIMIT": 1}):
         limit = take_count(values[0], _NEGATIVE_LIMIT)
@@ -317,7 +321,7 @@ def take_limit(argv: list[bytes], start: int) -> int:
 
 
 def store(space: Keyspace, key: bytes, members: list[bytes], event: bytes) -> int:
-    """Replace a key with a set of distinct members, or delete it if there are none; return how many."""
+    """Replace a key with a set of distinct members, or delete it if there are none; return their number."""
     space.spend(len(key) + sum(map(len, members)))
     existed = space.drop(key)
     if members:
@@ -333,7 +337,7 @@ _STORED: Final = "1:RW update; 2..-1:RO access"
 
 @_set.command("SINTERSTORE", -3, "1.0.0", "write denyoom", _STORED, "destination key [key ...]")
 def sinterstore(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store the members that all sets have, and return how many they are."""
+    """Store the intersection of sets, and return its size."""
     return store(space, argv[1], _inter(space, argv[2:], 2**62, b"SINTERSTORE"), b"sinterstore")
 
 
@@ -341,7 +345,7 @@ def sinterstore(space: Keyspace, argv: list[bytes]) -> Reply:
     "SUNIONSTORE", -3, "1.0.0", "write denyoom", _STORED.replace("RW", "OW"), "destination key [key ...]"
 )
 def sunionstore(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store the members that any of the sets has, and return how many they are."""
+    """Store the union of sets, and return its size."""
     return store(space, argv[1], _union(space, argv[2:], b"SUNIONSTORE"), b"sunionstore")
 
 
@@ -349,7 +353,7 @@ def sunionstore(space: Keyspace, argv: list[bytes]) -> Reply:
     "SDIFFSTORE", -3, "1.0.0", "write denyoom", _STORED.replace("RW", "OW"), "destination key [key ...]"
 )
 def sdiffstore(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store the members of the first set that none of the others has, and return how many they are."""
+    """Store the members of the first set that are in none of the other sets, and return their number."""
     return store(space, argv[1], _diff(space, argv[2:], b"SDIFFSTORE"), b"sdiffstore")
 
 

@@ -63,7 +63,7 @@ def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
 
 
 def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
-    """Resolve every pattern for every element."""
+    """Resolve every BY or GET pattern for every element."""
     check_lookups(len(elements) * len(patterns), b"SORT")
     found: list[bytes | None] = []
     size = 0
@@ -80,7 +80,7 @@ class _Order:
 
     def __init__(self, space: Keyspace, words: list[bytes], may_store: bool) -> None:
         self.by: bytes | None = None
-        """The BY pattern, which names the sort keys. One without `*` disables sorting."""
+        """The BY pattern, which names the keys to sort by. A pattern without `*` disables sorting."""
         self.gets: list[bytes] = []
         self.target: bytes | None = None
         """The destination key of STORE."""
@@ -105,7 +105,7 @@ class _Order:
                     self.target = values[0]
 
     def bring(self, space: Keyspace, elements: list[bytes]) -> list[bytes]:
-        """Return the elements sorted."""
+        """Return the elements in the order that the options ask for."""
         if self.by is not None and b"*" not in self.by:
             return elements[::-1] if self.backwards else elements
         weights = _look_all_up(space, [b"#" if self.by is None else self.by], elements)
@@ -116,7 +116,8 @@ class _Order:
     def _texts(self, weights: list[bytes | None]) -> list[_Key]:
         """Return the sort keys for ALPHA: missing values come first, and ties keep their order.
 
-        Without STORE, strings are compared only up to a NUL, because Redis uses the C library for that.
+        Without STORE, strings are compared only up to the first NUL byte, because Redis then compares them as
+        C strings.
         """
         if self.target is None:
             weights = [None if weight is None else weight.partition(b"\0")[0] for weight in weights]
@@ -138,7 +139,7 @@ def _number(text: bytes) -> float:
     """Parse a number as strtod does: skip leading whitespace and stop at a NUL. An empty string is 0."""
     text = text.partition(b"\0")[0]
     number = parse_score(text.lstrip()) if text else 0.0
-    # An overflow, as opposed to a literal `inf`.
+    # Reject a number that overflows to infinity, but accept a literal `inf`.
     if number is None or (math.isinf(number) and b"n" not in text.lower()):
         raise CommandFailed(_NO_NUMBER)
     return number
@@ -164,7 +165,7 @@ def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _store(space: Keyspace, key: bytes, elements: list[bytes]) -> int:
-    """Replace a key with a list, or delete it if there are no elements; return how many."""
+    """Replace a key with a list, or delete the key if there are no elements; return their number."""
     space.spend(len(key) + sum(len(element) for element in elements))
     existed = space.drop(key)
     if elements:

@@ -28,7 +28,7 @@ _Scored = list[tuple[bytes, float]]
 
 def _add(one: float, other: float) -> float:
     total = one + other
-    return 0.0 if math.isnan(total) else total  # infinities of both signs
+    return 0.0 if math.isnan(total) else total  # +inf plus -inf is NaN, which counts as 0
 
 
 _Aggregate: TypeAlias = Callable[[float, float], float]
@@ -42,7 +42,7 @@ class _Input:
 
     def __init__(self, operand: Operand | None) -> None:
         self.operand = operand
-        """None if the key does not exist."""
+        """The input set or sorted set; None if its key does not exist."""
         self.scored = operand is not None and operand.kind == SORTED_SET
         self.weight = 1.0
 
@@ -50,14 +50,14 @@ class _Input:
         return 0 if self.operand is None else self.operand.count
 
     def score(self, member: bytes) -> float | None:
-        """Return the weighted score of a member, or None."""
+        """Return the weighted score of a member; None if the member is not in this input."""
         if self.operand is None or (found := self.operand.tree().get(member)) is ABSENT:
             return None
         return self._weigh(found if self.scored else 1.0)
 
     def _weigh(self, score: float) -> float:
         weighted = score * self.weight
-        return 0.0 if math.isnan(weighted) else weighted  # 0 times infinity
+        return 0.0 if math.isnan(weighted) else weighted  # 0 times infinity is NaN, which counts as 0
 
     def scored_members(self) -> _Scored:
         """Return all members with their weighted scores."""
@@ -113,7 +113,7 @@ _HOW: Final = {b"ZUNION": _union, b"ZINTER": _inter, b"ZDIFF": _diff}
 
 
 def _take_keys(argv: list[bytes], at: int, name: bytes) -> list[bytes]:
-    """Parse `numkeys key [key ...]`, starting at `at`."""
+    """Parse `numkeys key [key ...]`, starting at `argv[at]`."""
     number = take_integer(argv[at])
     if number < 1:
         raise CommandFailed(ErrorReply(b"ERR at least 1 input key is needed for '%b' command" % name))
@@ -125,7 +125,10 @@ def _take_keys(argv: list[bytes], at: int, name: bytes) -> list[bytes]:
 def _combine(
     command: bytes, space: Keyspace, argv: list[bytes], at: int, storing: bool
 ) -> tuple[_Scored, bool]:
-    """Run the operation whose `numkeys` is at `at`; return the members by score, and WITHSCORES."""
+    """Run ZUNION, ZINTER or ZDIFF, whose `numkeys` is `argv[at]`.
+
+    Return the (member, score) pairs sorted by score, and whether WITHSCORES was given.
+    """
     name = command.lower() + (b"store" if storing else b"")
     keys = _take_keys(argv, at, name)
     number, words = len(keys), argv[at + 1 + len(keys) :]
@@ -190,7 +193,7 @@ for _command, _since, _what in (
     "ZINTERCARD", -3, "7.0.0", "readonly movablekeys", "1#:RO access", "numkeys key [key ...] [LIMIT limit]"
 )
 def zintercard(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how many members all sorted sets have, counting up to a limit."""
+    """Return the size of the intersection of sorted sets, counting up to an optional limit."""
     inputs = _inputs(space, _take_keys(argv, 1, b"zintercard"))
     limit = take_limit(argv, 2 + len(inputs))
     check_items(min(map(len, inputs)), b"ZINTERCARD", b"smaller sets")

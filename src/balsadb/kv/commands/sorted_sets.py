@@ -87,7 +87,7 @@ def _take_pairs(words: list[bytes]) -> list[tuple[float, bytes]]:
 
 def _set_scores(space: Keyspace, argv: list[bytes], pairs: list[tuple[float, bytes]]) -> int:
     """Run a ZADD that has no options."""
-    new = space.collection(argv[1], SORTED_SET) is None  # raises WRONGTYPE before the budget is charged
+    new = space.collection(argv[1], SORTED_SET) is None  # raises WRONGTYPE before the write budget is charged
     space.spend(sum(len(word) for word in argv))
     ranking, _ = own(space, argv[1])
     added, changed = 0, False
@@ -149,7 +149,7 @@ def _add(space: Keyspace, argv: list[bytes], at: int, options: set[bytes]) -> Re
 
 @_zset.command("ZINCRBY", 4, "1.2.0", "write denyoom fast", "1:RW access update", "key increment member")
 def zincrby(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add a number to the score of a member, which is 0 when absent, and return it."""
+    """Increment the score of a member by a number and return the result; a missing member counts as 0."""
     return _add(space, argv, 2, {b"INCR"})
 
 
@@ -236,7 +236,7 @@ def _score_bound(word: bytes) -> tuple[float, bool]:
 
 
 def score_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
-    """Return the ranks of the members with scores between two bounds."""
+    """Return the first rank and the number of the members with scores between two bounds."""
     (least, with_least), (most, with_most) = _score_bound(low), _score_bound(high)
     start = ranking.below(least, not with_least)
     return start, max(0, ranking.below(most, with_most) - start)
@@ -263,20 +263,20 @@ def check_names(*words: bytes) -> None:
 
 
 def name_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
-    """Return the positions, in lexicographic order, of the members between two bounds."""
+    """Return the first position, in lexicographic order, and the number of the members between two bounds."""
     start = _name_place(ranking, low, False)
     return start, max(0, _name_place(ranking, high, True) - start)
 
 
 class _Range:
-    """A parsed query of ZRANGE or one of its older forms."""
+    """A parsed query of ZRANGE or of one of its older forms, such as ZRANGEBYSCORE."""
 
     __slots__ = ("backwards", "by", "count", "offset", "start", "stop", "with_scores")
 
     def __init__(
         self, start: bytes, stop: bytes, words: list[bytes], by: bytes = b"", backwards: bool = False
     ) -> None:
-        """`by` is given for the older forms, whose names fix the kind of range and the direction."""
+        """Parse a query. `by` and `backwards` are given if the command's name fixes them (ZREVRANGE)."""
         fixed = by != b""
         self.by, self.backwards = by, backwards
         self.offset, self.count = 0, -1
@@ -308,7 +308,7 @@ class _Range:
             take_integer(stop)
 
     def find(self, ranking: SortedSet, command: bytes) -> list[tuple[bytes, float]]:
-        """Return the members in their order, with their scores."""
+        """Return the members in the range, in the requested order, with their scores."""
         start, count = self._bounds(ranking, command)
         by_name = self.by == b"BYLEX"
         found = ranking.members.item_range(start, count) if by_name else ranking.by_rank(start, count)
@@ -402,7 +402,7 @@ def zrangestore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]], event: bytes) -> int:
-    """Replace a key with a sorted set, or delete it if there are no members; return how many."""
+    """Replace a key with a sorted set, or delete the key if there are no members; return their number."""
     space.spend(len(key) + sum([len(member) + 8 for member, _ in members]))
     existed = space.drop(key)
     if members:
@@ -442,7 +442,8 @@ def _cut_out(space: Keyspace, key: bytes, start: int, count: int, event: bytes) 
     seen = find(space, key)
     assert seen is not None
     start = max(0, len(seen) + start) if start < 0 else start
-    found = seen.by_rank(start, count)  # may raise, so it comes before any change
+    # Reading may exceed the reply limit and raise, so it comes before any change.
+    found = seen.by_rank(start, count)
     ranking, collection = own(space, key)
     ranking.cut_out(start, found)
     space.notify(events.SORTED_SET, event, key)
@@ -529,7 +530,7 @@ for _name, _lowest in (("ZPOPMIN", True), ("ZPOPMAX", False)):
     "numkeys key [key ...] MIN | MAX [COUNT count]",
 )
 def zmpop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Pop members from the first non-empty sorted set, and return its key with them."""
+    """Pop members from the first non-empty sorted set, and return the set's key and the members."""
     keys, lowest, count = take_mpop(argv, 1, (b"MIN", b"MAX"))
     for key in keys:
         if find(space, key) is not None:
@@ -568,7 +569,7 @@ for _name, _lowest in (("BZPOPMIN", True), ("BZPOPMAX", False)):
     "timeout numkeys key [key ...] MIN | MAX [COUNT count]",
 )
 def bzmpop(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Do what ZMPOP does, or wait for a member."""
+    """Pop members from the first non-empty sorted set, blocking until one of the sets has a member."""
     timeout_ms = take_timeout(argv[1])
     found = zmpop(space, argv[1:])
     return space.block(timeout_ms, found) if isinstance(found, NullArray) else found

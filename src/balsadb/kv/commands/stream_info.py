@@ -43,7 +43,7 @@ _SHOWN: Final = 10
 
 
 def xinfo(space: Keyspace, argv: list[bytes]) -> Reply:
-    """XINFO STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group."""
+    """Run `XINFO STREAM key [FULL [COUNT count]] | GROUPS key | CONSUMERS key group`."""
     name = subcommand_of(argv, XINFO)
     if name == b"HELP":
         return help_of(argv, XINFO)

@@ -40,7 +40,7 @@ def no_group(key: bytes, group: bytes, more: bytes = b"") -> ErrorReply:
 
 
 def see_consumer(space: Keyspace, key: bytes, group: Group, name: bytes) -> Consumer:
-    """Return a consumer of a group that is being written, creating it if needed, and update its seen time."""
+    """Return a consumer, creating it if needed, and update its seen time. `group` must be writable."""
     known = group.consumer_count
     consumer = group.take_consumer(name, space.log_time_ms)
     consumer.seen_ms = space.log_time_ms
@@ -75,7 +75,7 @@ class _Reading:
         self.group: bytes | None = None
         self.consumer = b""
         self.room = REPLY_BYTES_MAX
-        """The bytes left under the reply limit, shared by all streams."""
+        """Bytes that the reply may still grow before `REPLY_BYTES_MAX`, over all streams of the command."""
         self.keys: list[bytes] = []
         self.ids: list[bytes] = []
         at = 1
@@ -93,7 +93,7 @@ class _Reading:
         return entries
 
     def _check(self, space: Keyspace, name: bytes, grouped: bool) -> None:
-        # Separate from `__init__`, where mypyc would infer that `group` is still None.
+        # This check is not in `__init__`, because there mypyc would infer that `self.group` is always None.
         if grouped and self.group is None:
             raise CommandFailed(_NO_GROUP)
         if self.block_ms >= 0 and space.scripting:
@@ -101,7 +101,7 @@ class _Reading:
             raise CommandFailed(ErrorReply(text % name))
 
     def _take_option(self, argv: list[bytes], at: int, grouped: bool) -> int:
-        """Take an option and return where the next one is; STREAMS is the last."""
+        """Parse the option at `argv[at]`; return the index of the next. STREAMS takes all the rest."""
         option, more = argv[at].upper() if at < len(argv) else b"", len(argv) - at - 1
         if option in (b"GROUP", b"NOACK") and not grouped:
             raise CommandFailed(
@@ -137,7 +137,7 @@ class _Reading:
     "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
 )
 def xread(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return the entries of streams after the given ids, or block until there is one."""
+    """Return the entries of streams after the given ids; with BLOCK, wait until there is one."""
     asked = _Reading(space, argv, False)
     found: list[tuple[Reply, Reply]] = []
     ids: list[bytes] = []
@@ -178,7 +178,7 @@ def _special_id(stream: Stream | None, word: bytes) -> bytes:
     "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
 )
 def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return new or pending entries for a consumer of a group, or block until there is one."""
+    """Return new or pending entries for a consumer of a group; with BLOCK, wait until there is one."""
     asked = _Reading(space, argv, True)
     assert asked.group is not None
     for key, word in zip(asked.keys, asked.ids, strict=True):
@@ -205,7 +205,7 @@ def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _own_group(space: Keyspace, key: bytes, name: bytes | None, changes: bool) -> tuple[Stream, Group]:
-    """Return an existing group for writing. Without `changes`, WATCH and blocked clients see no change."""
+    """Return an existing group for writing. Unless `changes`, WATCH and blocked clients see no change."""
     stream = own(space, key) if changes else Stream(space, space.own_unseen(key))
     assert name is not None
     group = stream.find_group(name)

@@ -46,7 +46,7 @@ _BOTH_STRATEGIES: Final = ErrorReply(
     b"ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
 )
 _LIMIT: Final = 100 * NODE_ENTRIES
-"""An approximate trim removes this many entries at most by default."""
+"""The default LIMIT of an approximate (`~`) trim: the most entries that it removes."""
 _BAD_START: Final = ErrorReply(b"ERR invalid start ID for the interval")
 _BAD_END: Final = ErrorReply(b"ERR invalid end ID for the interval")
 _DELETED_GREATER: Final = ErrorReply(
@@ -74,7 +74,7 @@ def own(space: Keyspace, key: bytes) -> Stream:
 
 
 def take_id(word: bytes, missing: int = 0) -> bytes:
-    """Parse a stream id; `missing` is the sequence number if it has none."""
+    """Parse a stream id. An id without a sequence number gets `missing` as its sequence number."""
     id = parse_id(word, missing)
     if id is None:
         raise CommandFailed(BAD_ID)
@@ -87,14 +87,14 @@ def show_entries(found: list[Entry]) -> list[Reply]:
 
 
 class _Options:
-    """The options of XADD, which precede the id, or of XTRIM."""
+    """The parsed trimming options of XTRIM, or the options of XADD before the id."""
 
     __slots__ = ("_about", "_limit", "_max_length", "_min_id", "makes", "next")
 
     def __init__(self, argv: list[bytes], adds: bool) -> None:
         self._max_length, self._min_id, self._limit, self._about = -1, b"", -1, False
         self.makes = True
-        """False with NOMKSTREAM."""
+        """Whether XADD creates a missing stream; False with NOMKSTREAM."""
         at = 2
         while at < len(argv):
             option, more = argv[at].upper(), at + 1 < len(argv)
@@ -138,7 +138,7 @@ class _Options:
         return self._max_length >= 0 or bool(self._min_id)
 
     def count(self, stream: Stream, id: bytes = b"") -> int:
-        """Return how many entries to trim, counting an entry with `id` that is about to be added."""
+        """Return how many entries to trim. `id`, if given, is that of an entry added before the trim."""
         more = int(bool(id))
         if self._max_length >= 0:
             count = max(0, len(stream) + more - self._max_length)
@@ -186,7 +186,7 @@ def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _wanted_id(word: bytes) -> tuple[int, int]:
-    """Parse an explicit id into time and sequence number; the latter is -1 for `*`."""
+    """Parse an explicit XADD id into milliseconds and sequence number, which is -1 for `<ms>-*`."""
     if word.endswith(b"-*"):
         return split_id(take_id(word[:-2]))[0], -1
     return split_id(take_id(word))
@@ -222,7 +222,7 @@ def _choose_id(space: Keyspace, last: bytes, wanted: tuple[int, int] | None) -> 
     tips="nondeterministic_output",
 )
 def xtrim(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Delete the oldest entries and return how many they were."""
+    """Delete the oldest entries of a stream, and return how many were deleted."""
     options = _Options(argv, False)
     stream = find(space, argv[1])
     count = 0 if stream is None else options.count(stream)
@@ -308,7 +308,7 @@ def xrevrange(space: Keyspace, argv: list[bytes]) -> Reply:
     "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
 )
 def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Set the newest id of a stream."""
+    """Set the last generated id of a stream."""
     id, added, deleted = take_id(argv[2]), -1, FIRST
     for option, values in each_option(argv[3:], {b"ENTRIESADDED": 1, b"MAXDELETEDID": 1}):
         if option == b"ENTRIESADDED":

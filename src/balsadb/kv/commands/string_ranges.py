@@ -21,8 +21,8 @@ _OUT_OF_RANGE: Final = ErrorReply(b"ERR offset is out of range")
 
 @_string.command("GETRANGE", 4, "2.4.0", "readonly", "1:RO access", "key start end")
 def getrange(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return a part of a key's value; negative numbers count from its end."""
-    # Both ends count; negative ones count from the end.
+    """Return a substring of a key's value; negative offsets count from the end."""
+    # Both offsets are inclusive.
     start, end = integer(argv[2]), integer(argv[3])
     if start is None or end is None:
         return NOT_AN_INTEGER
@@ -42,7 +42,7 @@ _string.command(
 @_string.command("SETRANGE", 4, "2.2.0", "write denyoom", "1:RW update", "key offset value")
 def setrange(space: Keyspace, argv: list[bytes]) -> Reply:
     """Overwrite a part of a key's value and return its new length."""
-    # What is missing before the offset becomes zeros.
+    # A value shorter than the offset is padded with zero bytes.
     offset = integer(argv[2])
     if offset is None:
         return NOT_AN_INTEGER

@@ -19,11 +19,11 @@ from balsadb.kv.store.records import VALUE, Record
 
 _string = Family("string", level=PLAIN)
 
-_OK: Final = OK  # an imported name is looked up each time, compiled or not
+_OK: Final = OK  # module-level alias: mypyc looks up an imported name on every use
 
 
 class _SetPrefetch(Prefetch):
-    """SET needs the old value only for GET and IFEQ, and nothing at all without options."""
+    """Prefetching for SET: the old value with GET or IFEQ, the header with other options, else nothing."""
 
     def is_blind(self, argv: list[bytes]) -> bool:
         return len(argv) == 3
@@ -44,8 +44,8 @@ class _SetPrefetch(Prefetch):
     prefetch=_SetPrefetch(),
 )
 def set_(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store a value under a key; with NX only if it is absent, with XX only if present, with IFEQ only if it
-    has a certain value."""
+    """Set the value of a key: with NX only if the key is absent, with XX only if it exists, with IFEQ only if
+    it has the given value."""
     if len(argv) == 3 and not space.events:
         return space.write(argv[1], argv[2]) or _OK
     if len(argv) == 3:
@@ -62,7 +62,7 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
         former: Record | None = space.string(key)
         old = space.value(key)
     else:
-        former = space.header(key)  # SET overwrites a value of any type
+        former = space.header(key)  # no type check, since SET overwrites a value of any type
     if (
         (options.absent and former is not None)
         or (options.present and former is None)
@@ -107,17 +107,19 @@ def get(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_string.command("APPEND", 3, "2.0.0", "write denyoom fast", "1:RW insert", "key value")
 def append(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add to the end of a key's value, which is empty when absent, and return the new length."""
+    """Append to a key's value, creating the key if needed, and return the new length."""
     former = space.string(argv[1])
     if former is not None and len(former[VALUE]) + len(argv[2]) > VALUE_BYTES_MAX:
-        return VALUE_TOO_LONG  # checked early: the copy of a failed APPEND is not charged
+        # Checked before concatenating, since a failed APPEND is not charged to the write budget for that
+        # work.
+        return VALUE_TOO_LONG
     value = argv[2] if former is None else former[VALUE] + argv[2]
     return update_string(space, argv[1], value, former, b"append") or len(value)
 
 
 @_string.command("STRLEN", 2, "2.2.0", "readonly fast", "1:RO", "key", prefetch=Headers())
 def strlen(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return how many bytes a key's value has; 0 when there is none."""
+    """Return the length of a key's value in bytes; 0 if the key does not exist."""
     record = space.header(argv[1])
     if record is None:
         return 0
@@ -138,7 +140,7 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
         if value is not None:
             size += len(value)
             if size > REPLY_BYTES_MAX:
-                return REPLY_TOO_LONG  # a short command can ask for gigabytes
+                return REPLY_TOO_LONG  # checked after each key, since a short MGET can ask for gigabytes
     return values
 
 
@@ -152,7 +154,7 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
     prefetch=Overwrite(),
 )
 def mset(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store several values under their keys, all at once."""
+    """Set the values of several keys atomically."""
     if len(argv) % 2 == 0:
         return wrong_arity(b"mset")
     return _write_all(space, argv) or OK
@@ -169,7 +171,7 @@ def mset(space: Keyspace, argv: list[bytes]) -> Reply:
     prefetch=Headers(),
 )
 def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store several values if none of the keys is present; return 1 if it did."""
+    """Set the values of several keys only if none of them exists; return 1 if they were set."""
     if len(argv) % 2 == 0:
         return wrong_arity(b"msetnx")
     if any(space.header(key) is not None for key in argv[1::2]):
@@ -180,7 +182,7 @@ def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_string.command("SETNX", 3, "1.0.0", "write denyoom fast", "1:OW insert", "key value", prefetch=Headers())
 def setnx(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store a value if the key is absent; return 1 if it did."""
+    """Set the value of a key only if the key does not exist; return 1 if it was set."""
     if space.header(argv[1]) is not None:
         return 0
     refusal = _write(space, argv[1], argv[2])
@@ -189,7 +191,7 @@ def setnx(space: Keyspace, argv: list[bytes]) -> Reply:
 
 @_string.command("GETSET", 3, "1.0.0", "write denyoom fast", "1:RW access update", "key value")
 def getset(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Store a value and return the old one."""
+    """Set the value of a key and return the old value."""
     former = space.string(argv[1])
     refusal = space.replace(argv[1], argv[2], 0, former)
     if refusal is not None:

@@ -23,7 +23,7 @@ def subcommand_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> bytes
 
 
 def help_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> Reply:
-    """Return the reply to a container's HELP."""
+    """Return the reply to the HELP subcommand of a command such as XGROUP."""
     lines = [argv[0].upper() + b" <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
     for subcommand in subcommands:
         lines += [subcommand.name, b"    %b." % subcommand.summary]

@@ -1,6 +1,7 @@
 """The command table.
 
-It is the one source for the frontend's checks, the state machine, COMMAND, and the command reference.
+It is the one source for the server's checks of client commands, the state machine, COMMAND, and the command
+reference in the docs.
 """
 
 from __future__ import annotations
@@ -109,5 +110,5 @@ _BY_NAME: Final = {**COMMANDS, **{name.lower(): command for name, command in COM
 
 
 def lookup(name: bytes) -> Command | None:
-    """Return the command of a name in any letter case, or None."""
+    """Return the command with a name, given in any letter case; None if there is no such command."""
     return _BY_NAME.get(name) or (COMMANDS.get(name.upper()) if len(name) <= NAME_BYTES_MAX else None)

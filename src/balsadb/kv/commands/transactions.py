@@ -1,7 +1,8 @@
 """MULTI, EXEC, DISCARD and WATCH. The connection queues the commands, and EXEC puts them into one log entry.
 
-WATCH reads the versions of its keys and the connection keeps them. They go into the log with the EXEC, which
-compares them when it is applied (rule S7). So only the client's own node has any state for a WATCH.
+WATCH reads the revisions of its keys, and the connection keeps them. The revisions go into the log with the
+EXEC, which compares them when it is applied (rule S7). So only the client's own node has any state for a
+WATCH.
 """
 
 from __future__ import annotations
@@ -74,7 +75,7 @@ _transactions.command(
     prefetch=Headers(),
 )
 def versions(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Internal: return the versions that WATCH compares."""
+    """Internal: return the revisions of keys, which WATCH keeps and EXEC compares."""
     return [space.version(key) for key in argv[1:]]
 
 

@@ -19,7 +19,7 @@ TOO_LARGE: Final = ErrorReply(
 
 
 def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: bool) -> bool:
-    """Copy a key with its expiry time. False if it is missing, or the target exists without `replace`."""
+    """Copy a key with its expiry time; return False if it is missing, or if `to` exists and not `replace`."""
     record = space.get(key)
     if record is None:
         return False
@@ -39,9 +39,10 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
 
 
 def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
-    """Return a copy with its own pages for a key of `database`. Raises CommandFailed if it is too large."""
+    """Copy a value and its pages for a key in `database`. Raises CommandFailed if the value is too large."""
     pages = _pages(space, value) if isinstance(value, Collection) else []
-    # Budget for three key names: the new record, its expiry index entry, and the key that MOVE then deletes.
+    # The write budget must cover the key's name three times: for the new record, for its expiry index entry,
+    # and for the source key that MOVE then deletes.
     space.check_room(to, 3 * len(to) + space.rewritten_bytes(value))
     if not isinstance(value, Collection) or not pages:
         return value

@@ -19,7 +19,7 @@ class Copies:
 
     def __init__(self, argv: list[bytes]) -> None:
         self.files = len(argv[0]) > len(b"WAIT")
-        """True for WAITAOF, which counts this node's disk separately from the other nodes'."""
+        """True for WAITAOF, which counts the copy on this node's disk separately from those elsewhere."""
         if len(argv) != 3 + self.files:
             raise CommandFailed(wrong_arity(argv[0]))
         self.local = take_integer(argv[1], _BAD_LOCAL) if self.files else 0

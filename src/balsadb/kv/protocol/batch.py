@@ -5,17 +5,17 @@
     1       ...   msgpack array: node, boot, sequence, list of argument vectors
 
 A transaction is flat: a header `EXEC <n> [<key> <version> ...]` followed by its n commands, or in a session
-`ONCE.EXEC <id> <sequence> <ack> <n> [<key> <version> ...]`. It is discarded when one of the watched keys has
-another version by then (rule S7). A batch is decoded once per node, when it is applied: the leader appends a
-follower's batch unread.
+`ONCE.EXEC <id> <sequence> <ack> <n> [<key> <version> ...]`. The key and version pairs are the WATCHed keys
+with their revisions; the transaction is discarded if one of these keys has changed since (rule S7). Each node
+decodes a batch once, when applying it: the leader appends a follower's batch without decoding it.
 
-Format 2 adds one field: the users who sent the commands (rule S7). It is written only for commands of users
-other than `default`, or when users are changed. So a node that knows only format 1 can run beside newer ones
-as long as there are no users, and stops at the first entry that involves them instead of applying it
+Format 2 adds one field: the users who sent the commands (rule S7). This format is written only for commands
+of users other than `default`, or when users are changed. So a node that knows only format 1 can run beside
+newer ones as long as there are no users, and stops at the first format 2 entry instead of applying that entry
 differently.
 
-Format 3 adds each caller's database. It is written once the cluster reaches feature level 3 (`features.py`),
-and may hold any command of that level. Format 4 has the same layout.
+Format 3 adds the database that each user's commands start in. It is written once the cluster reaches feature
+level 3 (`features.py`), and may hold any command of that level. Format 4 has the same layout.
 """
 
 from __future__ import annotations
@@ -30,20 +30,21 @@ from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, Selected
 from balsadb.kv.protocol.features import ROBUST, TYPES, USERS
 
 FORMAT_VERSION: Final = ROBUST
-"""The newest version that this code writes and knows."""
+"""The newest batch format version that this code can read and write."""
 PLAIN_VERSION: Final = 1
-"""The version written below `features.TYPES` when all commands come from `default`."""
+"""The batch format version below `features.TYPES`, if all commands come from the user `default`."""
 NUMBER_MAX: Final = 2**62
 """Upper bound of a node id, boot number or sequence number."""
 EXEC: Final = b"EXEC"
-"""Command name of a transaction's header."""
+"""The command name in the header that precedes a transaction's commands in a batch."""
 ONCE: Final = b"ONCE"
-"""The wrapper that runs one command exactly once in a session."""
+"""The name of the command that wraps another command to run it exactly once in a session."""
 ONCE_EXEC: Final = b"ONCE.EXEC"
-"""Command name of the header of a transaction that runs exactly once in a session."""
+"""The command name in the header of a transaction that runs exactly once in a session."""
 RUN_AS: Final = b"ACL.AS"
-"""The wrapper of a read by a user other than `default`, or outside database 0: `ACL.AS name born database
-command [argument ...]`. It never appears in the log."""
+"""The internal command that wraps a read by a user other than `default`, or outside database 0: `ACL.AS name
+born database command [argument ...]`, where `born` is the log index at which the user was created. It never
+appears in the log."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -83,7 +84,7 @@ def encode_batch(
 def decode_batch(payload: bytes) -> Batch | None:
     """Return the batch of a payload, or None when the payload is malformed (rule S4).
 
-    Raises UnknownFormat when its version is unknown.
+    Raises UnknownFormat when the payload's format version is unknown.
     """
     if not payload:
         return None

@@ -15,15 +15,15 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unkno
     node: int
     """The node whose clients sent the commands."""
     boot: int
-    """Identifies the run of the node's process that created the batch."""
+    """The origin's boot counter, which identifies the process that created the batch."""
     sequence: int
-    """Number of the batch within the boot; the first is 1."""
+    """Sequence number of the batch among those of the same boot; the first is 1."""
     commands: list[list[bytes]]
-    """Argument vectors, transactions flattened."""
+    """The argument vectors. A transaction is an EXEC header followed by its commands."""
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """The user who sent a range of a batch's commands."""
+    """A range of commands in a batch, and the ACL user who sent them."""
 
     start: int
     """Position of the first command of the range."""
@@ -35,20 +35,20 @@ class Caller(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unkn
 
 
 class SelectedCaller(Caller, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """A caller, with the database that is selected at the start of its commands."""
+    """A `Caller` with the database that is selected at the start of its commands."""
 
     database: int = 0
 
 
 class CallerBatch(Batch, frozen=True, array_like=True, gc=False):
-    """A batch in which not all commands are those of `default`."""
+    """A batch in which some commands come from ACL users other than `default`."""
 
     askers: list[Caller] = []
-    """Sorted by position. Commands outside these ranges belong to `default`."""
+    """The ranges of commands sent by ACL users, sorted by position. Other commands belong to `default`."""
 
 
 class SelectedBatch(Batch, frozen=True, array_like=True, gc=False):
-    """A batch that names the database of each caller."""
+    """A batch that records the ACL user and the selected database for each range of commands."""
 
     askers: list[SelectedCaller] = []
-    """Sorted by position. Commands outside these ranges belong to `default`, in database 0."""
+    """The ranges of commands, sorted by position. All other commands belong to `default`, in database 0."""

@@ -23,7 +23,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 
 
 class CommandFailed(Exception):
-    """Raised by a handler that has changed nothing, as an alternative to returning the error reply."""
+    """Raised by a command handler instead of returning an error reply. Nothing may have been changed."""
 
     def __init__(self, refusal: ErrorReply) -> None:
         super().__init__(refusal.text)
@@ -51,11 +51,11 @@ S5)."""
 SCRIPT_TOO_LARGE: Final = ErrorReply(
     b"ERR script ended because it would change more than %d bytes; nothing was done" % CHANGE_BYTES_MAX
 )
-"""The reply to a script that exceeds the budget of a whole entry, so that a retry can't succeed."""
+"""The reply to a script that alone exceeds a log entry's write budget, so that a retry can't succeed."""
 TRANSACTION_TOO_LARGE: Final = ErrorReply(
     b"EXECABORT Transaction discarded because it would change more than %d bytes." % CHANGE_BYTES_MAX
 )
-"""The reply to an EXEC that exceeds the budget of a whole entry, so that a retry can't succeed."""
+"""The reply to a transaction that alone exceeds a log entry's write budget, so that a retry can't succeed."""
 NOT_IN_TRANSACTION: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
 USES_NOT_COUNTED: Final = ErrorReply(
     b"ERR An LFU maxmemory policy is not selected, access frequency not tracked. BalsaDB evicts no keys"
@@ -88,7 +88,8 @@ REPLY_NOT_KEPT: Final = ErrorReply(
 REPLY_WITHHELD: Final = ErrorReply(
     b"DONE the command was done exactly once, and its user has no right to the reply any more"
 )
-"""Both DONE errors mean that the command was executed, by an earlier attempt."""
+"""The reply to a retried ONCE whose user has lost the ACL permission for the command. Like `REPLY_NOT_KEPT`,
+it means that an earlier attempt has executed the command."""
 SESSION_OF_ANOTHER: Final = ErrorReply(b"ERR the session with this nonce belongs to another user")
 SESSION_LIVES: Final = ErrorReply(b"ERR the session belongs to another user, and lives on")
 SESSION_TABLE_FULL: Final = ErrorReply(b"TRYAGAIN there are too many sessions; none was opened")
@@ -130,14 +131,14 @@ _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
 def unknown_command(argv: list[bytes]) -> ErrorReply:
-    """Return the error for an unknown command, quoting at most 128 bytes each of name and arguments."""
+    """Return the error for an unknown command, quoting up to 128 bytes of its name and 128 of arguments."""
     shown = b""
     for word in argv[1:]:
         if len(shown) >= SHOWN_BYTES_MAX:
             break
         shown += b"'%b' " % _text(word, SHOWN_BYTES_MAX - len(shown))
     name = _text(argv[0], SHOWN_BYTES_MAX) if argv else b""
-    # Client input must not be able to end the line and forge another reply (bad input 23).
+    # Line ends are replaced, so that client input can't forge another reply (case 23 in docs/bad-inputs.md).
     text = b"ERR unknown command '%b', with args beginning with: %b" % (name, shown)
     return ErrorReply(text.translate(_LINE_ENDS))
 
@@ -185,7 +186,7 @@ READ_FAILED: Final = ErrorReply(b"ERR internal error: the command failed; the se
 
 
 def undone(index: int) -> ErrorReply:
-    """Return the reply to a command that has raised on every node."""
+    """Return the reply to a command that raised an exception and is skipped because of a verdict."""
     return ErrorReply(
         b"ERR internal error: the command failed and was undone (log entry %d); the server's log has the "
         b"traceback" % index
@@ -193,14 +194,17 @@ def undone(index: int) -> ErrorReply:
 
 
 def skipped(index: int) -> ErrorReply:
-    """Return the reply to a command whose whole entry is skipped."""
+    """Return the reply to a command whose whole log entry is skipped because of a verdict."""
     return ErrorReply(
         b"ERR internal error: log entry %d can't be applied and was skipped; nothing was done" % index
     )
 
 
 def check_items(count: int, command: bytes, instead: bytes) -> None:
-    """Raise CommandFailed if a command would process more than `ITEMS_MAX` items; suggest `instead`."""
+    """Raise CommandFailed if a command would process more than `ITEMS_MAX` items.
+
+    The error tells the client to use `instead`.
+    """
     if count > ITEMS_MAX:
         raise CommandFailed(
             ErrorReply(

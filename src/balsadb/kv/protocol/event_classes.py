@@ -19,11 +19,11 @@ EVICTED: Final = 1 << 9
 """Never emitted, because BalsaDB evicts no keys."""
 STREAM: Final = 1 << 10
 FOLLOWED: Final = 1 << 11
-"""Not an event class: enables the change feed (`kv.state.change_feed`). Redis uses its letter for module
-events."""
+"""Not a class of keyspace events: this bit enables the change feed (`kv.state.change_feed`). Its letter is
+`d`, which Redis uses for module events."""
 NEW: Final = 1 << 12
 MISS: Final = 1 << 13
-"""A read missed a key. Only the node that serves the read publishes this, to its own subscribers."""
+"""The `keymiss` event. Only the node that serves the read publishes it, to that node's subscribers."""
 
 _IN_ALL: Final = {
     b"g": GENERIC,
@@ -55,7 +55,7 @@ def parse_classes(letters: bytes) -> int | None:
 
 
 def show_classes(classes: int) -> bytes:
-    """Return the letters of classes as CONFIG GET of Redis shows them."""
+    """Return the letters for a bit set of event classes, as Redis' CONFIG GET shows them."""
     if classes & _ALL == _ALL:
         shown = b"A"
     else:

@@ -13,8 +13,8 @@ PATTERN_BYTES_MAX: Final = 256
 """Maximum length of a pattern."""
 
 _ESCAPED: Final = re.compile(rb"\\x([01][0-9a-f]|20|5c|7f|[89a-f][0-9a-f])")
-"""A `\\xNN` escape of `write_pattern`: a byte of a whitespace character, or a backslash that would otherwise
-look like an escape."""
+"""Matches a `\\xNN` escape that `write_pattern` writes: for a byte of a whitespace or control character, or
+for a backslash that would otherwise look like the start of an escape."""
 _BLANK: Final = re.compile(r"[\0-\x1f\x7f\s]")
 """Whitespace and control characters, which `str.split` or a terminal may treat as separators."""
 
@@ -23,7 +23,7 @@ _NOTHING: Final = b"(?!)"
 
 
 class Glob:
-    """One pattern."""
+    """A compiled glob pattern."""
 
     __slots__ = ("_all", "_exact", "_first", "_last", "_middle", "prefix")
 
@@ -31,14 +31,15 @@ class Glob:
         pieces, self.prefix = _pieces(pattern)
         """`prefix` is the literal prefix of every matching key."""
         self._all = pattern == b"*"
-        # The expression of a piece has no repetition: it matches a fixed number of bytes in one way.
+        # A piece is the part of the pattern between two stars. Its regular expression has no repetition, so
+        # it never backtracks.
         compiled = [re.compile(piece, re.DOTALL) for piece in pieces]
         self._exact = compiled[0] if len(compiled) == 1 else None
         self._first, self._middle = compiled[0], compiled[1:-1]
         self._last = re.compile(pieces[-1] + rb"\Z", re.DOTALL)
 
     def matches(self, key: bytes) -> bool:
-        """Tell whether the whole key matches. Case matters."""
+        """Tell whether the whole key matches the pattern, case-sensitively."""
         if self._all:
             return True
         if self._exact is not None:
@@ -119,7 +120,7 @@ def _class(pattern: bytes, at: int) -> tuple[int, bytes]:
 
 
 def write_pattern(pattern: bytes) -> bytes:
-    """Escape a pattern as a single token that can be parsed again, with a space as `\\x20`."""
+    """Escape a pattern so that it is one word in ACL LIST output; a space becomes `\\x20`."""
     text = _ESCAPED.sub(rb"\\x5cx\1", pattern).decode(errors="surrogateescape")
     return _BLANK.sub(_escape, text).encode(errors="surrogateescape")
 

@@ -12,8 +12,8 @@ SLOTS: Final = 16_384
 def key_slot(key: bytes) -> int:
     """Return the hash slot of a key.
 
-    When the key holds a non-empty part between the first `{` and the first `}` after it, only that part
-    counts, so that users can bring keys together in one slot.
+    When the key holds a non-empty part between the first `{` and the first `}` after it, only that part, the
+    hash tag, is hashed.
     """
     start = key.find(b"{") + 1
     if start:

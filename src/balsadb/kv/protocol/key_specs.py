@@ -26,15 +26,15 @@ class KeySpec:
     """One group of keys that are used in the same way."""
 
     access: tuple[bytes, ...]
-    """Redis' key flags, such as RO and access."""
+    """Redis' key flags, such as `RO` and `access`."""
     first: int = 0
-    """Position of the first key, or of the number of keys; 0 where that is not known."""
+    """Argument index of the first key, or of `numkeys` if `counted`; 0 if the index is not known."""
     last: int = 0
-    """Position of the last key, relative to the first. A negative value counts from the end of the
+    """Argument index of the last key, relative to the first key. A negative value counts from the end of the
     arguments."""
     step: int = 1
     counted: bool = False
-    """True when there is a number at `first`, and that many keys follow it."""
+    """True if the argument at index `first` is `numkeys`, and that many keys follow it."""
     keyword: bytes = b""
     """If set, the key follows this keyword, which is searched for from `first` on."""
     halved: bool = False
@@ -64,7 +64,7 @@ _SORT_WORDS: Final = {b"LIMIT": 2, b"BY": 1, b"GET": 1, b"STORE": 1}
 
 
 def _sort_target(argv: Sequence[bytes]) -> tuple[int, ...]:
-    """Return the position of the key to which SORT stores."""
+    """Return the argument index of SORT's STORE destination, as a tuple that is empty without STORE."""
     found: tuple[int, ...] = ()
     at = 2
     while at < len(argv):
@@ -76,7 +76,7 @@ def _sort_target(argv: Sequence[bytes]) -> tuple[int, ...]:
 
 
 def parse_specs(text: bytes, notes: bytes = b"") -> tuple[KeySpec, ...]:
-    """Parse key specifications in the compact notation. `notes` is attached to the first one."""
+    """Parse key specifications in the notation of this module's docstring. The first one gets `notes`."""
     specs: list[KeySpec] = []
     for part in text.split(b";") if text else ():
         place, _, access = part.strip().partition(b":")

@@ -1,7 +1,7 @@
 """All limits that affect how a log entry is applied.
 
-All replicas must agree on these limits, so none is a node option (rule S4). Changing one needs a new feature
-level.
+All replicas must agree on these limits, so none is a node option (rule S4). Changing a limit needs a new
+feature level.
 """
 
 from __future__ import annotations
@@ -16,33 +16,37 @@ CHANGE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The write budget: bytes of keys and values that one log entry may write. Commands beyond it get TRYAGAIN
 (rule S5)."""
 LONG_ROOT_BYTES: Final = 32 * 1024
-"""A collection record above this size holds a long element. Any change charges its full size to the write
-budget, because the record stays in memory until a checkpoint has written it."""
+"""A collection's root record above this size holds a long element. Any change to such a collection charges
+the whole record to the write budget, because the record stays in memory until a checkpoint has written it."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum size of the values in the reply to one command or transaction. Above it the command fails."""
 READS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Limit on the replies to one batch of reads; later reads get TRYAGAIN. It is above one connection's output
-limit. It is not fixed by the feature level, because reads change nothing."""
+"""Limit on the total size of the replies to one batch of reads; later reads in the batch get TRYAGAIN.
+
+It is higher than the output limit of one connection. Changing it needs no new feature level, because reads
+change nothing.
+"""
 DIGESTS_KEPT: Final = 16
-"""Number of digests that can still be queried by log index (rule S8)."""
+"""Number of recent results of RAFT DIGEST that can still be queried by log index (rule S8)."""
 SHOWN_BYTES_MAX: Final = 128
-"""How much of a client's arguments an error reply quotes, as in Redis."""
+"""How many bytes of a client's arguments an error reply quotes, as in Redis."""
 NAME_BYTES_MAX: Final = 32
-"""No command name is longer, so longer arguments need not be converted to upper case."""
+"""Upper bound on the length of a command name, so longer arguments need not be converted to upper case."""
 ITEMS_MAX: Final = 131_072
-"""Collection items that one command may read or change, so that it delays others by some ten milliseconds at
-most."""
+"""The most collection items that one command may read or change, so that it delays other commands by tens of
+milliseconds at most."""
 ITEMS_PASSED_MAX: Final = 1_048_576
-"""The higher item limit for commands that only compare items, a leaf at a time."""
+"""The higher item limit of LREM, LINSERT and LPOS, which are fast per item because they only compare."""
 LOOKUPS_MAX: Final = 4 * ITEMS_MAX
-"""Limit on items times keys, for a command that looks up each item in several keys."""
+"""Limit on the number of items times the number of keys, for a command such as SINTER that looks up each item
+in several keys."""
 LOOKED_BYTES: Final = 512
-"""Scanning this many bytes of a string counts as reading one item."""
+"""In a script, scanning this many bytes of a string counts towards the step limit like reading one item."""
 EXPIRED_PER_ENTRY_MAX: Final = 1_000
-"""Expired keys and sessions that one entry deletes. Further entries delete the rest (rule S5)."""
+"""The most expired keys and sessions that one log entry deletes. Later entries delete the rest (rule S5)."""
 
 FIELDS_EXPIRED_MAX: Final = 32
-"""Expired fields of one hash that are deleted at a time."""
+"""The most expired fields of one hash that active expiry deletes at a time."""
 
 SCRIPTS_MAX: Final = 1_024
 """Maximum number of cached scripts."""
@@ -52,7 +56,7 @@ SCRIPTS_BYTES_MAX: Final = 1024 * 1024
 LIBRARIES_MAX: Final = 1_024
 """Maximum number of function libraries."""
 LIBRARIES_BYTES_MAX: Final = 512 * 1024
-"""Maximum total size of the libraries. Every checkpoint and every backup's description hold them all."""
+"""Maximum total size of the function libraries. Every checkpoint and backup holds them all."""
 
 SESSIONS_MAX: Final = 131_072
 """Maximum number of live sessions."""
@@ -60,18 +64,18 @@ SESSION_NONCE_BYTES_MAX: Final = 64
 """Maximum length of the random nonce with which a client opens a session."""
 SESSION_TTL_MS_MIN: Final = 1_000
 SESSION_TTL_MS_MAX: Final = 24 * 60 * 60 * 1_000
-"""Allowed range of a session's TTL."""
+"""A session's TTL must be between `SESSION_TTL_MS_MIN` and this."""
 SESSION_WINDOW: Final = 1_024
-"""How many sequence numbers, starting at a session's floor, may be in use."""
+"""How many sequence numbers a session may use at once, counted from its lowest unacknowledged one."""
 SEQUENCE_MAX: Final = 2**62
-"""Upper bound of a sequence number or acknowledgement."""
+"""Upper bound of the `sequence` and `ack` arguments of ONCE."""
 SESSION_BYTES_MAX: Final = 256 * 1024
 """Limit on the size of one session's stored replies. Above it, large replies are not stored."""
 REPLIES_BYTES_MAX: Final = 128 * 1024 * 1024
 """Limit on the size of the stored replies of all sessions."""
 SESSIONS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Limit on the command records of all sessions, with or without replies. Above it no session runs a new
-command."""
+"""Limit on the memory with which all sessions remember executed commands, including the stored replies. Above
+it no session runs a new command."""
 
 USERS_MAX: Final = 1_000
 """Maximum number of users besides `default`."""

@@ -12,12 +12,12 @@ INTEGER_MAX: Final = 2**63 - 1
 _TEXT_BYTES_MAX: Final = 20
 """Length of the longest 64-bit integer with its sign."""
 _SHORT_BYTES_MAX: Final = 18
-"""This many digits always fit in 64 bits. Compiled, parsing digit by digit is four times as fast as int(),
-and every command in a session carries two numbers."""
+"""A number with at most this many digits always fits in 64 bits, and is parsed digit by digit. With mypyc
+that is four times as fast as int(), which matters because every ONCE carries two numbers."""
 _ZERO: Final = 0x30
 _NINE: Final = 0x39
 _SMALL: Final = 2**61
-"""Compiled code compares with this bound without allocating an object."""
+"""A bound for `fits` that is small enough for mypyc to compare with it without allocating an object."""
 
 
 def fits(number: int) -> bool:

@@ -1,7 +1,8 @@
 """Reply values: the results of commands, before they are encoded as RESP2 or RESP3.
 
-Replies are kept as values because the two protocols encode them differently (rule S4). Bytes, integers,
-floats, booleans, None and lists represent themselves; this module defines the other types.
+Replies are kept unencoded, because the two protocols encode them differently and replicated state must not
+depend on a client's protocol (rule S4). Bytes, integers, floats, booleans, None and lists represent
+themselves; this module defines the other types.
 """
 
 from __future__ import annotations
@@ -62,21 +63,21 @@ class MultiReply(msgspec.Struct, frozen=True):
 
 
 class Blocked(msgspec.Struct, frozen=True):
-    """A blocking command found no data. This is never sent to a client: the node runs the command again when
-    one of its keys changes."""
+    """A handler's result when a blocking command found no data. It is never sent to a client: the node runs
+    the command again when one of the command's keys changes."""
 
     timeout_ms: int
     """How long the command may block; 0 means forever."""
     otherwise: Reply
-    """The reply on timeout, or in a context where blocking is not allowed."""
+    """The reply on timeout, or inside a transaction or script, where commands don't block."""
     since: tuple[int, int]
     """Log index and position at which the command found no data."""
     argv: list[bytes] | None = None
-    """The command to run on wake-up; None to run the same one."""
+    """New last arguments for the command's next run, such as an id for XREAD's `$`; None for no change."""
 
 
 class MapReply(msgspec.Struct, frozen=True):
-    """Keys with values, in the order in which they are sent. RESP2 writes a flat array."""
+    """A map reply: keys with values, in the order in which they are sent. RESP2 writes a flat array."""
 
     pairs: list[tuple[Reply, Reply]]
 
@@ -85,7 +86,7 @@ class SetReply(msgspec.Struct, frozen=True):
     """Distinct values: a set in RESP3, an array in RESP2."""
 
     items: list[Reply]
-    """In the order in which they are sent."""
+    """The values, in the order in which they are sent."""
 
 
 class Pairs(msgspec.Struct, frozen=True):
@@ -138,14 +139,14 @@ _LIST, _STATUS, _REFUSAL, _NULL_ARRAY, _MAPPING, _DISTINCT, _PAIRS, _KEYED = ran
 
 
 def encode_reply(reply: Reply) -> Any:
-    """Convert a reply for msgpack: a scalar stays as it is, anything else becomes a list with a type tag
-    first.
+    """Convert a reply to the form in which a session stores it as msgpack.
 
-    No command whose reply is stored returns a `Verbatim`, which would be decoded as a plain string.
+    A scalar stays as it is, and anything else becomes a list that starts with a type tag. A `Verbatim` would
+    be decoded as a plain string, but no command whose reply is stored returns one.
     """
     match reply:
         case PublishCount():
-            return 0  # the same on all nodes
+            return 0  # the real count differs between nodes, so store 0 on all of them
         case Verbatim():
             return reply.text
         case SetReply():

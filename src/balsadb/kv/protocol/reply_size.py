@@ -1,4 +1,4 @@
-"""The size of a reply. All limits on replies use the one traversal here."""
+"""The size of a reply. All limits on replies measure it with the functions here."""
 
 from __future__ import annotations
 
@@ -25,18 +25,20 @@ ITEM_BYTES: Final = 16
 
 
 def value_bytes(reply: Reply) -> int:
-    """Return how many bytes the values in a reply have. All replicas must agree on it (rule S5)."""
+    """Return the total length of a reply's strings. All replicas must compute the same (rule S5)."""
     return _walk(reply, 0, None)
 
 
 def reply_bytes(reply: Reply) -> int:
-    """Return a reply's size including per-element overhead. All replicas must agree on it (rules S2, S5)."""
+    """Return a reply's size with per-element overhead. All replicas must compute the same (rules S2, S5)."""
     return _walk(reply, ITEM_BYTES, None)
 
 
 def held_bytes(reply: Reply, seen: set[int]) -> int:
-    """Return the memory that a reply holds, skipping strings whose ids are in `seen` and adding the
-    others."""
+    """Return the memory that a reply holds, counting shared strings once.
+
+    `seen` has the `id()` of each string that was already counted, and is updated.
+    """
     return _walk(reply, ITEM_BYTES, seen)
 
 
@@ -69,7 +71,8 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None) -> int:
     elif isinstance(reply, MultiReply):
         return _walk(reply.replies, item_bytes, seen)
     elif isinstance(reply, PublishCount):
-        if seen is not None:  # the client gets a number, but the message is held until then
+        # The reply is only a number, but it keeps the message in memory until it is sent.
+        if seen is not None:
             size += _walk([reply.message.channel, reply.message.content], 0, seen)
     elif not isinstance(reply, (NullArray, Blocked)):  # a `Blocked` is never stored as a reply
         assert_never(reply)

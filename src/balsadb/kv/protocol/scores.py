@@ -1,7 +1,7 @@
 """Parsing and order-preserving encoding of sorted set scores.
 
-A key in the rank tree is 8 bytes that sort like the score, followed by the member. So one fast byte
-comparison orders by both.
+A sorted set has a B+-tree in rank order. Each key of that tree is 8 bytes that sort like the score, followed
+by the member. So one fast byte comparison orders by score and then by member.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _SIGN: Final = 0x80
 """The sign bit. It is set in a negative double, and in the encoded key of a non-negative score."""
 _OTHER_SIGN: Final[tuple[bytes, ...]] = tuple([bytes([byte ^ _SIGN]) for byte in range(256)])
 _INVERTED: Final = bytes(range(255, -1, -1))
-"""A `bytes.translate` table that inverts all bits. Arithmetic on 64-bit integers is slow when compiled."""
+"""A `bytes.translate` table that inverts all bits. With mypyc that is faster than 64-bit arithmetic."""
 
 _NUMBER: Final = re.compile(rb"[+-]?(\d++\.?\d*+|\.\d++)([eE][+-]?\d++)?|[+-]?(inf|infinity)", re.IGNORECASE)
 _HEX: Final = re.compile(rb"[+-]?0x([0-9a-f]++\.?[0-9a-f]*+|\.[0-9a-f]++)(p[+-]?\d++)?", re.IGNORECASE)
@@ -52,7 +52,7 @@ def score_prefix(score: float) -> bytes:
 
 
 def score_of(rank_key: bytes) -> float:
-    """Decode the score at the start of a key of the rank tree."""
+    """Decode the score from the first 8 bytes of a key, as `score_prefix` encoded them."""
     first = rank_key[0]
     if first >= _SIGN:
         packed = _OTHER_SIGN[first] + rank_key[1:SCORE_BYTES]

@@ -3,12 +3,12 @@
     ONCE id sequence ack command [argument ...]         runs a command exactly once in a session
     ACL.AS name born database command [argument ...]    runs a read as a user, in a database
 
-They have a function each because they are trusted differently. Clients send ONCE, in any letter case. Only
-the node itself makes an ACL.AS: in a client's input or in the log it is an unknown command, and must not be
-unwrapped.
+Each wrapper has its own `unwrap` function, because the two are trusted differently. Clients send ONCE, in any
+letter case. Only the node itself makes an ACL.AS: in a client's input or in the log it is an unknown command,
+and must not be unwrapped.
 
-The `unwrap` functions return `argv` itself, not a copy, if it is not wrapped. Code that every command passes
-through tests the name first, to save the call.
+The `unwrap` functions return `argv` itself, not a copy, if it is not wrapped. Hot paths compare the command
+name themselves first, to save the call.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final
 from balsadb.kv.protocol.batch import ONCE, RUN_AS
 
 HEADER_ARGUMENTS: Final = 4
-"""Arguments before the inner command, in either wrapper."""
+"""Number of arguments before the wrapped command, in both ONCE and ACL.AS."""
 
 
 def is_once(name: bytes) -> bool:
@@ -27,7 +27,7 @@ def is_once(name: bytes) -> bool:
 
 
 def unwrap_once(argv: list[bytes]) -> list[bytes]:
-    """Return the command inside a ONCE; `argv` itself for any other command, or a ONCE without one."""
+    """Return the command inside a ONCE; `argv` itself if it is not a ONCE or wraps no command."""
     return argv[HEADER_ARGUMENTS:] if len(argv) > HEADER_ARGUMENTS and is_once(argv[0]) else argv
 
 
@@ -37,7 +37,7 @@ def unwrap_run_as(argv: list[bytes]) -> list[bytes]:
 
 
 def inner_name(argv: list[bytes]) -> bytes:
-    """Return the name of the command inside a wrapper without copying it; empty if there is none."""
+    """Return the name of the command inside a ONCE or ACL.AS; empty if there is none. Copies nothing."""
     return argv[HEADER_ARGUMENTS] if len(argv) > HEADER_ARGUMENTS else b""
 
 

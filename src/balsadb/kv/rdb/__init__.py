@@ -1,8 +1,9 @@
 """Values in the format of Redis' RDB files, as DUMP writes and RESTORE reads them.
 
-A payload is a value, then the number of the format's version in 2 bytes and a checksum in 8. `dump` writes
-plain forms, with the number of the oldest version that reads them. `load` parses whatever Redis up to 8.8 and
-Valkey up to 9.1 write. Both know nothing of keys; `commands/dump.py` does.
+In this package a *payload* is what DUMP returns: an encoded value, a 2-byte RDB version and an 8-byte
+checksum. `dump` writes the plain encodings, not the compact ones, with the RDB version of Redis 7.0 (7.4 for
+a hash with expiring fields). `load` parses whatever Redis up to 8.8 and Valkey up to 9.1 write. Neither
+handles keys: `commands/dump.py` does that.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
-"""The checksum of payloads: reflected CRC-64 with the Jones polynomial.
+"""The checksum of DUMP payloads: reflected CRC-64 with the Jones polynomial.
 
 A lookup table takes one step per byte, and a value may have millions. So long inputs are first folded with
-big-integer operations. Modulo the polynomial
+big-integer operations. Modulo the polynomial, the identity
 
     x^8192 = x^1938 + x^1724 + x^1496 + x^1469 + x^1255 + x^1245 + x^498 + x^95
 
-holds, so a leading bit can be dropped if it is XORed into the eight later bits at the corresponding
-distances, and that can be done for a whole run of bits at once. Squaring both sides gives the same for twice
-the distances, four times, and so on.
+holds. So a leading bit can be dropped if it is XORed into eight later bits, whose distances are 8192 minus
+these exponents. That can be done for a whole run of bits at once. Squaring both sides of the identity doubles
+all distances, which allows ever longer runs.
 """
 
 from __future__ import annotations
@@ -16,15 +16,17 @@ from itertools import pairwise
 from typing import Final
 
 _REFLECTED: Final = 0x95AC9329AC4BC9B5
-"""The polynomial without x^64, its highest power in the lowest bit."""
+"""The CRC polynomial without x^64, bit-reversed: its highest power is in the lowest bit."""
 _DISTANCES: Final = (6254, 6468, 6696, 6723, 6937, 6947, 7694, 8097)
-"""8192 minus each exponent of the identity in the module's docstring."""
+"""The distances, in bits, from a leading bit to the later bits that it is XORed into: 8192 minus each
+exponent of the identity in the module's docstring."""
 _STEPS: Final = tuple([later - one for one, later in pairwise(_DISTANCES)][::-1])
-"""The gaps between consecutive distances, from the greatest distance down."""
+"""The gaps between consecutive `_DISTANCES`, from the greatest distance down."""
 _STRETCH: Final = 6248
-"""Bits folded at a time: whole bytes, fewer than the smallest distance."""
+"""Leading bits that one folding step removes: a whole number of bytes, and fewer than the smallest of
+`_DISTANCES`."""
 _SHORT: Final = _STRETCH + _DISTANCES[-1]
-"""Inputs with fewer bits than this go to the lookup table."""
+"""An input with fewer bits than this is not folded; its CRC is computed with the lookup table alone."""
 
 
 def _row(index: int) -> int:
@@ -37,7 +39,7 @@ _TABLE: Final = [_row(index) for index in range(256)]
 
 
 def checksum(data: bytes, before: int = 0) -> int:
-    """Return the CRC-64 of data, which may follow bytes whose CRC-64 is `before`."""
+    """Return the CRC-64 of `data`. To continue a CRC, pass that of the preceding bytes as `before`."""
     rest, size = _shorten(int.from_bytes(data, "little") ^ before, 8 * len(data) + 64)
     text = rest.to_bytes(size // 8, "little")
     found = 0
@@ -47,7 +49,7 @@ def checksum(data: bytes, before: int = 0) -> int:
 
 
 def _shorten(bits: int, size: int) -> tuple[int, int]:
-    """Fold the input into fewer bits with the same remainder; return them and their number."""
+    """Fold an input of `size` bits into a shorter one with the same CRC remainder; return (bits, size)."""
     doubled = max(0, (size // _SHORT).bit_length() - 1)
     while size >= _SHORT:
         while size < _SHORT << doubled:

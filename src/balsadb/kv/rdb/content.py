@@ -18,7 +18,7 @@ class Elements:
 
 
 class Scores:
-    """A sorted set."""
+    """The decoded content of a sorted set."""
 
     __slots__ = ("scores",)
 
@@ -27,7 +27,7 @@ class Scores:
 
 
 class Fields:
-    """A hash."""
+    """The decoded content of a hash."""
 
     __slots__ = ("deadlines", "values")
 
@@ -53,7 +53,7 @@ class Consumer:
 
 
 UNTOLD: Final = -2
-"""The value of a group's entries-read counter in formats before Redis 7.0, which lack it."""
+"""Placeholder for a consumer group's entries-read counter in RDB formats before Redis 7.0, which lack it."""
 
 
 class ReadingGroup:
@@ -73,14 +73,14 @@ class ReadingGroup:
 
 
 class Entries:
-    """A stream."""
+    """The decoded content of a stream."""
 
     __slots__ = ("added", "deleted", "entries", "groups", "last")
 
     def __init__(self, entries: list[Entry], last: bytes, deleted: bytes, added: int) -> None:
         self.entries = entries
         self.last = last
-        """The newest id that was ever given."""
+        """The stream's last generated id."""
         self.deleted = deleted
         """The greatest id that was deleted."""
         self.added = added

@@ -1,4 +1,4 @@
-"""Encodes values for Redis to read: in the plain encodings, with the oldest RDB version that has them."""
+"""Encodes values for Redis to read, in the plain (not compact) encodings that even old RDB versions have."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from balsadb.kv.store.pages import LIST
 from balsadb.kv.types.streams import FIRST, Entry, split_id
 
 OLDEST_VERSION: Final = 9
-"""The RDB version of Redis 5 and 6, whose streams have no counters."""
+"""The RDB version of Redis 5 and 6, whose streams lack the entries-added and entries-read counters."""
 VERSION: Final = 10
 """The RDB version of Redis 7.0."""
 VERSION_WITH_DEADLINES: Final = 12
@@ -21,20 +21,23 @@ VERSION_WITH_DEADLINES: Final = 12
 _STRING, _LIST, _SET, _HASH, _SORTED_SET, _STREAM, _EXPIRING_HASH = 0, 1, 2, 4, 5, 19, 24
 _OLD_STREAM: Final = 15
 PLAIN_TYPES: Final = (_STRING, _LIST, _SET, _HASH, _SORTED_SET)
-"""The types whose encoding is the same in all versions."""
+"""The RDB type bytes whose encoding is the same in all RDB versions."""
 _DOUBLE: Final = struct.Struct("<d")
 _STREAM_NODE_ENTRIES: Final = 100
 """Entries per stream node, as in Redis."""
 
 
 def dump(content: Content) -> bytes:
-    """Return the payload of a value."""
+    """Return the DUMP payload of a value."""
     version = VERSION_WITH_DEADLINES if isinstance(content, Fields) and content.deadlines else VERSION
     return seal(encode(content, version), version)
 
 
 def encode(content: Content, version: int, is_tight: bool = False) -> bytes:
-    """Encode a value with its type in an RDB version; for `is_tight` see `packed.DISPUTED_SIZES`."""
+    """Encode a value, preceded by its type byte, in an RDB version.
+
+    `is_tight` selects the listpack variant of Redis 8.8 and Valkey 9.1 (`packed.DISPUTED_SIZES`).
+    """
     if isinstance(content, bytes):
         parts = [bytes([_STRING]), write_string(content)]
     elif isinstance(content, Elements):
@@ -101,7 +104,7 @@ def _id(id: bytes) -> bytes:
 
 
 def _node(entries: list[Entry], is_tight: bool) -> bytes:
-    """Return the listpack of a stream node, with ids stored as deltas from the first."""
+    """Return the listpack of a stream node, with each id stored relative to the node's first id."""
     millis, number = split_id(entries[0][0])
     shared = entries[0][1][::2]
     words: list[bytes | int] = [len(entries), 0, len(shared), *shared, 0]

@@ -18,7 +18,7 @@ from balsadb.kv.store.pages import LIST, SET
 from balsadb.kv.types.streams import FIRST, Entry, make_id, split_id
 
 DEADLINE_MAX: Final = 2**46 - 1
-"""Redis stores the expiry times of hash fields in 46 bits."""
+"""The latest expiry time of a hash field, because Redis stores that time in 46 bits."""
 _ID_BYTES: Final = 16
 _PLAIN_NODE: Final = 1
 """Marks a quicklist node that holds one element too large for a listpack."""
@@ -27,17 +27,19 @@ _DELETED, _SAME_FIELDS = 1, 2
 _GROUPS_MAX: Final = 4_096
 _UNKNOWN: Final = 2**64 - 1
 VALKEY_HASH: Final = 22
-"""Valkey's only type of its own. Release candidates of Redis 7.4 gave the number to another form."""
+"""The RDB type byte of a Valkey hash with field expiry, the only type that Valkey adds. Release candidates of
+Redis 7.4 used the same number for another encoding."""
 EXPIRING_HASHES: Final = (VALKEY_HASH, 24, 25)
-"""Types of hashes whose fields may expire."""
+"""The RDB type bytes of hashes whose fields may expire."""
 _SINCE_ROBUST: Final = (9, VALKEY_HASH, 26, 27)
-"""Types that earlier feature levels refuse."""
+"""The RDB type bytes that RESTORE accepts only from feature level `features.ROBUST` on."""
 NOBODY: Final = b""
-"""The consumer of entries that XNACK has released, as XPENDING of Redis shows it."""
+"""The consumer name for pending entries that Redis' XNACK has released from their consumer. It is empty, as
+in Redis' XPENDING."""
 
 
 def load_payload(payload: bytes, level: int) -> Content:
-    """Return the value that RESTORE makes of a payload. Raises CommandFailed or BadPayloadError."""
+    """Decode a DUMP payload within the limits of RESTORE. Raises CommandFailed or BadPayloadError."""
     body = unseal(payload, level)
     kind = body[0] if body else 0
     if kind >= VALKEY_HASH and (kind == VALKEY_HASH) != (version_of(payload) == VALKEY_VERSION):
@@ -46,12 +48,12 @@ def load_payload(payload: bytes, level: int) -> Content:
 
 
 def load_whole(payload: bytes) -> Content:
-    """Return the value of a payload, however large it is. Raises CommandFailed or BadPayloadError."""
+    """Decode a DUMP payload without any size limit. Raises CommandFailed or BadPayloadError."""
     return read(Reader(unseal(payload), UNLIMITED, UNLIMITED))
 
 
 def load(body: bytes) -> Content:
-    """Return the value that a payload holds. Raises BadPayloadError."""
+    """Decode a DUMP payload whose version and checksum have been stripped. Raises BadPayloadError."""
     return read(Reader(body))
 
 
@@ -197,12 +199,13 @@ def _valkey_hash(reader: Reader) -> Content:
         values[field] = reader.string()
         date_ms = reader.number(8)
         if date_ms != _UNKNOWN:
-            deadlines[field] = min(_bounded(date_ms, INTEGER_MAX), DEADLINE_MAX)  # which is in the year 4199
+            # Later times are capped at `DEADLINE_MAX`, which is in the year 4199.
+            deadlines[field] = min(_bounded(date_ms, INTEGER_MAX), DEADLINE_MAX)
     return _fields(values, count, deadlines)
 
 
 def _packed_expiring_hash(reader: Reader) -> Content:
-    reader.take(8)  # when the first field expires
+    reader.take(8)  # skip the earliest expiry time of the fields
     words = _listpack(reader)
     values = dict(zip(words[::3], words[1::3], strict=True))
     times = zip(words[::3], words[2::3], strict=True)
@@ -224,7 +227,7 @@ def _stream(version: int, reader: Reader) -> Content:
     count, last = reader.length(), _id(reader)
     deleted, added = FIRST, count
     if version > 1:
-        _id(reader)  # the first entry's id, which is not needed
+        _id(reader)  # skip the id of the stream's first entry
         deleted, added = _id(reader), _bounded(reader.length(), INTEGER_MAX)
     ids = [id for id, _ in entries]
     if count != len(entries) or ids != sorted(set(ids)) or (ids and ids[-1] > last):
@@ -244,15 +247,15 @@ def _stream(version: int, reader: Reader) -> Content:
 
 def skip_producers(reader: Reader) -> None:
     """Skip a stream's `XADD IDMP` state, which BalsaDB does not support."""
-    reader.length()  # for how long
-    reader.length()  # how many ids
+    reader.length()  # how long idempotent ids are kept
+    reader.length()  # how many idempotent ids are kept per producer
     for _ in range(reader.length()):
         reader.skip_string()
         for _ in range(reader.length()):
             reader.skip_string()
             _id(reader)
-    reader.length()  # how many were added
-    reader.length()  # number of duplicates
+    reader.length()  # number of idempotent ids ever added
+    reader.length()  # number of duplicates detected
 
 
 def _id(reader: Reader) -> bytes:
@@ -260,7 +263,7 @@ def _id(reader: Reader) -> bytes:
 
 
 def _entries(first: tuple[int, int], words: list[bytes], level: int) -> list[Entry]:
-    """Return the entries of a listpack, which begins with fields that many of them share."""
+    """Return the entries of a stream node's listpack, which begins with field names that they may share."""
     count, shared = _number(words[0]) + _number(words[1]), _bounded(_number(words[2]), len(words))
     fields = words[3 : 3 + shared]
     at = 4 + shared
@@ -268,7 +271,8 @@ def _entries(first: tuple[int, int], words: list[bytes], level: int) -> list[Ent
     for _ in range(count):
         flags = _number(words[at])
         millis, number = first[0] + _number(words[at + 1]), first[1] + _number(words[at + 2])
-        if level >= ROBUST:  # a delta of 2^63 or more is stored as a negative number
+        # A difference of 2^63 or more from the node's first id is stored as a negative number.
+        if level >= ROBUST:
             millis, number = millis & _UNKNOWN, number & _UNKNOWN
         id = make_id(_bounded(millis, _UNKNOWN), _bounded(number, _UNKNOWN))
         at += 3

@@ -1,4 +1,4 @@
-"""Skips the data of Redis modules. It is opaque, but each field has a type tag that gives its length."""
+"""Skips the data of Redis modules. The data is opaque, but each field's type tag gives its length."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
 KEY_METADATA: Final = 243
-"""Opcode of Redis 8.6 and later that precedes the type of a key with module metadata."""
+"""The RDB opcode, since Redis 8.6, for module metadata of a key. It comes before the key's type byte."""
 _END, _SIGNED, _UNSIGNED, _FLOAT, _DOUBLE, _STRING = 0, 1, 2, 3, 4, 5
 _LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
@@ -24,7 +24,7 @@ def skip_record(reader: Reader) -> str:
 
 
 def skip_key_metadata(reader: Reader) -> list[str]:
-    """Skip the data after `KEY_METADATA`, and return the names of its classes."""
+    """Skip the module metadata after a `KEY_METADATA` opcode; return the names of its metadata classes."""
     names: list[str] = []
     for _ in range(reader.length()):
         names.append(_name(reader.number(4) >> 8, 4))

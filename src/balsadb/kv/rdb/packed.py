@@ -14,10 +14,10 @@ _LISTPACK_HEADER: Final = 6
 _ZIPLIST_HEADER: Final = 10
 _END: Final = b"\xff"
 _MANY: Final = 65_535
-"""The element count in a header when the real count does not fit."""
+"""The element count in a listpack or ziplist header when the real count does not fit into 16 bits."""
 _INTSET_HEADER: Final = 8
 DISPUTED_SIZES: Final = (16_383, 2_097_151, 268_435_455)
-"""Listpack element sizes whose back-length has two encodings.
+"""Listpack element sizes whose back-length (the size field after each element) has two encodings.
 
 Older servers write a leading 0 byte; Redis 8.8 and Valkey 9.1 omit it ("tight"). Neither reads the other
 form.
@@ -80,12 +80,12 @@ def _back_bytes(size: int, is_tight: bool) -> int:
 
 
 def has_disputed_size(text: bytes) -> bool:
-    """Tell whether a string is an element of one of the `DISPUTED_SIZES`."""
+    """Tell whether a string, encoded as a listpack element, has one of the `DISPUTED_SIZES`."""
     return len(text) + 5 in DISPUTED_SIZES
 
 
 def write_listpack(elements: list[bytes | int], is_tight: bool = False) -> bytes:
-    """Encode a listpack; for `is_tight` see `DISPUTED_SIZES`."""
+    """Encode a listpack; with `is_tight`, in the variant of Redis 8.8 and Valkey 9.1 (`DISPUTED_SIZES`)."""
     parts: list[bytes] = []
     for element in elements:
         part = _number(element) if isinstance(element, int) else _text(element)
@@ -116,7 +116,7 @@ def _text(value: bytes) -> bytes:
 
 
 def read_ziplist(data: bytes) -> list[bytes]:
-    """Return the elements of a ziplist, as versions before 7 have them."""
+    """Return the elements of a ziplist, the compact encoding of Redis before 7.0."""
     end = len(data) - 1
     if end < _ZIPLIST_HEADER or int.from_bytes(data[:4], "little") != len(data) or data[end:] != _END:
         raise BadPayloadError("a ziplist has another size")
@@ -150,7 +150,7 @@ def _old_element(data: bytes, at: int) -> tuple[bytes, int]:
 
 
 def read_intset(data: bytes) -> list[bytes]:
-    """Return the members of a set of integers."""
+    """Return the members of an intset, as decimal strings."""
     size, count = int.from_bytes(data[:4], "little"), int.from_bytes(data[4:8], "little")
     if size not in (2, 4, 8) or not count or len(data) != _INTSET_HEADER + size * count:
         raise BadPayloadError("a set of integers has another size")
@@ -159,9 +159,9 @@ def read_intset(data: bytes) -> list[bytes]:
 
 
 def read_zipmap(data: bytes) -> list[bytes]:
-    """Return the fields and values of a zipmap, as versions before 2.6 have small hashes."""
+    """Return the fields and values of a zipmap, the encoding of small hashes in Redis before 2.6."""
     reader = Reader(data)
-    reader.take(1)  # how many fields there are, if they are few
+    reader.take(1)  # skip the field count, which is valid only for few fields
     found: list[bytes] = []
     while (size := reader.number(1)) != _END[0] and len(found) <= _ELEMENTS_MAX:
         size = reader.number(4) if size == 0xFE else size

@@ -1,4 +1,4 @@
-"""The footer of a payload (RDB version and checksum), and the encoding of lengths and strings."""
+"""The footer of a DUMP payload (RDB version and checksum), and RDB's encoding of lengths and strings."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.checksum import checksum
 
 VERSION_MAX: Final = 14
-"""The RDB version of Redis 8.8. Payloads of later versions are refused, as Redis does."""
+"""The RDB version of Redis 8.8, the newest that is read. Like Redis, RESTORE refuses later versions."""
 VALKEY_VERSION: Final = 80
-"""The RDB version of Valkey 9.0 and 9.1. Up to version 11 Valkey writes the same as Redis."""
+"""The RDB version of Valkey 9.0 and 9.1. Up to RDB version 11, Valkey writes the same format as Redis."""
 _VERSION_MAX_BEFORE_ROBUST: Final = 12
 _FOOTER_BYTES: Final = 10
 _BAD_PAYLOAD: Final = ErrorReply(b"ERR DUMP payload version or checksum are wrong")
@@ -30,14 +30,14 @@ def version_of(payload: bytes) -> int:
 
 
 def is_known(version: int, level: int = NEWEST) -> bool:
-    """Tell whether an RDB version is read at a feature level."""
+    """Tell whether payloads of an RDB version are accepted at a feature level."""
     if level < ROBUST:
         return version <= _VERSION_MAX_BEFORE_ROBUST
     return version <= VERSION_MAX or version == VALKEY_VERSION
 
 
 def unseal(payload: bytes, level: int = NEWEST) -> bytes:
-    """Strip a payload's footer. Raises CommandFailed if it is corrupt or of a later version."""
+    """Strip a payload's footer. Raises CommandFailed for a wrong checksum or an unknown RDB version."""
     if len(payload) < _FOOTER_BYTES or not is_known(version_of(payload), level):
         raise CommandFailed(_BAD_PAYLOAD)
     if checksum(payload[:-8]) != int.from_bytes(payload[-8:], "little"):
@@ -55,5 +55,5 @@ def write_length(value: int) -> bytes:
 
 
 def write_string(text: bytes) -> bytes:
-    """Return a string with its length."""
+    """Encode a string as RDB does: its length, then its bytes."""
     return write_length(len(text)) + text

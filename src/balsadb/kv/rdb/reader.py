@@ -1,4 +1,4 @@
-"""Lengths, strings and numbers out of a payload.
+"""Reads lengths, strings and numbers from a DUMP payload.
 
 The input is untrusted: truncated data and excessive lengths raise `BadPayloadError`.
 """
@@ -12,20 +12,20 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, ITEMS_MAX
 
 UNLIMITED: Final = 2**62
-"""The limits of `RESTORE` protect a node. A command-line tool needs none."""
+"""Disables a limit of `Reader`. The limits protect a node in RESTORE; import and export need none."""
 _DOUBLE: Final = struct.Struct("<d")
 _INTEGERS: Final = (1, 2, 4)
-"""Size in bytes of an integer-encoded string, by encoding code."""
+"""For each RDB encoding code of an integer-encoded string, the integer's size in bytes."""
 _COMPRESSED: Final = 3
 _NAN, _INFINITY, _MINUS_INFINITY = 253, 254, 255
 
 
 class BadPayloadError(ValueError):
-    """A payload is corrupt, or of an unknown type."""
+    """A DUMP payload is corrupt, or of an unknown type."""
 
 
 class Reader:
-    """Reads a payload from front to back."""
+    """Reads a DUMP payload from front to back."""
 
     __slots__ = ("_at", "_data", "_room", "items_max", "level")
 
@@ -39,7 +39,8 @@ class Reader:
         self.items_max = items_max
         """How many elements a value may have."""
         self.level = level
-        """The feature level. At earlier levels, what the released versions refuse must stay refused."""
+        """The feature level. At a lower level, payloads that older versions refuse must be refused here too,
+        so that replicas agree."""
 
     @property
     def at_end(self) -> bool:
@@ -47,7 +48,7 @@ class Reader:
         return self._at == len(self._data)
 
     def take(self, size: int) -> bytes:
-        """Return the next bytes."""
+        """Read the next `size` bytes."""
         end = self._at + size
         if end > len(self._data):
             raise BadPayloadError("it ends too early")
@@ -71,7 +72,7 @@ class Reader:
         return length
 
     def _length(self) -> tuple[int, int]:
-        """Return the code of an encoded string and 0, or -1 and a length."""
+        """Read an RDB length; return (-1, length), or (encoding code, 0) for a specially encoded string."""
         first = self.take(1)[0]
         kind, rest = first >> 6, first & 0x3F
         if kind == 0:
@@ -117,7 +118,7 @@ class Reader:
         return found
 
     def old_double(self) -> float:
-        """Return a floating-point number as old versions write it, in digits."""
+        """Read a floating-point number that is stored as text, as in old RDB versions."""
         size = self.take(1)[0]
         if size == _NAN:
             return float("nan")
@@ -149,7 +150,7 @@ def unpack(data: bytes, size: int) -> bytes:
                 raise BadPayloadError("a compressed string refers to what is before it")
             start = len(found) - back
             piece = found[start : start + count]
-            # A back-reference may overlap its own output.
+            # An LZF back-reference may overlap its own output.
             found += (piece * (count // len(piece) + 1))[:count]
     except IndexError:
         raise BadPayloadError("a compressed string ends too early") from None

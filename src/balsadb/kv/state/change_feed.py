@@ -1,7 +1,7 @@
 """A bounded history of recent key changes, for the `CHANGES` command.
 
-Each node keeps its own history in memory, starting at the log entry that enables the feed for the cluster. It
-is not part of the replicated state.
+Each node keeps its own history in memory, starting at the log entry that enables the feed for the cluster.
+The history is not part of the replicated state.
 """
 
 from __future__ import annotations
@@ -16,13 +16,15 @@ from balsadb.kv.store.pages import Collection, Value
 from balsadb.util.compiled import mypyc_attr
 
 HISTORY_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Size limit of the history. The oldest entries are evicted first."""
+"""Size limit of the change history. The changes of the oldest log entries are evicted first."""
 CHANGE_BYTES: Final = 200
 """Memory overhead of a change, excluding key and value."""
 LOOKED_MAX: Final = 10_000
-"""Changes that one command scans, rounded up to whole log entries, before it replies with its progress."""
+"""The most changes that one CHANGES command scans, rounded up to whole log entries. It then replies with the
+revision that it has reached."""
 _DROPPED_MAX: Final = 1_000
-"""The lists are compacted when more than this many entries, and more than half of all, are evicted."""
+"""Evicted log entries stay in `ChangeFeed`'s lists as empty slots until they are more than this many, and
+more than half of all."""
 
 
 @mypyc_attr(acyclic=True)
@@ -34,9 +36,9 @@ class Change:
     def __init__(self, generation: int, key: bytes | None, value: bytes | int | None) -> None:
         self.generation = generation
         self.key = key
-        """None if a whole database was flushed or swapped, so that any key may have changed."""
+        """The changed key; None if a database was flushed or swapped, so that any key may have changed."""
         self.value = value
-        """A string's new value, a collection's kind (`kv.store.pages`), or None if the key was deleted."""
+        """A string's new value, a collection's type (`kv.store.pages`), or None for a deleted key."""
 
     def concerns(self, generation: int, prefix: bytes) -> bool:
         """Tell whether the change matters to a client that follows a key prefix in one database."""
@@ -44,7 +46,7 @@ class Change:
 
 
 class ChangeFeed:
-    """Changes by the log index of their entry."""
+    """The recent key changes, grouped by the log index of their entry."""
 
     __slots__ = ("_bytes", "_changes", "_dropped", "_indexes", "_sizes", "began", "bytes_max", "oldest")
 
@@ -62,7 +64,7 @@ class ChangeFeed:
         self._changes: list[list[Change]] = []
         self._sizes: list[int] = []
         self._dropped = 0
-        """Number of evicted entries at the start of the lists."""
+        """Number of evicted log entries that still have a slot at the start of the history's lists."""
         self._bytes = 0
 
     def reaches(self, index: int) -> bool:
@@ -97,8 +99,11 @@ class ChangeFeed:
     def behind(
         self, index: int, newest: int, generation: int, prefix: bytes
     ) -> tuple[int, list[tuple[int, Change]]]:
-        """Return the log index that the scan reached, at most `newest`, and the matching changes after
-        `index`."""
+        """Scan the changes after log index `index` for keys with a prefix.
+
+        Return the log index that the scan reached, at most `newest`, and the matching changes with their
+        indexes.
+        """
         found: list[tuple[int, Change]] = []
         looked = 0
         for place in range(bisect_right(self._indexes, index, self._dropped), len(self._indexes)):

@@ -1,8 +1,8 @@
 """A running checksum of the effects of all entries, which detects diverged replicas (rule S10).
 
-Commands append each change to a key or to a collection's item to `RecordSpace.effects`. Pages are not
-included, so the layout of a tree does not matter. The form of the effects is a format of feature level 4: a
-node that records them differently counts as diverged.
+An entry's *effects* are a list (`RecordSpace.effects`) with one item for each change to a key or to a
+collection's element. Pages are not included, so the layout of a B+-tree does not matter. The encoding of the
+effects is fixed by feature level 4: a node that records them differently counts as diverged.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _EXTEND: Final = google_crc32c.extend
 
 
 def _outline(value: object) -> object:
-    """Encode a stream in the effects as its metadata at the end of the entry."""
+    """Return what the checksum covers of a modified stream: its metadata at the end of the entry."""
     assert isinstance(value, Collection)
     return outline(value)
 
@@ -28,6 +28,9 @@ _ENCODE: Final = msgspec.msgpack.Encoder(enc_hook=_outline).encode
 
 
 def extend(checksum: int, effects: list[object]) -> int:
-    """Return the checksum after one more entry. Different checksums stay different under equal effects."""
+    """Return the running checksum extended by one entry's changes.
+
+    Once the checksums of two replicas differ, they stay different even if all later changes are the same.
+    """
     extended: int = _EXTEND(checksum, _ENCODE(effects))
     return extended

@@ -1,4 +1,4 @@
-"""Digests of all replicated state, for comparing replicas (rule S8)."""
+"""Digests: hashes of all replicated state, for comparing replicas (rule S8)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _CHUNK_BYTES: Final = 64 * 1024
 
 
 def hash_state(header: tuple[object, ...], items: Iterable[tuple[bytes, object]]) -> bytes:
-    """Return the hex digest of a state: its header, then every key and every session, in their orders."""
+    """Return the hex digest of a state: `header` is its metadata, `items` its sorted keys and sessions."""
     digest = hashlib.blake2b(_ENCODER.encode(header), digest_size=32)
     chunk = bytearray()
     for item in items:
@@ -40,8 +40,8 @@ class Digests:
 
     def __init__(self) -> None:
         self.kept: dict[int, bytes] = {}
-        """Hex digests by log index, ascending. They are replicated state: each digest covers the earlier
-        ones."""
+        """Hex digests by log index, ascending. They are replicated state, so each digest also hashes the
+        earlier ones that are kept."""
         self._waiting: list[list[Reply]] = []
 
     def load(self, kept: Iterable[tuple[int, bytes]]) -> None:
@@ -49,7 +49,7 @@ class Digests:
         self.kept, self._waiting = dict(kept), []
 
     def request(self, index: int) -> Reply:
-        """Return the reply `[index, digest]`, whose digest follows when the entry is done."""
+        """Return the reply `[index, digest]`; `fulfil` fills in the digest after the entry is applied."""
         reply: list[Reply] = [index, None]
         self._waiting.append(reply)
         return reply
@@ -60,7 +60,8 @@ class Digests:
         return bool(self._waiting)
 
     def fulfil(self, index: int, digest: bytes) -> None:
-        """Complete the waiting replies and keep the digest, dropping the oldest."""
+        """Fill a digest into the waiting replies and keep it, dropping the oldest digests beyond
+        `DIGESTS_KEPT`."""
         for reply in self._waiting:
             reply[1] = digest
         self._waiting.clear()

@@ -9,17 +9,17 @@ from __future__ import annotations
 from typing import Final
 
 EXPIRY: Final = 2**32 + 1
-"""Pseudo position for the deletion of expired keys at the start of each entry."""
+"""Used in place of a command's position in a fault or verdict about a log entry's active expiry."""
 ALL_COMMANDS: Final = 2**32 + 2
-"""Pseudo position for all commands of an entry."""
+"""Used in place of a command's position in a fault or verdict about a whole log entry."""
 EXPIRY_PAUSE_MS: Final = 60_000
-"""How long active expiry pauses after a verdict about it, since the next entry would raise too."""
+"""How long active expiry pauses after a verdict has skipped it, since the next entry would raise too."""
 FRAMES_MAX: Final = 24
 """Number of innermost frames kept of a traceback."""
 
 
 class Fault:
-    """Where an exception came from. Its message is left out, because that may hold keys and values."""
+    """Where an exception came from. The error message is left out, because it may hold keys and values."""
 
     __slots__ = ("command", "error", "index", "position", "traceback")
 
@@ -31,12 +31,12 @@ class Fault:
         self.command = command
         """The command's name."""
         self.error = "" if error is None else type(error).__name__
-        """The class of the exception; empty when `is_forced`."""
+        """The name of the exception's class; empty if there was no exception (`is_forced`)."""
         self.traceback = "" if error is None else _traceback(error)
 
     @property
     def is_forced(self) -> bool:
-        """Tell whether an operator has forbidden the entry to run, rather than a command having raised."""
+        """Tell whether an operator said to skip the entry, rather than a command raising an exception."""
         return not self.error
 
 

@@ -42,11 +42,11 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 _NOTED_BYTES_MAX: Final = 4_096
-"""A longer value is represented in the effects by its CRC, so that it is not copied."""
+"""A longer value enters the running checksum (`kv.state.checksum`) as its CRC, so that it is not copied."""
 
 
 def _noted(value: Value) -> object:
-    """Return the representation of a value in the entry's effects."""
+    """Return the form in which a value enters the running checksum (`kv.state.checksum`)."""
     if isinstance(value, bytes):
         return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
     assert isinstance(value, Collection)
@@ -58,7 +58,7 @@ def _is_collection(cell: Cell | None) -> bool:
 
 
 class Keyspace(RecordSpace):
-    """The keys while an entry is applied, or between entries for reads."""
+    """The keys as commands see them, both while a log entry is applied and for reads between entries."""
 
     __slots__ = (
         "_inner",
@@ -89,23 +89,23 @@ class Keyspace(RecordSpace):
     users: UsersView
     """Users and their permissions. Set by the state machine."""
     inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply]
-    """Runs a command nested in another, or returns the given error if it is not allowed there. Injected,
-    because the command table is in a higher layer."""
+    """Runs a command inside a transaction, script or ONCE, or returns the given error if it is not allowed
+    there. The state machine sets this, because this module can't import the command table."""
 
     def __init__(
         self, records: Records, digests: Digests, sessions: Sessions, cursors: Cursors | None = None
     ) -> None:
         super().__init__(records)
         self._inner: Keyspace | None = None
-        """The keyspace that is reused for each transaction on this one."""
+        """The nested keyspace that buffers a transaction's writes. It is reused for each transaction."""
         self.observed = SideEffects()
         self.scripts = Scripts()
         self.libraries = Libraries()
         self.scripting = 0
-        """Not 0 while a script runs: 1 for one that may only read, 2 for any other."""
+        """0 outside scripts, 1 while a read-only script runs, and 2 while any other script runs."""
         self.ahead_ms = 0
-        """How far log time is ahead of wall-clock time, in which clients send and receive timestamps (rule
-        S6)."""
+        """How far log time is ahead of wall-clock time. Timestamps from and to clients are in wall-clock
+        time, and are converted with this (rule S6)."""
         self.cursors = cursors or Cursors()
         """The SCAN cursors that this node has issued."""
         self.digests = digests
@@ -113,24 +113,24 @@ class Keyspace(RecordSpace):
         self.classes = 0
         """Enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
         self.events = 0
-        """`classes`, or 0 if neither keyspace nor keyevent channels are enabled."""
+        """The classes of notifications to publish: `classes`, or 0 if neither `K` nor `E` is enabled."""
         self.caller: AccountView | None = None
-        """The user of the running command; None for one with all permissions (rule S7)."""
+        """The ACL user of the running command; None for `default`, which has all permissions (rule S7)."""
         self.random_reads = 0
         """Number of reads outside the log that have used randomness."""
         self.read_seed = 0
         """Extra random seed, so that successive reads outside the log differ. 0 for commands in the log."""
         self.skips: tuple[int, ...] = ()
-        """Positions in the current entry that a verdict says to skip (rule S9)."""
+        """Positions of the commands in the current entry that a verdict says to skip (rule S9)."""
         self.spent = 0
-        """Bytes written by the current entry, counted against its write budget (rule S5)."""
+        """Bytes of writes and replies that the current entry has charged to its write budget (rule S5)."""
         self.read_bytes = 0
         """Total size of the replies to the reads that are served with the current entry. Not replicated."""
         self.steps: i64 = 0
-        """Steps used by all scripts of the current transaction."""
+        """Lua steps used by all scripts of the current transaction."""
 
     def __len__(self) -> int:
-        """Return the number of keys of the database."""
+        """Return the number of keys in the selected database."""
         return self.databases.size(self.database, len(self.records))
 
     def begin(self) -> Keyspace:
@@ -138,12 +138,12 @@ class Keyspace(RecordSpace):
         inner = self._inner
         if inner is None:
             inner = self._inner = self.within(OverlayStore(self.records))
-        else:  # creating a keyspace takes longer than running a short script
+        else:  # reuse the nested keyspace, since creating one takes longer than running a short script
             inner._follow(self)
         return inner
 
     def within(self, changes: OverlayStore) -> Keyspace:
-        """Return a keyspace like this one whose changes go to an overlay."""
+        """Return a copy of this keyspace whose writes are buffered in `changes`."""
         inner = Keyspace(changes, self.digests, self.sessions, self.cursors)
         inner.inside, inner.users = self.inside, self.users
         inner._follow(self)
@@ -190,16 +190,16 @@ class Keyspace(RecordSpace):
 
     @property
     def inner_position(self) -> int:
-        """Position of the command that ran last in a transaction."""
+        """Position in the batch of the command that ran last inside a transaction."""
         return 0 if self._inner is None else self._inner.position
 
     @property
     def date_ms(self) -> int:
-        """Wall-clock time at the latest entry, for commands that report the time."""
+        """The current log time converted to wall-clock time, for commands that report the time."""
         return max(0, self.log_time_ms - self.ahead_ms)
 
     def get(self, key: bytes) -> Record | None:
-        """Return the record of a key, whatever it holds, or None."""
+        """Return the record of a key of any type; None if the key does not exist."""
         record = self.records.get(self.name(key))
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             record = None
@@ -207,8 +207,8 @@ class Keyspace(RecordSpace):
         return record
 
     def header(self, key: bytes) -> Record | None:
-        """Like `get`, but a long value is always replaced by a placeholder, cached or not
-        (`kv.store.headers`)."""
+        """Like `get`, but return a header: a long value is replaced by a placeholder, even if the value is
+        cached (`kv.store.headers`)."""
         cell = self.records.peek(self.name(key))
         if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
             cell = None
@@ -235,12 +235,12 @@ class Keyspace(RecordSpace):
         raise CommandFailed(WRONG_TYPE)
 
     def version(self, key: bytes) -> bytes:
-        """Return what WATCH compares: the revision of a key's last change, or 0 when there is no key."""
+        """Return the revision of a key's last change, which WATCH compares; `0` if the key does not exist."""
         record = self.header(key)
         return b"0" if record is None else b"%d:%d" % (record[INDEX], record[POSITION])
 
     def write(self, key: bytes, value: bytes) -> ErrorReply | None:
-        """Set a key to a string without a TTL, or return an error reply."""
+        """Set a key to a string without a TTL; return the error reply if that fails."""
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
         if len(value) > VALUE_BYTES_MAX:
@@ -253,7 +253,7 @@ class Keyspace(RecordSpace):
         if (
             direct is not None
             and key < FIRST_OTHER
-            # Counts change only if a collection is overwritten.
+            # The fast path updates no key or page counts, so it must not overwrite a collection.
             and (self._plain or (not self._prefix and not _is_collection(direct.peek(key))))
         ):
             observed = self.observed
@@ -268,7 +268,7 @@ class Keyspace(RecordSpace):
         return None
 
     def write_all(self, values: Mapping[bytes, bytes]) -> ErrorReply | None:
-        """Set several keys atomically, or return an error reply."""
+        """Set several keys atomically; return the error reply if that fails."""
         spent = self.spent
         for key, value in values.items():
             if len(key) > KEY_BYTES_MAX:
@@ -284,7 +284,7 @@ class Keyspace(RecordSpace):
         return None
 
     def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
-        """Set the record of a key, update the counts, and free the pages of the old value."""
+        """Set a key's record, update the database's key and type counts, and free the old value's pages."""
         if not self._plain and not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
             if cell is None:
@@ -312,7 +312,7 @@ class Keyspace(RecordSpace):
             self.count_pages(-value.pages)
 
     def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> ErrorReply | None:
-        """Set a key with an expiry time (0 for none), or return an error reply.
+        """Set a key's value and expiry time (0 for no expiry); return the error reply if that fails.
 
         `former` is the key's current record, from `get` or `header`. An expiry time in the past deletes the
         key.
@@ -338,6 +338,7 @@ class Keyspace(RecordSpace):
             if former is not None and value is former[VALUE]:
                 value = self.records.own(name, self.index, self.position)
             else:
+                # RENAME and COPY pass in the source key's collection.
                 value = value.copy()  # another key may hold it
         self._set(name, value, deadline_ms)
         self._move_expiry_entry(name, former_ms, deadline_ms)
@@ -346,13 +347,14 @@ class Keyspace(RecordSpace):
         return None
 
     def schedule_field_expiry(self, key: bytes, deadline_ms: int) -> None:
-        """Add an expiry entry for a hash, so that its fields are checked at `deadline_ms`."""
+        """Add a hash to the expiry index, so that its fields are checked for expiry at `deadline_ms`."""
         if deadline_ms:
             self.records.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
 
     def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
         if 0 < former_ms < deadline_ms and self.level >= TYPES:
-            return  # extending a TTL is common; the old entry is moved when its time comes
+            # Extending a TTL is common, so leave the old expiry index entry; active expiry moves it later.
+            return
         if former_ms != deadline_ms:
             if former_ms:
                 self.records.set_expiry_entry(make_expiry_entry(former_ms, name), False)
@@ -360,12 +362,12 @@ class Keyspace(RecordSpace):
                 self.records.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
 
     def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
-        """Set a key and keep its TTL, or return an error reply."""
+        """Set a key to a string and keep its TTL; return the error reply if that fails."""
         deadline_ms = 0 if former is None else deadline_of(former)
         return self.replace(key, value, deadline_ms, former) if deadline_ms else self.write(key, value)
 
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
-        """Delete keys atomically, given their records from `get` or `header`, or return an error reply."""
+        """Delete keys atomically, given their records or headers; return the error reply if that fails."""
         spent = self.spent + sum(len(key) for key in former)
         if spent > CHANGE_BYTES_MAX:
             return OVER_BUDGET
@@ -375,18 +377,17 @@ class Keyspace(RecordSpace):
         return None
 
     def rename(self, key: bytes, to: bytes, record: Record) -> ErrorReply | None:
-        """Rename a key, keeping its TTL and overwriting the target, or return an error reply."""
+        """Rename a key, keeping its TTL and overwriting the target; return the error reply if that fails."""
         size = self.rewritten_bytes(record[VALUE])
         if self.spent + len(key) + len(to) * 2 + size > CHANGE_BYTES_MAX:
-            return OVER_BUDGET  # checked up front, because two writes follow
+            return OVER_BUDGET  # the write budget is checked up front, because two writes follow
         refusal = self.replace(to, record[VALUE], deadline_of(record), self.header(to))
         if refusal is None:
             self.remove(self.name(key), record, moved=True)
         return refusal
 
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
-        """Delete a record by its storage key. A collection that has `moved` to another key keeps its
-        pages."""
+        """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
         self.observed.note(name, self.position)
@@ -409,13 +410,15 @@ class Keyspace(RecordSpace):
         self.spent += size
 
     def rewritten_bytes(self, value: Value) -> int:
-        """Return the budget cost of rewriting a record whose value stays the same (rule S5)."""
+        """Return the write budget's charge for rewriting a record with the same value (rule S5)."""
         size = len(value)
         return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
 
     def check_room(self, key: bytes, size: int) -> None:
-        """Raise CommandFailed unless a key and `size` bytes can be written. For commands that write two
-        keys."""
+        """Raise CommandFailed if `key` is too long or `size` bytes exceed the remaining write budget.
+
+        A command that writes two keys calls this first, so that it can't fail between the writes.
+        """
         if len(key) > KEY_BYTES_MAX:
             raise CommandFailed(KEY_TOO_LONG)
         if self.spent + size > CHANGE_BYTES_MAX:
@@ -449,8 +452,9 @@ class Keyspace(RecordSpace):
             self._set(name, Collection(kind, roots), 0)
         elif found.size > LONG_ROOT_BYTES:
             cell = self.records.cell(name)
-            if cell is not None and cell.index != self.index:  # charged once per entry
-                self.spent += self.rewritten_bytes(found)  # an overrun fails the next command, not this one
+            if cell is not None and cell.index != self.index:  # a large root record is charged once per entry
+                # If this exceeds the write budget, the next command fails, not this one.
+                self.spent += self.rewritten_bytes(found)
         self.observed.note(name, self.position)
         page = self.own_page(name)
         assert isinstance(page, Collection)
@@ -467,7 +471,7 @@ class Keyspace(RecordSpace):
         return page
 
     def _note_owned(self, key: bytes, collection: Collection) -> None:
-        """Record which collection the following item effects belong to."""
+        """Add a collection's key to the entry's checksum input, ahead of the changes to its items."""
         self.effects.append(
             (self.database, key, collection if collection.kind == STREAM else collection.kind)
         )
@@ -501,12 +505,11 @@ class Keyspace(RecordSpace):
         return collection
 
     def block(self, timeout_ms: int, otherwise: Reply, argv: list[bytes] | None = None) -> Blocked:
-        """Return the reply of a blocking command that found no data."""
+        """Return the `Blocked` result of a blocking command that found no data."""
         return Blocked(timeout_ms, otherwise, (self.index, self.position), argv)
 
     def rng(self) -> Rng:
-        """Return a random generator for the running command. For a logged command it is the same on all
-        replicas."""
+        """Return a random generator for the running command. In the log, all replicas seed it alike."""
         return Rng(self.index, self.position, self.read_seed)
 
     # ---------------------------------------------------------------- databases
@@ -542,14 +545,14 @@ class Keyspace(RecordSpace):
         observed.want(observed.tracking, following)
 
     def is_new(self, key: bytes) -> bool:
-        """Return the `new` argument of `notify` for a key that is about to be written."""
+        """Tell whether writing a key must publish the event `new`: it is enabled and the key is missing."""
         return self.events != 0 and self.events & NEW != 0 and self.header(key) is None
 
     def notify(self, kind: int, event: bytes, key: bytes, new: bool = False, database: int = -1) -> None:
         """Publish a keyspace notification if its class is enabled.
 
-        With `new` the event has created the key, so the event `new` precedes it. `database` defaults to the
-        selected one.
+        With `new`, the command has created the key, so the event `new` is published first. `database`
+        defaults to the selected one.
         """
         if new:
             self.notify(NEW, b"new", key, False, database)
@@ -564,11 +567,11 @@ class Keyspace(RecordSpace):
     # -------------------------------------------------------------------- scans
 
     def slice(self, start: bytes, count: int, prefix: bytes = b"") -> tuple[list[bytes], bytes | None, int]:
-        """Scan up to `count` records from `start`; return the live keys with a prefix, and the key to resume
-        at.
+        """Scan up to `count` records from `start` on for keys with a prefix.
 
-        The third result counts those keys including expired ones. Where a slice ends differs between
-        replicas, and so do the records after the keys, but the sum of these counts over a scan does not.
+        Return the unexpired keys, the key to resume at (None at the end), and the number of keys found
+        including expired ones. Where one call stops differs between replicas, but the sum of that number over
+        a whole scan does not, so a script's step count may depend on it.
         """
         found, then = self.records.slice(self.name(start), count)
         end = end_of(self.name(prefix)) if prefix else self._end
@@ -577,12 +580,14 @@ class Keyspace(RecordSpace):
         return keys, self.key(then) if then is not None and then < end else None, len(found)
 
     def last_key(self) -> bytes | None:
-        """Return the greatest key, which may be a recently deleted one, or None. Only for reads outside the
-        log."""
+        """Return the greatest key, which may be a recently deleted one; None if the database is empty.
+
+        The result differs between replicas, so only reads outside the log may use it.
+        """
         last = self.store.last_key(self._end)
         return None if last is None or last < self._prefix else self.key(last)
 
     @property
     def _end(self) -> bytes:
-        """Exclusive upper bound of the storage keys of the selected database's user keys."""
+        """The storage key at which the selected database's keys end (exclusive)."""
         return end_of(self._prefix) if self._prefix else NAMED

@@ -16,7 +16,7 @@ from balsadb.lua.execution import Program
 from balsadb.lua.functions import split_library
 
 _FUNCTION_BYTES: Final = 32
-"""Size charged for a function, excluding its name and description."""
+"""Bytes that a function counts towards `LIBRARIES_BYTES_MAX`, besides its name and description."""
 LIBRARIES_FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d libraries of %d bytes together at most; use FUNCTION DELETE"
     % (LIBRARIES_MAX, LIBRARIES_BYTES_MAX)
@@ -27,7 +27,7 @@ class Libraries:
     """An immutable set of libraries. A transaction builds a new set, which is adopted only if it commits."""
 
     def __init__(self, kept: tuple[Kept, ...] = (), read: dict[bytes, Library] | None = None) -> None:
-        """`read` caches the libraries that this process has compiled, by source. It is not replicated."""
+        """`kept` are the stored libraries; `read` is this process's cache of compiled ones, by source."""
         self.kept = kept
         self._read = {one.source: read[one.source] for one in kept if one.source in read} if read else {}
         self._owners = {function.name.lower(): one for one in kept for function in one.functions}
@@ -38,7 +38,7 @@ class Libraries:
         return any(one.name == name for one in self.kept)
 
     def find(self, function: bytes) -> Program | None:
-        """Return a function, ready to run."""
+        """Return the compiled function with a name; None if no library has it."""
         function = function.lower()
         kept = self._owners.get(function)
         if kept is None:
@@ -49,7 +49,7 @@ class Libraries:
         return next(found for name, found in library.functions.items() if name.lower() == function)
 
     def load(self, source: bytes, replace: bool, is_legacy: bool) -> tuple[bytes, Libraries]:
-        """Compile a library; return its name and a set that includes it. Raises CommandFailed or
+        """Compile a library; return its name and a new `Libraries` that includes it. Raises CommandFailed or
         LuaSyntaxError."""
         name, _ = split_library(source)
         if not replace and name in self:

@@ -20,7 +20,7 @@ class Rng:
             self._state = self.draw()
 
     def draw(self) -> int:
-        """Return 64 bits."""
+        """Return the next 64 random bits."""
         self._state = mixed = (self._state + _STEP) & _MASK
         mixed = ((mixed ^ (mixed >> 30)) * 0xBF58476D1CE4E5B9) & _MASK
         mixed = ((mixed ^ (mixed >> 27)) * 0x94D049BB133111EB) & _MASK
@@ -31,7 +31,7 @@ class Rng:
         return self.draw() % end
 
     def some(self, end: int, count: int) -> list[int]:
-        """Return `count` distinct numbers below `end`, sorted, or all of them if there are no more."""
+        """Return `count` distinct random numbers below `end`, sorted; all of them if `count >= end`."""
         if count >= end:
             return list(range(end))
         if 3 * count < end:
@@ -39,7 +39,8 @@ class Rng:
             while len(found) < count:
                 found.add(self.below(end))
             return sorted(found)
-        left = list(range(end))  # rejection sampling would be slow for so large a share
+        # Partial shuffle: redrawing duplicates would be slow for a third of the range or more.
+        left = list(range(end))
         for place in range(count):
             other = place + self.below(end - place)
             left[place], left[other] = left[other], left[place]

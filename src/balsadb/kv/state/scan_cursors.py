@@ -8,7 +8,7 @@ Every node also keeps a bounded table of the cursors that it issued, with their 
 cursor (issued by another node, or evicted) the scan resumes at the 3-byte prefix, which never sorts after the
 position. So keys may be returned twice, as in Redis, but none is skipped.
 
-Version 0.1.0 issues a 24-bit prefix and a 39-bit hash without the leading 1. Its cursors are recognized by
+BalsaDB 0.1.0 issues a 24-bit prefix and a 39-bit hash without the leading 1. Its cursors are recognized by
 their magnitude, except for positions that start with a zero byte followed by a byte from 32 to 63.
 """
 
@@ -20,7 +20,7 @@ from typing import Final
 CURSORS_MAX: Final = 1_024
 """Number of cursors that a node remembers. The least recently used are evicted."""
 POSITIONS_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Limit on the total size of the remembered positions."""
+"""Limit on the total size of the keys that a node remembers for its cursors."""
 CURSOR_MAX: Final = 2**64 - 1
 """The greatest cursor that a client may send."""
 _MARK: Final = 1 << 52
@@ -36,11 +36,11 @@ class Cursors:
 
     def __init__(self) -> None:
         self._positions: dict[int, bytes] = {}
-        """Positions by cursor, least recently used first."""
+        """For each cursor, the key at which its scan resumes; least recently used first."""
         self._bytes = 0
 
     def cursor(self, position: bytes) -> int:
-        """Return the cursor for a position; never 0, which begins and ends a scan."""
+        """Return the cursor that resumes a scan at the key `position`; never 0, which ends a scan."""
         positions = self._positions
         prefix = int.from_bytes(position[:_PREFIX_BYTES].ljust(_PREFIX_BYTES, b"\0"), "big")
         hashed = int.from_bytes(hashlib.blake2b(position, digest_size=8).digest(), "big")
@@ -48,7 +48,8 @@ class Cursors:
             cursor = _MARK | prefix << _HASH_BITS | hashed % (1 << _HASH_BITS)
             if positions.get(cursor, position) == position:
                 break
-            hashed += 1  # a collision would skip keys or make a scan loop forever
+            # The cursor is taken by another key; sharing it would skip keys or make a scan loop forever.
+            hashed += 1
         if positions.pop(cursor, None) is None:
             self._bytes += len(position)
         positions[cursor] = position
@@ -57,12 +58,13 @@ class Cursors:
         return cursor
 
     def position(self, cursor: int) -> bytes:
-        """Return the position at which a cursor resumes."""
+        """Return the key at which a cursor resumes its scan."""
         position = self._positions.pop(cursor, None)
         if position is not None:
             self._positions[cursor] = position
             return position
         hash_bits = _HASH_BITS if _MARK <= cursor < 2 * _MARK else _FORMER_HASH_BITS
         prefix = (cursor >> hash_bits) % (1 << 8 * _PREFIX_BYTES)
-        # A short position was padded with zeros. Strip them, so that the result does not sort after it.
+        # A key shorter than the prefix was padded with zero bytes. Strip them, so that the result does not
+        # sort after that key.
         return prefix.to_bytes(_PREFIX_BYTES, "big").rstrip(b"\0")

@@ -1,7 +1,8 @@
 """The scripts that the cluster knows by their SHA-1.
 
-Scripts are replicated state, so EVALSHA works on every node once a script was loaded or run on one. FLUSHALL
-keeps them. When the cache is full, scripts added by EVAL are evicted; those added by SCRIPT LOAD are not.
+Scripts are replicated state, so EVALSHA works on every node once a script was loaded or run through any node.
+FLUSHALL keeps the scripts. When the cache is full, scripts added by EVAL are evicted; those added by SCRIPT
+LOAD are not.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from balsadb.lua.script import Script
 
 LINES_MAX: Final = 32
 LINE_BYTES_MAX: Final = 1_024
-"""Limits on `redis.log`: lines kept per entry, and bytes kept per line."""
+"""Limits on `redis.log`: `LINES_MAX` lines are buffered, and each is truncated to this many bytes."""
 _FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
     % (SCRIPTS_MAX, SCRIPTS_BYTES_MAX)
@@ -34,21 +35,21 @@ class Scripts:
         self._compiled: dict[bytes, Script] = {}
         """Scripts that this process has compiled, by SHA-1. Not replicated."""
         self._read: dict[bytes, Script] = {}
-        """Recently sent scripts by source text, which is faster to look up than to hash with SHA-1. Not
-        replicated."""
+        """Recently sent scripts, compiled, by source text. A lookup here is faster than computing the SHA-1.
+        Not replicated."""
         self._read_size = 0
         self.steps = 0
-        """Steps run by scripts and functions since the node last collected this count. Not replicated."""
+        """Lua steps run by scripts and functions since the node last collected this count. Not replicated."""
         self.lines: list[tuple[int, bytes]] = []
         """(level, text) of the `redis.log` lines that the node has not collected yet. Not replicated."""
 
     def log(self, level: int, text: bytes) -> None:
-        """Buffer a line for the node's event log, unless the buffer is full."""
+        """Buffer a `redis.log` line for the node's event log, unless the buffer is full."""
         if len(self.lines) < LINES_MAX:
             self.lines.append((level, text[:LINE_BYTES_MAX]))
 
     def for_trial(self) -> Scripts:
-        """Return a copy for a trial run of a command. Compiled scripts are shared."""
+        """Return a copy for the dry run of a command during prefetching. Compiled scripts are shared."""
         other = Scripts()
         other._sources, other._size = self._sources.copy(), self._size
         other._compiled, other._read = self._compiled, self._read
@@ -59,12 +60,15 @@ class Scripts:
         return len(self._sources)
 
     def __contains__(self, sha: bytes) -> bool:
-        """Tell whether a script is known."""
+        """Tell whether the script with a SHA-1 is in the cache."""
         return sha in self._sources
 
     def longest(self, word: bytes) -> int:
-        """Return the most steps that a script, given by source or SHA-1, has taken; the limit if it has not
-        run."""
+        """Return the most Lua steps that a script, given by source or SHA-1, has taken in one run on this
+        node.
+
+        A script that has not run yet counts as `STEPS_MAX`.
+        """
         script = self._read.get(word) or self._compiled.get(word)
         return STEPS_MAX if script is None or not script.longest else script.longest
 
@@ -83,7 +87,8 @@ class Scripts:
     def find(self, sha: bytes) -> Script | None:
         """Return the compiled script for a SHA-1, or None. Raises LuaSyntaxError."""
         if sha not in self._sources:
-            return None  # a trial run may have left it in `_compiled` (`for_trial`)
+            # Checked first, since a dry run may have left an uncached script in `_compiled` (`for_trial`).
+            return None
         script = self._compiled.get(sha)
         if script is None:
             script = self._compiled[sha] = Script(self._sources[sha][0])

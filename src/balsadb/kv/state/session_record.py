@@ -1,9 +1,10 @@
 """A session's record of an executed command: enough to recognize a retry and repeat the reply (rule S2).
 
-A retry is recognized by a checksum of the command's arguments. Computing it costs every node as much as
-running the command, and it is almost never needed before the client acknowledges the reply. So the records of
-recent entries only point into the entry's payload, and the checksum is computed on demand. They don't keep
-the arguments either: freeing those later, once they have left the CPU cache, costs just as much.
+A retry is recognized by a checksum of the command's arguments. Computing that checksum costs every node as
+much as running the command, and most commands are acknowledged without ever being retried. So the records of
+recent entries only point into the entry's payload, and the checksum is computed on demand. The records don't
+keep the decoded arguments, because freeing those after they have left the CPU cache costs as much as the
+checksum.
 """
 
 from __future__ import annotations
@@ -23,16 +24,17 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 ENTRIES_MAX: Final = 16
-"""Number of earlier entries whose payloads are retained for their records."""
+"""Number of recent log entries whose payloads are retained, so that command records can point into them."""
 ENTRIES_BYTES_MAX: Final = 1024 * 1024
-"""Limit on the total size of the retained payloads."""
+"""Limit on the total size of the payloads that are retained for command records."""
 ENTRY_NOTES_MAX: Final = 1024
-"""Records per entry that may point into its payload. Further ones compute their checksum at once."""
+"""The most command records that may point into one payload. Further ones compute their checksum at once."""
 NOTES_MAX: Final = 2 * ENTRY_NOTES_MAX
-"""Limit on such records in all retained entries. It bounds the checksums computed when one large entry evicts
-all others."""
+"""Limit on the command records that point into retained payloads. It bounds the checksums that must be
+computed when one large entry evicts all others."""
 HELD_REPLY_BYTES_MAX: Final = 512
-"""A record with a larger reply is not tracked here, so that the reply is freed when its session drops it."""
+"""A larger command record is not tracked in `RecentRecords`, so that its reply is freed as soon as its
+session drops it."""
 
 _ENCODE: Final = msgspec.msgpack.Encoder().encode
 
@@ -63,16 +65,19 @@ class Source:
         return unwrap_once(commands[position])
 
 
-@mypyc_attr(acyclic=True)  # or the garbage collector would traverse up to a million of them
+@mypyc_attr(acyclic=True)  # without `acyclic`, the garbage collector would traverse up to a million records
 class CommandRecord:
-    """One exactly-once command. After it has run, only `wanted` changes, and a checksum replaces the
-    source."""
+    """A session's record of one executed command: the checksum of its arguments, and its reply.
+
+    After the command has run, only two things change: `wanted`, and the checksum replaces the pointer into
+    the entry's payload.
+    """
 
     __slots__ = ("_checksum", "_position", "_source", "reply", "size", "wanted")
 
     def __init__(self, checksum: bytes, source: Source | None = None, position: i64 = 0) -> None:
         self._checksum = checksum
-        """Checksum of the arguments; empty while `_source` is set."""
+        """Checksum of the command's arguments; empty while they can still be decoded from `_source`."""
         self._source = source
         self._position = position
         self.reply: Reply | NotKept = None
@@ -90,7 +95,7 @@ class CommandRecord:
 
     @property
     def has_source(self) -> bool:
-        """Tell whether the checksum has not been computed yet."""
+        """Tell whether the checksum is not computed yet, so the record still points into a payload."""
         return self._source is not None
 
     def release_payload(self) -> None:
@@ -118,7 +123,7 @@ class RecentRecords:
         self._notes: list[CommandRecord] = []
 
     def enter(self, payload: bytes) -> None:
-        """Start a new entry, and evict the oldest ones if a limit is exceeded."""
+        """Start on a new log entry, and evict the oldest retained payloads if a limit is exceeded."""
         if self._notes:
             self._entries.append((len(self._source.payload), self._notes))
             self._bytes += len(self._source.payload)
@@ -135,15 +140,16 @@ class RecentRecords:
         self._bytes -= size
         self._count -= len(notes)
         for note in notes:
-            if note.wanted:  # otherwise at most a checkpoint has it, which keeps the payload alive
+            # A dropped record needs no checksum; if a checkpoint still holds it, it keeps the payload alive.
+            if note.wanted:
                 note.release_payload()
 
     def note(self, position: i64) -> CommandRecord:
-        """Return a record for the command at a position of the current entry."""
+        """Return a new command record for the ONCE at a position of the current entry."""
         return CommandRecord(b"", self._source, position)
 
     def ran(self, note: CommandRecord) -> None:
-        """Track a record whose `reply` and `size` are set."""
+        """Track the record of a command that has run, once its `reply` and `size` are set."""
         if note.size > HELD_REPLY_BYTES_MAX or len(self._notes) >= ENTRY_NOTES_MAX:
             note.release_payload()
         elif note.has_source:

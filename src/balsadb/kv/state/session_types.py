@@ -8,7 +8,7 @@ import msgspec
 
 
 class StoredSession(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A session without its id, which is its storage key."""
+    """A session as it is stored. The session id is not a field, because it is the key on disk."""
 
     nonce: bytes
     ttl_ms: int

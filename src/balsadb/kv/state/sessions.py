@@ -2,11 +2,12 @@
 
 Invariants, on every replica after the same entry:
 
-* A session id consists of the nonce and the log position that opened it, so ids are never reused.
-* A sequence number runs at most once per session: only while the session is alive, the number is at or above
-  the floor, and it has no record. The record is stored before the next command runs, and stays until the
-  floor passes it.
-* The floor is the largest `ack` seen.
+* A session id consists of the client's nonce and the log position of the SESSION OPEN, so ids are never
+  reused.
+* A sequence number runs at most once per session: only if the session is alive, the number is at or above the
+  session's *floor*, and the session has no record of the number. The record is stored before the next command
+  runs, and stays until the floor passes its number.
+* The floor is the largest `ack` argument of any ONCE in the session: the client has the replies below it.
 * A session belongs to the user who opened it. Other users can't see it (rule S2), but `default` may close it.
   It ends with its user, so a later user of the same name can't see it either.
 * No user can exhaust the capacity of other users, or that of `default`.
@@ -55,22 +56,22 @@ from balsadb.kv.state.session_types import StoredSession
 from balsadb.util.messagepack import Decoder
 
 SEQUENCE_BYTES: Final = 200
-"""Bytes charged per command record, excluding its reply. Like all limits, it is fixed by the feature
-level."""
+"""Bytes charged to a session for each command that it remembers, excluding the reply. Changing this needs a
+new feature level."""
 SMALL_REPLY_BYTES: Final = 512
-"""Replies up to this size are always kept, errors above all: "done, reply not kept" would be wrong for a
-command that failed."""
+"""Replies up to this size are kept even if the session is full. That covers errors, for which the alternative
+reply "done, reply not kept" would be wrong."""
 TTL_STEPS: Final = 16
-"""Number of distinct rounded TTLs between one power of two and the next."""
+"""Session TTLs are rounded up to one of this many values between one power of two and the next."""
 _OK_BYTES: Final = reply_bytes(OK)
-"""Precomputed, because almost all replies are OK."""
+"""The size of the reply OK, precomputed because almost all stored replies are OK."""
 _NEVER: Final = 2**63
 _NEW: Final = 0
-"""The `epoch` of a session that this process has not modified."""
+"""The `Session.epoch` of a session that this process has not modified, so that the first change copies it."""
 
 _KEPT_FOR_DEFAULT: Final = 4
-"""A quarter of the capacity is reserved for `default`, so that the operator's clients are never locked
-out."""
+"""A quarter of the session limits is reserved for the user `default`, so that the operator's clients are
+never locked out."""
 
 _Revision = tuple[int, int]
 """Log index, and position in the entry's batch."""
@@ -86,17 +87,17 @@ class Session:
         self.nonce = nonce
         self.ttl_ms = ttl_ms
         self.owner = owner
-        """Name of the user who opened it; empty for `default`."""
+        """Name of the user who opened the session; empty for `default`."""
         self.heard_ms = 0
         """Log time of the last activity."""
         self.heard: _Revision = (0, 0)
-        """Log position of the last activity. It is unique, so it orders the sessions."""
+        """Log index and batch position of the last activity. This is unique, so it orders the sessions."""
         self.floor = 1
         """Sequence numbers below this are acknowledged: their records are gone, and they are rejected."""
         self.done: dict[int, CommandRecord] = {}
         """Records of executed commands, by sequence number."""
         self.bytes = 0
-        """Total size charged for `done`."""
+        """Total bytes charged for the command records in `done`."""
         self.epoch = _NEW
 
     def copy(self) -> Session:
@@ -121,7 +122,7 @@ class Session:
 
 
 class Share:
-    """One user's share of the session capacity."""
+    """One user's usage of the session limits."""
 
     __slots__ = ("bytes", "ids")
 
@@ -129,18 +130,18 @@ class Share:
         self.ids: dict[bytes, None] = {}
         """Ids of the user's sessions, in insertion order."""
         self.bytes = 0
-        """Total size charged for the command records of these sessions."""
+        """Total bytes charged for the command records of the user's sessions."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 def _may_grow(own: int, all: int, limit: int) -> bool:
-    """Tell whether a user other than `default`, who uses `own` of a resource, may use more. `all` is the
-    usage of everyone.
+    """Tell whether a user other than `default` may use more of a session limit.
 
-    A user may have as much as is still free: one user gets half, two get a third each, and so on. Every user
-    may have a first session, and a first command in it.
+    `own` is this user's usage, and `all` is the usage of all users. A user may hold as much as is still free,
+    not counting the reserve for `default`: one user gets half, two get a third each, and so on. Callers
+    always allow a user's first session, and a first command in it.
     """
     return own < limit - limit // _KEPT_FOR_DEFAULT - all
 
@@ -160,8 +161,8 @@ class Sessions:
         self.caller = b""
         """Name of the user whose commands are running; empty for `default`."""
         self.by_user = False
-        """True once the feature level has per-user quotas and ends sessions with their user
-        (`kv.protocol.features`)."""
+        """True from feature level `features.TYPES` on, where each user has a session quota and a deleted
+        user's sessions end."""
         self._shares: dict[bytes, Share] = {}
         """Usage of each user that has sessions, except `default`."""
         self._now_ms = 0
@@ -176,7 +177,7 @@ class Sessions:
         self.bytes = 0
         """Total size charged for the command records of all sessions."""
         self.newest = RecentRecords()
-        """Creates the command records, and defers their checksums."""
+        """Creates the sessions' records of executed commands, and defers computing their checksums."""
         self._changes: dict[bytes, Session | None] = {}
         self.changed_bytes = 0
         """Approximate size of the changes since the last checkpoint."""
@@ -188,13 +189,14 @@ class Sessions:
     # ------------------------------------------------------------------- time
 
     def clock(self, now_ms: int, new_term: bool) -> None:
-        """Set log time. `new_term` says that the entry is the first of its term."""
+        """Set log time for the entry being applied. `new_term` says that it is the first of its term."""
         self._now_ms = now_ms
         if new_term:
             self.term_ms = now_ms
 
     def _end_ms(self, session: Session) -> int:
-        return max(session.heard_ms, self.term_ms) + session.ttl_ms  # rule S6
+        # The TTL restarts at each new term (rule S6).
+        return max(session.heard_ms, self.term_ms) + session.ttl_ms
 
     def next_deadline_ms(self) -> int | None:
         """Return when the next session expires if it stays idle; None if there are no sessions."""
@@ -235,13 +237,14 @@ class Sessions:
             self._touch(session, revision)
             return session.id
         if session is not None:
-            self._remove(session)  # expired, but not removed yet
+            # The session with this nonce has expired, but active expiry has not removed it yet.
+            self._remove(session)
         if len(self._by_id) >= SESSIONS_MAX:
             return SESSION_TABLE_FULL
         own = self._shares.get(self.caller) if self.by_user else None
         if own is not None and not _may_grow(len(own.ids), len(self._by_id), SESSIONS_MAX):
             return USER_SESSIONS_FULL
-        # The id includes the position, so that two sessions opened by one batch differ too.
+        # The id includes the position in the batch, so that two sessions opened by one log entry differ too.
         session = Session(b"%b-%d-%d" % (nonce, *revision), nonce, round_up(ttl_ms), self.caller)
         session.heard_ms, session.heard = self._now_ms, revision
         self._put(session)
@@ -251,7 +254,7 @@ class Sessions:
         return session.id
 
     def keep_alive(self, id: bytes, revision: _Revision) -> ErrorReply | None:
-        """Refresh a session, or return an error reply."""
+        """Restart a session's TTL; return the error reply if there is no such live session."""
         session = self._living(id)
         if session is None:
             return SESSION_EXPIRED
@@ -259,7 +262,7 @@ class Sessions:
         return None
 
     def close(self, id: bytes) -> ErrorReply | None:
-        """Close a session, or return an error reply if the caller may not. An unknown id is not an error."""
+        """Close a session; return the error reply if another user owns it. An unknown id is no error."""
         session = self._by_id.get(id)
         if session is not None and (session.owner == self.caller or (self.by_user and not self.caller)):
             self._remove(session)
@@ -268,26 +271,29 @@ class Sessions:
         return None
 
     def follow_users(self, created_indexes: dict[bytes, int]) -> None:
-        """End sessions with their users from now on. Until now a session belonged to any user of the same
-        name.
+        """Switch to ending a user's sessions when the user is deleted, and end those of users already
+        deleted.
 
-        `created_indexes` maps each user's name to the log index at which the user was created.
+        Below `features.TYPES` a session belongs to any user with its owner's name. `created_indexes` maps
+        each user's name to the log index at which the user was created.
         """
         self.by_user = True
         for owner in list(self._shares):
             self.end_former(owner, created_indexes.get(owner, _NEVER))
 
     def end_former(self, owner: bytes, created_index: int) -> None:
-        """End the sessions that earlier users of a name opened up to log index `created_index`."""
+        """End the sessions that deleted users named `owner` opened, which are those up to log index
+        `created_index`."""
         share = self._shares.get(owner)
         if share is None or not self.by_user:
             return
         for id in list(share.ids):
-            if int(id.rsplit(b"-", 2)[1]) <= created_index:  # the log index at which it was opened
+            # The id contains the log index at which the session was opened.
+            if int(id.rsplit(b"-", 2)[1]) <= created_index:
                 self._remove(self._by_id[id])
 
     def describe(self, id: bytes) -> Reply:
-        """Return what is known about a session."""
+        """Return the reply of SESSION INFO."""
         session = self._living(id)
         if session is None:
             return SESSION_EXPIRED
@@ -305,7 +311,7 @@ class Sessions:
     def attempt(
         self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision
     ) -> tuple[Session | None, Reply]:
-        """Return the session if the command should run now, or else None and the reply to send (rule S2).
+        """Return (session, None) if a ONCE should run now, or else (None, the reply to send) (rule S2).
 
         After the command has run, `keep` must be called before anything else runs.
         """
@@ -321,7 +327,8 @@ class Sessions:
             return None, SEQUENCE_BEYOND
         noted = session.done.get(sequence)
         if noted is not None:
-            noted.release_payload()  # compute once: a large command may be retried thousands of times
+            # Compute the checksum only once, since a large command may be retried thousands of times.
+            noted.release_payload()
             if noted.checksum != note.checksum:
                 return None, SEQUENCE_REUSED
             reply = noted.reply
@@ -329,13 +336,14 @@ class Sessions:
         if self.bytes >= SESSIONS_BYTES_MAX:
             return None, SESSIONS_TOO_LARGE
         own = self._shares.get(session.owner) if self.by_user else None
-        # The quota is a share of the limit for replies, so that other users' replies always fit.
+        # A user's quota is a share of `REPLIES_BYTES_MAX`, not of the higher `SESSIONS_BYTES_MAX`, so that
+        # other users' replies always fit.
         if own is not None and own.bytes and not _may_grow(own.bytes, self.bytes, REPLIES_BYTES_MAX):
             return None, USER_SESSIONS_TOO_LARGE
         return session, None
 
     def keep(self, session: Session, sequence: int, note: CommandRecord, reply: Reply) -> int:
-        """Record an executed command, with its reply if that fits; return the bytes charged."""
+        """Record an executed command in its session, with its reply if that fits; return bytes charged."""
         size = _OK_BYTES if reply is OK else reply_bytes(reply)
         note.reply = reply
         full = session.bytes + size > SESSION_BYTES_MAX or self.bytes + size > REPLIES_BYTES_MAX
@@ -359,7 +367,7 @@ class Sessions:
         return session
 
     def _touch(self, session: Session, revision: _Revision) -> Session:
-        """Refresh a session, and return it or a copy that may be modified."""
+        """Restart a session's TTL, and return it for modification; a copy if a checkpoint may hold it."""
         if session.epoch != self._epoch:
             session = session.copy()
             self._put(session)
@@ -423,7 +431,7 @@ class Sessions:
         return len(self._changes)
 
     def freeze(self) -> dict[bytes, Session | None]:
-        """Return the sessions changed since the checkpoint before, None for those that ended.
+        """Return the sessions changed since the last checkpoint, by id; None for a session that has ended.
 
         The returned sessions are immutable from now on: a later change makes a copy.
         """
@@ -435,7 +443,7 @@ class Sessions:
     def load(
         cls, stored: Iterable[tuple[bytes, bytes]], now_ms: int, term_ms: int, by_user: bool
     ) -> Sessions:
-        """Return stored sessions. Raises LocalFault when they can't be read.
+        """Decode the stored sessions. Raises LocalFault if one is corrupt.
 
         Loading 100,000 sessions takes half a second, so a running node does it in a worker thread.
         """

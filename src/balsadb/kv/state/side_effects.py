@@ -12,7 +12,7 @@ from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.state.faults import Fault
 
 UNOWNED: Final = -1
-"""Pseudo position of a change that no command made, because the key expired."""
+"""Used in place of a command's position for a change that active expiry made."""
 
 Changes: TypeAlias = dict[bytes, tuple[int, int]]
 """By storage key: the positions of the first and last command of the entry that changed the record."""
@@ -33,16 +33,16 @@ class Stopwatch:
     def __init__(self, clock: Callable[[], int], limit_ns: int) -> None:
         self.clock = clock
         self.last = 0
-        """When the last command ended."""
+        """The clock reading at the end of the last command."""
         self.limit_ns = limit_ns
-        """Commands that take at least this long are recorded."""
+        """Commands that take at least this long are recorded as slow."""
         self.of_all_nodes = False
         """Whether commands received by other nodes are timed too."""
         self.slow: list[tuple[list[bytes], int]] = []
         """The slow commands, each with its duration in nanoseconds."""
 
     def begin(self) -> None:
-        """Start the clock for the first one of several commands."""
+        """Start the clock for the first command of a batch."""
         self.last = self.clock()
 
     def lap(self, argv: list[bytes]) -> None:
@@ -88,14 +88,13 @@ class SideEffects:
         self.following = False
         """True while the change feed is enabled (`kv.state.change_feed`)."""
         self.every = False
-        """True while changes to all keys are recorded, not only those to `awaited` keys."""
+        """True while changes to all keys are recorded, not only to keys on which clients are blocked."""
         self.changes: Changes = {}
         """The recorded key changes, in the order of each key's first change."""
         self.reads: list[tuple[int, bytes]] = []
-        """Keys that scripts have read while `tracking`, each with the position of the script's command."""
+        """Keys that scripts have read while client tracking is on, each with the script's batch position."""
         self.database_replaced = False
-        """True if a database was flushed or swapped, so that a storage key may now mean a different user
-        key."""
+        """True if a database was flushed or swapped, so that any key may have changed."""
         self.messages: list[Publication] = []
         """Published messages, including keyspace notifications."""
         self.failed_reads: list[Fault] = []
@@ -105,15 +104,15 @@ class SideEffects:
         self.hits = self.misses = self.expired = 0
         """Totals since the node started: keyspace hits, keyspace misses, and expired keys."""
         self.stopwatch: Stopwatch | None = None
-        """Times the commands; None if they are not timed, and in a transaction's own collector."""
+        """Times commands for the slow log. None if timing is off, and in a transaction's `SideEffects`."""
 
     def follow(self, outer: SideEffects) -> None:
-        """Configure a transaction's collector to record the same things as `outer`."""
+        """Configure a transaction's `SideEffects` to record the same things as the enclosing `outer`."""
         self.awaited = outer.awaited
         self.want(outer.tracking, outer.following)
 
     def discard(self) -> None:
-        """Forget what a transaction has collected."""
+        """Forget the side effects of a transaction."""
         self.changes.clear()
         self.database_replaced = False
         if self.reads or self.messages:
@@ -124,7 +123,7 @@ class SideEffects:
         self.tracking, self.following, self.every = tracking, following, tracking or following
 
     def note(self, name: bytes, position: int) -> None:
-        """Record that a command changed or deleted a record, if any client is interested."""
+        """Record a command's change to a key, if blocked clients, tracking or the change feed need it."""
         if self.every or (len(self.awaited) > 0 and name in self.awaited):
             first = self.changes.get(name)
             self.changes[name] = (position if first is None else first[0]), position
@@ -139,7 +138,7 @@ class SideEffects:
             self.misses += 1
 
     def disown(self) -> None:
-        """Attribute the changes recorded so far to no command."""
+        """Mark the key changes recorded so far as made by active expiry, not by a command."""
         for name in self.changes:
             self.changes[name] = UNOWNED, UNOWNED
 

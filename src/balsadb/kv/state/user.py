@@ -1,7 +1,8 @@
 """An ACL user, and the interfaces through which commands query users.
 
 `kv.apply.acl` depends on the command table, which depends on the keyspace. To avoid an import cycle, the
-keyspace and commands use only the protocols here. That costs nothing, because `kv.apply.acl` is not compiled.
+keyspace and commands use only the protocols here. Calls through a protocol cost nothing extra here, because
+`kv.apply.acl` is not compiled with mypyc.
 """
 
 from __future__ import annotations
@@ -30,11 +31,11 @@ class User(msgspec.Struct, frozen=True, array_like=True):
     patterns: tuple[bytes, ...] = ()
     """Key patterns: `~app:*`, `%R~x` to read, `%W~x` to write."""
     channels: tuple[bytes, ...] = ()
-    """Channel patterns. Only a user with the permissions of `default` starts with all channels, `*`."""
+    """Patterns of the pub/sub channels that the user may use. A new user has none."""
 
     @property
     def commands(self) -> bytes:
-        """The rules as ACL GETUSER shows them."""
+        """The command rules as ACL GETUSER shows them."""
         base = () if self.rules[:1] == (b"+@all",) else (b"-@all",)
         return b" ".join((*base, *self.rules))
 
@@ -50,7 +51,7 @@ class AccountView(Protocol):
         ...
 
     def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
-        """Return the error reply if the user may not run a command, or None."""
+        """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
         ...
 
 

@@ -1,1 +1,1 @@
-"""Records by their storage keys: the write buffer and cache in front of the disk, and checkpoints."""
+"""The record store: the write buffer and the read cache in front of the disk, and checkpoints."""

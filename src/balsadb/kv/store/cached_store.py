@@ -4,8 +4,8 @@
                                           |                        ^
                                           +------> Backend -- read +
 
-Whichever stage a record in memory is in, it is in the `RecordTable`. So a command needs one dict lookup, and
-reads the disk only if the key is not there. `KeyCount` counts the keys, `ExpiryIndex` orders those with a
+Every record in memory, at any of these stages, is in the `RecordTable`. So a command needs one dict lookup,
+and reads the disk only if the key is not there. `KeyCount` counts the keys, `ExpiryIndex` orders those with a
 TTL, and `LazyFree` frees what FLUSHALL leaves behind.
 """
 
@@ -41,25 +41,28 @@ if TYPE_CHECKING:
 FILTER_SHARE: Final = 1 / 4
 """Default size of the `ExistenceFilter`, as a fraction of the cache's budget."""
 CHANGE_BYTES: Final = 64
-"""Bytes charged for another change to a page that the next checkpoint writes anyway."""
+"""Bytes added to the write buffer's size for each further change to a page that is already in the buffer."""
 DISCARDED_FACTOR: Final = 4
-"""FLUSHALL leaves at most this many entries to free per record that fits in memory: a record is in a shard,
-and in one or two groups."""
+"""Bounds the dict entries that FLUSHALL leaves for `LazyFree`, per record that fits in memory. Each record
+has an entry in the `RecordTable`, and one or two in the read cache's groups."""
 CHANGES_ABOUT: Final = 100_000
 """Roughly how many unwritten records are in memory on top of the cache's budget."""
 CHANGES_BYTES_ABOUT: Final = 128 * 1024 * 1024
 """Roughly how many bytes of unwritten records are in memory on top of the cache's budget."""
 PATCHED_SHARE_BYTES: Final = 256 * 1024 * 1024
 PATCHED_SHARE_MAX: Final = 16
-"""A changed page stays in memory until its checkpoint is written, even if that writes only a patch. With a
-cache of n * PATCHED_SHARE_BYTES, 1/n of the page counts towards the checkpoint's size limit and the rest
-towards the cache's budget. This is the upper bound of n."""
+"""Upper bound of n, where 1/n of a patched page's size counts towards the size that triggers a checkpoint.
 
-_MISSING: Final = MISSING  # every GET and SET uses it, and compiled code looks imports up by name
+A changed page stays in memory until its checkpoint is written, even if that checkpoint writes only a small
+patch. The rest of the page's size counts towards the cache's budget. n is the cache's size divided by
+`PATCHED_SHARE_BYTES`.
+"""
+
+_MISSING: Final = MISSING  # module-level alias: mypyc would look up the imported name on every GET and SET
 
 
 class CachedStore(Records):
-    """All records of a node. Reads and writes go through here; callers may inspect the parts."""
+    """All records of a node. Reads and writes go through here; callers may inspect the cache and buffer."""
 
     def __init__(
         self, base: Backend, keys: int, cache_bytes_max: int, on_disk: ExistenceFilter | None = None
@@ -68,15 +71,15 @@ class CachedStore(Records):
         capacity = cache_bytes_max // RECORD_MEMORY_BYTES
         self._patched_share = max(1, min(PATCHED_SHARE_MAX, cache_bytes_max // PATCHED_SHARE_BYTES))
         self._on_disk = on_disk or ExistenceFilter(int(cache_bytes_max * FILTER_SHARE))
-        """Keys known to be on disk. It is consulted only for keys that are not in memory, so a key can be
-        added as soon as it is written."""
+        """Keys known to be on disk. This filter is consulted only for keys that are not in memory, so a key
+        may be added as soon as a command writes it, before it is on disk."""
         self.discarded = LazyFree(
             DISCARDED_FACTOR * (capacity + CHANGES_ABOUT), cache_bytes_max + CHANGES_BYTES_ABOUT
         )
         self.table = RecordTable(capacity)
         self.buffer = WriteBuffer()
         self.checkpoints = self.buffer.checkpoints
-        """Checkpoints that are frozen but not written yet, oldest first."""
+        """Checkpoints that are created but not yet written to disk, oldest first."""
         self.cache = ReadCache(self.table, self.buffer, self._on_disk, self.discarded, cache_bytes_max)
         self.key_count = KeyCount(self.buffer, base, keys)
         self.deadlines = ExpiryIndex(base)
@@ -87,7 +90,7 @@ class CachedStore(Records):
         self._open(base, keys)
 
     def restore(self, base: Backend, keys: int) -> None:
-        """Switch to another backend, and discard everything that was not written (rule C4)."""
+        """Switch to another backend, and discard all changes that are not on disk (rule C4)."""
         self.deadlines.restore(base)
         self._discard_all()
         self.buffer.reset()
@@ -97,16 +100,17 @@ class CachedStore(Records):
 
     def _open(self, base: Backend, keys: int) -> None:
         self.base = base
-        """The records as of the last written checkpoint."""
+        """The on-disk backend: the records as of the last written checkpoint."""
         self.table.complete = keys == 0
         self._on_disk.clear()
         self.buffer.needs_fingerprints = self.table.complete or self.catching_up
 
     def catch_up(self, under_way: bool) -> None:
-        """Say whether the node is replaying its log at startup, while clients wait.
+        """Set whether the node is replaying its log at startup, while clients wait.
 
-        During the replay, written keys are added to the existence filter only when they are evicted. Adding
-        them at once would double the replay time, and the filter is still almost empty.
+        During the replay, a written key is added to the `ExistenceFilter` only when the cache evicts it.
+        Adding keys at once would double the replay time, and the filter is still too empty to save disk
+        lookups.
         """
         self.catching_up = under_way
         self.buffer.needs_fingerprints = self.buffer.needs_fingerprints or under_way
@@ -119,7 +123,7 @@ class CachedStore(Records):
         return None if cell is None else cell.record()
 
     def cell(self, key: bytes) -> Cell | None:
-        """Return the cell of a key, or None. Reads the disk if the key is not in memory."""
+        """Return a key's `Cell` (its mutable record), or None. Reads the disk if the key is not in memory."""
         cell = self.table.shard(key).get(key, _MISSING)
         return self._fetch(key) if cell is _MISSING else cell
 
@@ -134,7 +138,7 @@ class CachedStore(Records):
         return None if cell is None else cell.value
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but for a long value that is not in memory, cache and return only its header."""
+        """Like `cell`, but if a long value is not in memory, cache and return the record without it."""
         cell = self.table.shard(key).get(key, _MISSING)
         if cell is not _MISSING:
             return cell
@@ -151,7 +155,8 @@ class CachedStore(Records):
 
     def _fetch(self, key: bytes) -> Cell | None:
         if self.table.complete:
-            return None  # the key does not exist, and there is no need to cache its absence
+            # All keys are in memory, so this one does not exist, and its absence need not be cached.
+            return None
         self.base_reads += 1
         return self.cache.add(key, self.base.get(key))
 
@@ -170,7 +175,8 @@ class CachedStore(Records):
         shard = table.shards[hashed >> SHARD_SHIFT & mask]
         former = shard.get(key, _MISSING)
         if former is not None and former.epoch == buffer.epoch:
-            if isinstance(value, Page):  # a transaction's copy of a page that is already counted
+            # A transaction commits its copy of a page whose size is already in `changed_bytes`.
+            if isinstance(value, Page):
                 buffer.changed_bytes -= min(value.size, len(former.value))
             former.value, former.index, former.position = value, index, position
             former.deadline_ms = deadline_ms
@@ -185,13 +191,13 @@ class CachedStore(Records):
                 self.cache.headers.discard(key)
                 if self.catching_up or not self._on_disk.add(key):
                     self.key_count.estimate += 1
-                    buffer.blind.add(key)  # it may exist on disk; `KeyCount` finds out later
+                    buffer.blind.add(key)  # the key may already exist on disk; `KeyCount` checks that later
         shard[key] = buffer.changes[key] = Cell(value, index, position, deadline_ms, buffer.epoch)
 
     def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return an existing record's page for in-place modification, and set the record's revision.
 
-        If an unwritten checkpoint holds the page, it gets an encoded copy first.
+        If an unwritten checkpoint holds the page, that checkpoint first gets an encoded copy.
         """
         buffer = self.buffer
         cell = self.cell(name)
@@ -220,7 +226,7 @@ class CachedStore(Records):
         self.buffer.changed_bytes += len(key)
 
     def drop(self, ranges: list[Range], count: int) -> None:
-        """Delete ranges of storage keys that will never be used again and hold `count` records.
+        """Delete ranges of storage keys, with `count` records in total. These keys must never be used again.
 
         Takes constant time: the next checkpoint ends with a range deletion, and the cache evicts the records
         like any unused ones.
@@ -230,7 +236,7 @@ class CachedStore(Records):
         self.key_count.estimate -= count
 
     def set_expiry_entry(self, entry: bytes, present: bool) -> None:
-        """Add an entry to the expiry index, or delete it."""
+        """Add an entry to the expiry index if `present`, or else delete it."""
         if present:
             self.deadlines.set(entry)
         else:
@@ -244,13 +250,14 @@ class CachedStore(Records):
         self.deadlines.clear()
         self._discard_all()
         self.buffer.clear()
-        self.cache.evictions += 1  # a prefetch in flight has read deleted records
-        if not self.table.complete:  # otherwise the filter is empty
+        # Invalidate prefetches in flight, which may have read records that are now deleted.
+        self.cache.evictions += 1
+        if not self.table.complete:  # while all keys are in memory, the existence filter is empty anyway
             self._on_disk.clear()
         self.table.complete = True
 
     def _discard_all(self) -> None:
-        """Empty table and cache, and queue all records in memory to be freed later."""
+        """Empty the record table and the read cache, and queue their records to be freed later."""
         buffer = self.buffer
         if self.table.count:
             self.discarded.bytes += self.cache.cached_bytes + buffer.changed_bytes - buffer.discarded_bytes
@@ -262,7 +269,7 @@ class CachedStore(Records):
     # -------------------------------------------------------------------- scans
 
     def __len__(self) -> int:
-        """Return the number of keys. Reads the disk if there are unchecked blind writes."""
+        """Return the number of records. Reads the disk if some written keys may or may not be new."""
         return self.key_count.exact()
 
     def __iter__(self) -> Iterator[bytes]:
@@ -282,9 +289,10 @@ class CachedStore(Records):
         return outside(dropped, items) if dropped else items
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` keys from `start` on, each with its expiry time or 0, and where to resume.
+        """Return up to `count` keys from `start` on, as (key, expiry time), and the key to resume at.
 
-        Only a resume key of None means that the scan is done; a short result does not.
+        The expiry time is 0 for a key without one. Only a resume key of None means that the scan is done; a
+        short result does not.
         """
         self.base_reads += 1
         found, upper = ([], None) if self.buffer.pending_clears else self.base.slice(start, count)
@@ -297,7 +305,7 @@ class CachedStore(Records):
         return [(key, keys[key]) for key in some], upper
 
     def last_key(self, end: bytes) -> bytes | None:
-        """Return the greatest key before `end`, or None. It may be a key whose deletion is not on disk."""
+        """Return the greatest key before `end`, possibly a recently deleted one; None if there is none."""
         greatest = None if self.buffer.pending_clears else self.base.last_key(end)
         for layer in self.buffer.layers():
             keys = layer.keys()
@@ -325,12 +333,13 @@ class CachedStore(Records):
 
         `evictions` is `ReadCache.evictions` from before the read. If it has changed, a key may have been
         overwritten, checkpointed and evicted meanwhile. The records are also stale if a FLUSHALL has not
-        reached the disk yet; the table is complete then.
+        reached the disk yet. In that case all keys are in memory (`RecordTable.complete`).
         """
         table, cache = self.table, self.cache
         if evictions != cache.evictions or table.complete:
             return
-        # Filter before adding any: adding one may evict a key that has changed since the read.
+        # Select the uncached records before adding any, because adding one may evict a key that has changed
+        # since the prefetch read it.
         missing = [
             (key, record) for key, record in zip(keys, records, strict=True) if key not in table.shard(key)
         ]
@@ -343,7 +352,7 @@ class CachedStore(Records):
     # -------------------------------------------------------------- checkpoints
 
     def freeze(self, metadata: StateMetadata) -> Checkpoint:
-        """Move all changes since the last checkpoint into a new one."""
+        """Move all changes since the last checkpoint into a new checkpoint."""
         metadata = msgspec.structs.replace(metadata, keys=self.key_count.estimate)
         checkpoint = self.buffer.freeze(metadata, self.deadlines.freeze())
         self.buffer.needs_fingerprints = self.table.complete or self.catching_up
@@ -354,7 +363,8 @@ class CachedStore(Records):
         self.buffer.written(checkpoint)
         self.deadlines.written()
         if self.buffer.pending_clears:
-            self.discarded.add(checkpoint.changes)  # a later FLUSHALL has deleted all its records
+            # A later FLUSHALL has deleted all records of this checkpoint.
+            self.discarded.add(checkpoint.changes)
             self.discarded.bytes += checkpoint.size
         else:
             self.cache.add_written(checkpoint)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 
-@mypyc_attr(acyclic=True)  # or the garbage collector would traverse millions of them
+@mypyc_attr(acyclic=True)  # without `acyclic`, the garbage collector would traverse millions of cells
 class Cell:
     """A record that is overwritten in place, so only a store may keep a reference to it."""
 
@@ -31,10 +31,12 @@ class Cell:
         self.deadline_ms = deadline_ms
         """Expiry time; 0 for a key that does not expire."""
         self.epoch = epoch
-        """Number of the checkpoint that will write this cell; 0 if it was read from disk. A cell of an
-        earlier epoch is immutable, because a frozen checkpoint holds it or it is already on disk. The one
-        exception: a page moves on to a new cell and leaves its encoded form here for the checkpoint
-        (`Page.seal`)."""
+        """Number of the checkpoint that will write this cell; 0 if the cell was read from disk.
+
+        A cell with an earlier number than the next checkpoint's is immutable, because an unwritten checkpoint
+        holds it or it is already on disk. The one exception: when its page is modified again, the page object
+        moves to a new cell, and this cell gets the page's encoded form (`Page.seal`).
+        """
 
     def record(self) -> Record:
         """Return an immutable copy of the cell's fields."""

@@ -1,7 +1,7 @@
 """Counts keys, elements and bytes by database and type, on demand, with a full scan.
 
-Element and byte counts are not maintained incrementally. That would make every SET read the old value, which
-database 0 avoids as long as it holds only strings.
+Element and byte counts are not maintained incrementally. That would force every SET to read the old value.
+SET skips that read in database 0, as long as the database holds only strings.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from balsadb.kv.store.records import Record
 
 
 class Share(msgspec.Struct):
-    """The keys of one type in one database."""
+    """The key, element and byte counts of one type in one database."""
 
     database: int
     type: str
@@ -30,12 +30,13 @@ class Share(msgspec.Struct):
 def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -> list[Share]:
     """Count all records, which must come in storage key order."""
     found: dict[tuple[int, str], Share] = {}
-    owners: dict[int, Share] = {}  # by collection id; pages sort after all keys of their generation
+    # The counts to add each page to, by collection id; a page always sorts after its collection's key.
+    owners: dict[int, Share] = {}
     for name, (value, *_) in records:
         generation = generation_of(name)
         database = databases.find(generation)
         if database is None:
-            continue  # flushed, but not yet deleted from disk
+            continue  # the record's database was flushed, but the record is still on disk
         size = len(value if isinstance(value, bytes) else value.encode())
         if name >= NAMED and not name.startswith(key_prefix(generation)):
             owners[collection_id_of(name)].bytes += size

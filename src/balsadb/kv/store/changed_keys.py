@@ -9,17 +9,18 @@ from typing import Final
 from balsadb.kv.store.cell import Cell
 
 INSERTED_KEYS_MAX: Final = 64
-"""Up to this many new keys are inserted one by one, because a sort also compares all the old keys."""
+"""Up to this many new keys are inserted into the sorted list one by one, which is faster than a sort."""
 
 
 class Layer:
-    """The changes of one checkpoint. Keys are sorted lazily, when a scan needs them, and each only once."""
+    """The changed keys of one checkpoint. They are sorted only when a scan needs them, and then
+    incrementally."""
 
     __slots__ = ("_sorted", "changes")
 
     def __init__(self, changes: dict[bytes, Cell | None]) -> None:
         self.changes = changes
-        """None is a tombstone, so keys are never removed from this dict."""
+        """The new cell of each changed key; None for a deleted key. Keys are never removed from this dict."""
         self._sorted: list[bytes] = []
 
     def keys(self) -> list[bytes]:
@@ -38,7 +39,7 @@ class Layer:
     ) -> None:
         """Apply this layer's changes in the range [`start`, `end`) to `found`, a map of keys to expiry times.
 
-        Stops after `count` live keys, because a slice of that size cannot extend further.
+        Stops after `count` live keys, because the caller's scan returns no more than that.
         """
         keys = self.keys()
         for at in range(bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)):

@@ -6,7 +6,7 @@ C1): an entry is never partly stored, and never applied twice.
 
 A checkpoint is built in short steps, so that clients don't wait while thousands of keys are sorted:
 
-    count     find out how many of the blindly written keys already existed on disk
+    count     find out how many keys that were written without a read already existed on disk
     sort      partition the keys at sampled boundaries, and sort one partition at a time
     encode    add keys and records to the batch, then the entries of the expiry index
 """
@@ -28,7 +28,7 @@ from balsadb.kv.store.records import Record, encode_record
 SLICE_KEYS: Final = 256
 """Keys processed in one step of background work, which then takes well under a millisecond."""
 PASSED_KEYS: Final = 16 * SLICE_KEYS
-"""Keys per step while sampling partition boundaries, where most keys are skipped."""
+"""Keys per step while sampling boundaries to partition the keys for sorting. Most keys are only skipped."""
 
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
@@ -54,13 +54,13 @@ class Batch(Protocol):
         """Delete a key if it exists."""
 
     def set_expiry_entry(self, entry: bytes, present: bool) -> None:
-        """Add an entry to the expiry index, or delete it if it exists."""
+        """Add an entry to the expiry index if `present`, or else delete it if it exists."""
 
     def clear(self) -> None:
         """Delete all keys and expiry entries without reading them. Must be called first."""
 
     def put_session(self, id: bytes, data: bytes) -> None:
-        """Set a session."""
+        """Store an encoded session under its id."""
 
     def remove_session(self, id: bytes) -> None:
         """Delete a session if it exists."""
@@ -89,20 +89,21 @@ class Backend(Protocol):
         """Yield all records in key order."""
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return sorted keys from `start` on, each with its expiry time or 0, and the key to resume at.
+        """Return sorted keys from `start` on, as (key, expiry time), and the key to resume at.
 
-        Returns at most `count` keys, fewer if their values are large. The resume key is None at the end. The
-        keys of patches are included. May be called from a worker thread.
+        The expiry time is 0 for a key without one. Returns at most `count` keys, fewer if their values are
+        large. The resume key is None at the end. The storage keys of patches are included. May be called from
+        a worker thread.
         """
 
     def last_key(self, end: bytes) -> bytes | None:
         """Return the greatest key before `end`, or None."""
 
     def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
-        """Return up to `count` sorted expiry entries from `start` on. May be called from a worker thread."""
+        """Return up to `count` sorted expiry index entries from `start` on. Safe in a worker thread."""
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield all sessions, encoded, by their ids."""
+        """Yield (id, encoded session) for all sessions."""
 
 
 class Checkpoint:
@@ -134,7 +135,7 @@ class Checkpoint:
         dropped: list[Range] | None = None,
     ) -> None:
         self.metadata = metadata
-        """Metadata as of the checkpoint's index. Its key count is exact once `blind` is empty."""
+        """Metadata as of the checkpoint's index. The key count is exact once `blind` is checked on disk."""
         self.changes = changes
         """The new record of every changed key; None for a deleted key. Immutable."""
         self.layer = Layer(changes)
@@ -142,11 +143,12 @@ class Checkpoint:
         self.blind = blind
         """Blind writes: keys that were counted as new without checking whether they existed on disk."""
         self.size = size
-        """Bytes of keys and values written. Includes overwritten values until `build` recomputes it."""
+        """Bytes of keys and values written. Until `build` recomputes it, overwritten values count too."""
         self.pinned_bytes = 0
-        """Memory that the checkpoint's pages pin until it is written, beyond `size`."""
+        """Memory of the changed pages that `size` leaves out, because only their patches are written. It is
+        held until the checkpoint is on disk."""
         self.expiry_changes = expiry_changes or {}
-        """Expiry entries that were added (True) or deleted (False)."""
+        """Expiry index entries that were added (True) or deleted (False)."""
         self.cleared = cleared
         """True if all keys and expiry entries were deleted before `changes` were made (rule S5)."""
         self.needs_fingerprints = needs_fingerprints
@@ -158,12 +160,14 @@ class Checkpoint:
 
     @property
     def index(self) -> int:
-        """Applied index of the state that this checkpoint completes."""
+        """Log index of the last entry whose changes this checkpoint includes."""
         return self.metadata.index
 
     def build(self, batch: Batch) -> Iterator[None]:
-        """Fill a batch, yielding after each step. Call it once, after all blind writes are counted
-        (`KeyCount.count`)."""
+        """Fill a write batch, yielding after each short step.
+
+        Call this once, after `KeyCount.count` has checked all keys in `blind` on disk.
+        """
         if self.cleared:
             batch.clear()
         changes = self.changes
@@ -208,7 +212,7 @@ class Checkpoint:
 
 
 def _put(batch: Batch, name: bytes, cell: Cell) -> None:
-    """Write a record, or its patch."""
+    """Add a record to a write batch; for a page that can be patched, add only its patch."""
     value = cell.value
     if not isinstance(value, Page):
         batch.put(name, encode_record(cell.record()))
@@ -235,7 +239,8 @@ def _in_order(names: Collection[bytes]) -> Iterator[list[bytes]]:
         bounds += some
         yield []
     bounds.sort()
-    # Dicts, not lists: the garbage collector would visit every key in a list, but skips a dict of bytes.
+    # The partitions are dicts, not lists: the garbage collector would visit every key in a list, but skips a
+    # dict of bytes.
     parts: list[dict[bytes, None]] = [{} for _ in range(len(bounds) + 1)]
     left = SLICE_KEYS
     for name in names:

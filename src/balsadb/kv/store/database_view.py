@@ -1,4 +1,4 @@
-"""The records of one database at one log position: storage keys, log time, and pages.
+"""The records of the selected database as of one log position, with log time and access to B+-tree pages.
 
 This is all that a collection's B+-trees need. Commands use the subclass in `kv.state.keyspace`.
 """
@@ -43,9 +43,9 @@ class RecordSpace:
 
     def __init__(self, records: Records) -> None:
         self.records = records
-        """The underlying store. Commands use the methods of this class instead of calling it directly."""
+        """The underlying store. Commands use the methods of `RecordSpace`, and don't call it directly."""
         self._direct = records if isinstance(records, CachedStore) else None
-        """`records` if it is the node's store itself; None inside a transaction."""
+        """The node's `CachedStore`, for fast paths; None inside a transaction, whose writes are buffered."""
         self.effects: list[object] = []
         """Changes made by the entry being applied, for its checksum (`kv.state.checksum`)."""
         self.databases = Databases()
@@ -55,19 +55,21 @@ class RecordSpace:
         """Log time. A key that has expired by this time is treated as absent, even if it is not deleted yet
         (rule S6)."""
         self.now_ms = 0
-        """The time from which TTL is computed: log time, or the later time that a read carries (rule S6)."""
+        """The time from which a remaining TTL is computed: log time, or for a read the leader's clock if that
+        is later (rule S6)."""
         self.index: i64 = 0
         """Log index of the entry being applied."""
         self.position: i64 = 0
-        """Position of the running command in its batch. For a read, no record has a later position."""
+        """Position of the running command in its batch. During a read, no change has a later position."""
         self.level = 0
         """The cluster's agreed feature level (`kv.protocol.features`)."""
         self.looked = 0
-        """Items read by commands that count towards a script's limits at every feature level."""
+        """Items read by commands that count towards a script's step limit at every feature level."""
         self.tree_looked = 0
-        """Items read that count from `features.ROBUST` on. Mostly tree items; independent of page layout."""
+        """Items read that count towards a script's step limit from `features.ROBUST` on. Most are B+-tree
+        items, and the number does not depend on the page layout."""
         self.legacy_looked = 0
-        """Items and pages read that count only below `features.ROBUST`."""
+        """Items and pages read that count towards a script's step limit only below `features.ROBUST`."""
 
     def select(self, database: int) -> None:
         """Select the database that commands work on."""
@@ -98,8 +100,8 @@ class RecordSpace:
     def pass_time(self, log_time_ms: int, overdue: bool) -> None:
         """Set log time. `overdue` says that there may be expired keys that are not deleted yet.
 
-        Only in that case must every lookup check the key's expiry time. It is rare, because an entry almost
-        always deletes all expired keys.
+        Only in that case must every lookup check the key's expiry time. That case is rare, because an entry
+        almost always deletes all expired keys.
         """
         self.log_time_ms = self.now_ms = log_time_ms
         self._overdue = overdue
@@ -110,14 +112,14 @@ class RecordSpace:
 
     @property
     def store(self) -> CachedStore:
-        """The node's own store, for operations that are not replicated, such as prefetching."""
+        """The node's `CachedStore`, for node-local work such as prefetching. Raises in a transaction."""
         if self._direct is None:
             raise InvariantError("a transaction must not look at what its node alone knows (rule S4)")
         return self._direct
 
     @property
     def in_transaction(self) -> bool:
-        """Tell whether writes go to a transaction's overlay."""
+        """Tell whether writes are buffered for a transaction or script."""
         return self._direct is None
 
     # -------------------------------------------------------------------- pages
@@ -132,11 +134,12 @@ class RecordSpace:
 
     def write_page(self, name: bytes, page: Page) -> None:
         """Store a B+-tree page."""
-        page.patchable = False  # it may be a copy of a page that is stored under another key
+        # Write the page in full, since it may be a copy of one stored under another key.
+        page.patchable = False
         self.records.write(name, page, self.index, self.position, 0)
 
     def count_whole(self, page: Page) -> None:
-        """Account for a page that the next checkpoint must write in full instead of as a patch."""
+        """Add a page's size to the write buffer's, when the page must be written in full, not as a patch."""
         if self._direct is not None:
             self._direct.buffer.changed_bytes += page.size
 
@@ -150,6 +153,6 @@ class RecordSpace:
         self._see_counts()
 
     def count_kind(self, kind: int, count: int) -> None:
-        """Add `count`, which may be negative, to the database's count of collections of one kind."""
+        """Add `count`, which may be negative, to the database's count of collections of one type."""
         self.databases.count_kind(self.database, kind, count)
         self._see_counts()

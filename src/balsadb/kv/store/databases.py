@@ -11,15 +11,15 @@ DATABASES: Final = 16
 """Number of databases."""
 
 Plain: TypeAlias = tuple[tuple[int, int, int], ...]
-"""(generation, keys, pages) of each database."""
+"""The stored form of `Databases`: (generation, key count, page count) of each database."""
 Kinds: TypeAlias = tuple[tuple[int, ...], ...]
-"""For each database, its number of collections of each kind; an empty tuple if it has none."""
+"""For each database, its number of collections of each type; an empty tuple if it has no collections."""
 
 _T = TypeVar("_T")
 
 
 def keys_among(records: int, databases: Plain) -> int:
-    """Return how many of the records of all databases are keys. The others are pages of collections."""
+    """Return the number of keys in all databases, given that of all records. The other records are pages."""
     return records - sum(pages for _, _, pages in databases)
 
 
@@ -34,8 +34,10 @@ def _swapped(row: list[_T], one: int, other: int) -> list[_T]:
 
 
 class Databases:
-    """Per-database counts, part of the replicated state. The lists are copy-on-write, so a transaction can
-    share them."""
+    """The generation and the key and page counts of each database; part of the replicated state.
+
+    The lists are copy-on-write, so a transaction can share them.
+    """
 
     __slots__ = ("generations", "keys", "kinds", "last_id", "pages")
 
@@ -43,12 +45,12 @@ class Databases:
         self.generations: list[int] = list(range(DATABASES))
         """The current generation of each database."""
         self.keys: list[int] = [0] * DATABASES
-        """Key count of each database. Generation 0 is not counted here, because its keys may be written
-        blindly; its count is derived from the store's total."""
+        """Key count of each database. The database with generation 0 is not counted here, because SET may
+        write its keys without checking whether they exist; its count is derived from the store's total."""
         self.pages: list[int] = [0] * DATABASES
         """Number of collection pages in each database."""
         self.kinds: list[tuple[int, ...]] = [()] * DATABASES
-        """Collection counts by database and kind. No command's reply depends on them."""
+        """Collection counts by database and type, for statistics only."""
         self.last_id: int = DATABASES
         """The last id allocated to a generation or to a collection with pages."""
 
@@ -67,24 +69,23 @@ class Databases:
         self.pages = _with(self.pages, database, self.pages[database] + count)
 
     def count_kind(self, database: int, kind: int, count: int) -> None:
-        """Add `count`, which may be negative, to a database's count of collections of one kind."""
+        """Add `count`, which may be negative, to a database's count of collections of one type."""
         counts = list(self.kinds[database]) or [0] * len(TYPE_NAMES)
         counts[kind] = max(0, counts[kind] + count)
         self.kinds = _with(self.kinds, database, tuple(counts) if any(counts) else ())
 
     def is_plain(self, database: int) -> bool:
-        """Tell whether writing a string to a database leaves all counts here unchanged, whatever the key
-        held."""
+        """Tell whether SET can skip reading the old value in a database, as no count depends on it."""
         return not (self.generations[database] or self.pages[database] or self.kinds[database])
 
     def by_type(self, records: int) -> dict[str, int]:
-        """Return the number of keys of each type in all databases; `records` is the store's total."""
+        """Return the number of keys of each type in all databases; `records` is the number of all records."""
         counts = [sum(row[kind] for row in self.kinds if row) for kind in range(len(TYPE_NAMES))]
         counts[0] = records - sum(self.pages) - sum(counts)
         return dict(zip(TYPE_NAMES, counts, strict=True))
 
     def allocate_id(self) -> int:
-        """Return an id that was never used before."""
+        """Return a new id for a generation or a collection. Ids are never reused."""
         self.last_id += 1
         return self.last_id
 
@@ -95,11 +96,11 @@ class Databases:
         return records - sum(self.keys) - sum(self.pages)
 
     def find(self, generation: int) -> int | None:
-        """Return the database that has a generation, or None if that generation was flushed."""
+        """Return the number of the database with a given generation; None if that generation was flushed."""
         return self.generations.index(generation) if generation in self.generations else None
 
     def is_alone(self, database: int) -> bool:
-        """Tell whether all other databases are known to be empty without reading the disk."""
+        """Tell whether all other databases are certainly empty, judging only by the counts in memory."""
         if self.generations[database]:
             return False
         return sum(self.keys) == 0 and sum(self.pages) == self.pages[database]

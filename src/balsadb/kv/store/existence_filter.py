@@ -2,7 +2,7 @@
 
 Writing a key that is not cached leaves the key count uncertain until a disk lookup shows whether the key
 existed, and that lookup is the most expensive part of the write. But most such keys were written earlier and
-then evicted. This table remembers that they exist, in 8 bytes each.
+then evicted. This table remembers that those keys exist, in 8 bytes each.
 
 False negatives are harmless, because the disk is asked instead. False positives are not, because all replicas
 must reach the same key count. So the fingerprint is a hash for which no client can find a collision: BLAKE2
@@ -19,13 +19,14 @@ from typing import Final
 
 FINGERPRINT_BYTES: Final = 8
 BUCKET_BYTES: Final = 8 * FINGERPRINT_BYTES
-"""A bucket holds eight fingerprints and fills one CPU cache line. A full bucket evicts its oldest."""
+"""A bucket holds eight fingerprints and fills one CPU cache line. A full bucket evicts its oldest
+fingerprint."""
 
 _HALVES: Final = struct.Struct(f"<Q{FINGERPRINT_BYTES}s")
 
 
 class ExistenceFilter:
-    """A set of keys of bounded size, which forgets some when it is full."""
+    """A bounded-size set of keys that exist on disk. When it is full, it forgets some keys."""
 
     __slots__ = ("_begin", "_buckets", "_table")
 
@@ -36,12 +37,12 @@ class ExistenceFilter:
         fingerprint.
         """
         self._begin = blake2s(secret, digest_size=_HALVES.size)
-        """Hash state after the secret. Copying it is faster than creating a new one."""
+        """A hash object that has already hashed the secret. Copying it is faster than creating a new one."""
         self._buckets = max(1, bytes_max // BUCKET_BYTES)
         self.clear()
 
     def clear(self) -> None:
-        """Forget everything."""
+        """Remove all keys from the filter."""
         # mmap, not a bytearray, so that the OS allocates only the pages that are written. The extra byte is
         # needed because before Python 3.11.4 `find` reads one byte past the end (gh-105235), which can cause
         # a segmentation fault.
@@ -53,7 +54,7 @@ class ExistenceFilter:
         return self._find(fingerprint, bucket) >= 0
 
     def add(self, key: bytes) -> bool:
-        """Record that a key is on disk, or will be by the time it is evicted; tell whether that was known."""
+        """Record that a key is on disk, or will be before it is evicted; tell whether the filter had it."""
         bucket, fingerprint = self._place(key)
         if self._find(fingerprint, bucket) >= 0:
             return True
@@ -76,11 +77,11 @@ class ExistenceFilter:
         return number % self._buckets * BUCKET_BYTES, fingerprint
 
     def _find(self, fingerprint: bytes, bucket: int) -> int:
-        """Return the table offset of a fingerprint in a bucket, or -1."""
+        """Return the table offset of a fingerprint in a bucket; -1 if it is not there."""
         table, end = self._table, bucket + BUCKET_BYTES
         place = table.find(fingerprint, bucket, end)
         while place % FINGERPRINT_BYTES and place > 0:
-            # An unaligned match is a coincidence. It must not hide the real fingerprint, which would then
-            # survive the deletion of its key.
+            # A match that straddles two fingerprints is a coincidence, so keep searching. Otherwise `discard`
+            # could miss the real fingerprint, and a deleted key would still count as existing.
             place = table.find(fingerprint, place + 1, end)
         return place

@@ -1,10 +1,10 @@
 """The expiry index: sorted by expiry time on disk, with its earliest entries cached in memory.
 
-An *expiry entry* is an expiry time (8 bytes, big endian) followed by a key. It only says which key to check
-and may be stale. A command that has read the key's old record deletes the old entry. A blind write leaves it,
-and it is discarded when its time comes and the record disagrees (rule C1). Extending a TTL also leaves it:
-when its time comes, it is moved to the record's expiry time. The set of entries depends only on the log, so
-all replicas delete the same keys at the same log index.
+An *expiry entry* is an expiry time (8 bytes, big endian) followed by a key. It only says which key to check,
+and may be stale. A command that has read the key's old record deletes the old entry. A SET that has not read
+the old record leaves the entry, which is discarded when it is due and the record has another expiry time
+(rule C1). Extending a TTL also leaves the entry, which is moved to the record's expiry time when it is due.
+The set of entries depends only on the log, so all replicas delete the same keys at the same log index.
 
     near      the earliest entries, sorted, at most NEAR_MAX        -> due -> checked and deleted
     changes   entries added or deleted since the last checkpoint    -> freeze -> a checkpoint
@@ -27,32 +27,32 @@ from balsadb.kv.store.key_encoding import FIRST_OTHER, quoted, unquoted
 from balsadb.kv.store.sorted_bytes import SortedBytes
 
 NEAR_MAX: Final = 16_384
-"""Limit on the entries in `near`. Above it the latest quarter is evicted, to be read from disk again. The
-rest must be more than one log entry can expire."""
+"""Limit on the expiry index entries that are cached in memory. Above it the latest quarter is evicted, to be
+read from disk again. The remaining three quarters must exceed `EXPIRED_PER_ENTRY_MAX`."""
 NEAR_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Byte limit of `near`, since keys may be long. As many entries as one log entry can expire are always
-kept."""
+"""Byte limit on the expiry index entries that are cached in memory, since keys may be long. At least
+`EXPIRED_PER_ENTRY_MAX` entries are kept regardless."""
 REFILL_ENTRIES: Final = 512
-"""Entries read from disk at a time, which takes about a millisecond."""
+"""Expiry index entries that are read from disk at a time, which takes about a millisecond."""
 DEADLINE_MAX: Final = 2**63 - 1
 """The latest possible expiry time."""
 
 _DEADLINE: Final = struct.Struct(">Q")
 DEADLINE_BYTES: Final = _DEADLINE.size
 _END: Final = b"\xff" * (DEADLINE_BYTES + 1)
-"""Sorts after every entry."""
+"""Sorts after every expiry index entry."""
 
 
 def make_expiry_entry(deadline_ms: int, name: bytes) -> bytes:
-    """Return the expiry entry for a storage key."""
+    """Return the expiry index entry for a storage key: the expiry time followed by the key."""
     return deadline_ms.to_bytes(DEADLINE_BYTES, "big") + unquoted(name)
 
 
 def split_expiry_entry(entry: bytes) -> tuple[int, list[bytes]]:
     """Return an entry's expiry time and the storage keys that it may refer to.
 
-    Keys of generation 0 are stored unescaped in an entry. One that begins with FF can't be told from a
-    storage key of another generation, so both candidates are returned.
+    Keys of generation 0 are stored unescaped in an entry. Such a key that begins with the byte FF can't be
+    told from a storage key of another generation, so both candidates are returned.
     """
     key = entry[DEADLINE_BYTES:]
     return _DEADLINE.unpack_from(entry)[0], [key] if key < FIRST_OTHER else [quoted(key), key]
@@ -66,7 +66,7 @@ class ExpiryBackend(Protocol):
 
 
 class ExpiryIndex:
-    """All expiry entries: those on disk, overlaid with the changes that are not written yet."""
+    """All expiry index entries: those on disk, overlaid with the changes that are not written yet."""
 
     def __init__(self, base: ExpiryBackend) -> None:
         self.restore(base)
@@ -78,10 +78,10 @@ class ExpiryIndex:
         self._horizon = b""
         self._changes: dict[bytes, bool] = {}
         self._fresh: set[bytes] = set()
-        """Added entries that are certainly in no earlier checkpoint. If one is deleted again, as when a lock
-        is released, the next checkpoint needs no tombstone for it."""
+        """Added entries that are certainly in no earlier checkpoint. If such an entry is deleted again, as
+        when a client releases a lock key, the next checkpoint needs no tombstone for it."""
         self._cleared = False
-        """True if all entries older than `_changes` were deleted."""
+        """True if the index was cleared since the last checkpoint, so only `_changes` has valid entries."""
         self._frozen: deque[tuple[bool, dict[bytes, bool]]] = deque()
         """(`_cleared`, `_changes`) of each checkpoint that is not written yet, oldest first."""
         self.refill()
@@ -124,8 +124,10 @@ class ExpiryIndex:
 
     @property
     def next_ms(self) -> int | None:
-        """The earliest expiry time, or a lower bound while it is not in memory; None if the index is
-        empty."""
+        """The earliest expiry time; None if the index is empty.
+
+        While the first entry is not in memory, this is only a lower bound.
+        """
         if self._near.count:
             first = self._near.first
         elif self._horizon == _END:
@@ -136,8 +138,10 @@ class ExpiryIndex:
         return deadline
 
     def unknown(self, now_ms: int, limit: int) -> bytes | None:
-        """Return where a disk read must start to find up to `limit` due entries; None if no read is
-        needed."""
+        """Return where a disk read must start to find up to `limit` entries that are due at `now_ms`.
+
+        None if those entries are already in memory.
+        """
         if self._near.count >= limit or self._horizon == _END or self._horizon >= _DEADLINE.pack(now_ms + 1):
             return None
         return self._horizon
@@ -149,11 +153,11 @@ class ExpiryIndex:
         return self.known_due(now_ms, limit)
 
     def known_due(self, now_ms: int, limit: int) -> list[bytes]:
-        """Return the due entries that are in memory, without reading the disk."""
+        """Return up to `limit` entries that are due at `now_ms`, from memory only."""
         return self._near.before(_DEADLINE.pack(now_ms + 1), limit)
 
     def refill(self) -> None:
-        """Read the next entries from disk and advance the horizon."""
+        """Read the next entries from disk into memory."""
         start, overlay, hidden = self._horizon, *self._overlay()
         found = [] if hidden else self._base.expiry_entries(start, REFILL_ENTRIES)
         end = found[-1] + b"\0" if len(found) == REFILL_ENTRIES else _END
@@ -165,7 +169,7 @@ class ExpiryIndex:
         self._shrink()
 
     def _overlay(self) -> tuple[dict[bytes, bool], bool]:
-        """Return the unwritten changes, and whether a pending clear hides everything on disk."""
+        """Return the changes not yet on disk, and whether an unwritten `clear` makes the disk obsolete."""
         overlay: dict[bytes, bool] = {}
         hidden = False
         for cleared, changes in [*self._frozen, (self._cleared, self._changes)]:
@@ -193,12 +197,12 @@ class ExpiryIndex:
     # --------------------------------------------------------------------- checkpoints
 
     def freeze(self) -> dict[bytes, bool]:
-        """Hand the changes since the last checkpoint to a new one."""
+        """Return the changes since the last checkpoint, for a new checkpoint, and start collecting anew."""
         changes = self._changes
         self._frozen.append((self._cleared, changes))
         self._changes, self._fresh, self._cleared = {}, set(), False
         return changes
 
     def written(self) -> None:
-        """Record that the oldest frozen checkpoint is now on disk."""
+        """Record that the oldest unwritten checkpoint is now on disk."""
         self._frozen.popleft()

@@ -14,9 +14,10 @@ from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
 from balsadb.util.compiled import mypyc_attr
 
 SHORT_BYTES_MAX: Final = 256
-"""A record with a value up to this size serves as its own header."""
+"""A value up to this size is not replaced by a placeholder, so its record serves as its own header."""
 CACHED_BYTES_MAX: Final = 16 * 1024
-"""A value up to this size is cached even if only its header was requested, since it may be read next."""
+"""A value up to this size is cached even if a command needs only the key's type or expiry time, since the
+value may be read next."""
 HEADERS_BYTES_MAX: Final = 16 * 1024 * 1024
 """Memory limit of the header cache. When it is exceeded, the older half is evicted."""
 HEADER_BYTES: Final = 400
@@ -35,7 +36,7 @@ class LongString(Page):
 
 
 def header_of(record: Record) -> Record:
-    """Return the header of a record, which may already be a header."""
+    """Return a record with any long value replaced by a placeholder. The input may already be a header."""
     value = record[VALUE]
     if len(value) <= SHORT_BYTES_MAX:
         return record
@@ -53,19 +54,19 @@ def _stand_in(value: Value) -> Value:
 
 
 def is_header(record: Record) -> bool:
-    """Tell whether a record lacks its value."""
+    """Tell whether a record has a placeholder instead of its value."""
     value = record[VALUE]
     return isinstance(value, LongString) or (isinstance(value, Collection) and not value.roots)
 
 
 class Headers:
-    """A cache of headers for records that are on disk but not in memory."""
+    """A cache of headers (records without their long values) for keys whose full record is only on disk."""
 
     __slots__ = ("bytes", "cells")
 
     def __init__(self) -> None:
         self.cells: dict[bytes, Cell] = {}
-        """By storage key, oldest first."""
+        """The cached headers by storage key, oldest first."""
         self.bytes = 0
 
     def add(self, name: bytes, record: Record) -> Cell:

@@ -1,4 +1,4 @@
-"""The interface that the node's store and a transaction's overlay share."""
+"""The interface that the node's store shares with the overlay, which buffers a transaction's writes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 class Records:
     """Records by storage key (`kv.store.key_encoding`).
 
-    A base class rather than a protocol, so that compiled code calls its methods without a lookup by name.
+    A base class rather than a protocol, so that code compiled with mypyc calls its methods without a lookup
+    by name.
     """
 
     def get(self, key: bytes) -> Record | None:
@@ -28,11 +29,14 @@ class Records:
         raise NotImplementedError
 
     def cell(self, key: bytes) -> Cell | None:
-        """Return the cell of a key, or None. The caller must not modify it or keep it across a write."""
+        """Return a key's `Cell` (its mutable record), or None.
+
+        The caller must not modify the cell, or keep it across a write.
+        """
         raise NotImplementedError
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but may return only a header (`kv.store.headers`), so that no long value is cached."""
+        """Like `cell`, but a long value may be replaced by a placeholder (`kv.store.headers`)."""
         raise NotImplementedError
 
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
@@ -48,16 +52,18 @@ class Records:
         raise NotImplementedError
 
     def drop(self, ranges: list[Range], count: int) -> None:
-        """Delete ranges of storage keys that will never be used again and hold `count` records."""
+        """Delete storage key ranges, with `count` records in total. The keys must never be used again."""
         raise NotImplementedError
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` storage keys from `start` on, each with its expiry time or 0, and the key to
-        resume at."""
+        """Return up to `count` storage keys from `start` on, as (key, expiry time), and the key to resume at.
+
+        The expiry time is 0 for a key without one.
+        """
         raise NotImplementedError
 
     def set_expiry_entry(self, entry: bytes, present: bool) -> None:
-        """Add an entry to the expiry index, or delete it."""
+        """Add an entry to the expiry index if `present`, or else delete it."""
         raise NotImplementedError
 
     def clear(self) -> None:
@@ -65,5 +71,5 @@ class Records:
         raise NotImplementedError
 
     def __len__(self) -> int:
-        """Return the number of keys."""
+        """Return the number of records, including pages."""
         raise NotImplementedError

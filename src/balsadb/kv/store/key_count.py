@@ -1,7 +1,7 @@
 """The number of keys in the store.
 
-A write needs no disk read, but the key count depends on whether the key existed. For most uncached keys that
-did, the `ExistenceFilter` knows it. Any other write of an uncached key is *blind*: it counts as a new key,
+A write needs no disk read, but the key count depends on whether the key existed. The `ExistenceFilter` knows
+most of the uncached keys that exist. Any other write of an uncached key is *blind*: it counts as a new key,
 and the count is corrected by a disk lookup before its checkpoint is written.
 """
 
@@ -17,11 +17,12 @@ from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 COUNTED_KEYS: Final = 128
-"""Blind writes that are looked up on disk in one step, at up to 20 us each."""
+"""How many written keys are looked up on disk in one step to see if they were new, at up to 20 us each."""
 
 
 class KeyCount:
-    """Keeps the store's key count, and corrects it and those of the checkpoints for blind writes."""
+    """The store's key count. A key written without a disk read counts as new until a lookup corrects the
+    count, both here and in the unwritten checkpoints."""
 
     def __init__(self, buffer: WriteBuffer, base: Backend, keys: int) -> None:
         self._buffer = buffer
@@ -31,10 +32,10 @@ class KeyCount:
         """Start from a backend that holds `keys` keys."""
         self._base = base
         self.estimate = keys
-        """Number of keys, where every blind write that has not been checked counts as a new key."""
+        """Number of keys, counting each key written without a disk read as new until it is checked."""
 
     def exact(self) -> int:
-        """Return the number of keys. Reads the disk if there are unchecked blind writes."""
+        """Return the number of keys. Reads the disk if some written keys may or may not be new."""
         buffer = self._buffer
         for checkpoint in buffer.checkpoints:
             while self.count(checkpoint):
@@ -45,9 +46,9 @@ class KeyCount:
         return self.estimate
 
     def count(self, checkpoint: Checkpoint) -> bool:
-        """Check some of a checkpoint's blind writes on disk; tell whether any are left.
+        """Look up some keys of `checkpoint.blind` on disk to see if they were new; tell whether any are left.
 
-        All earlier checkpoints must be counted, and nothing of this one may be on disk yet.
+        This must be finished for all earlier checkpoints, and no part of this checkpoint may be on disk yet.
         """
         some = self.uncounted(checkpoint)
         if some:
@@ -55,13 +56,13 @@ class KeyCount:
         return bool(checkpoint.blind)
 
     def uncounted(self, checkpoint: Checkpoint) -> list[bytes]:
-        """Return some of a checkpoint's unchecked blind writes, to be looked up and passed to `counted`."""
+        """Return some keys of `checkpoint.blind`, to be looked up on disk and passed to `counted`."""
         return sorted(islice(checkpoint.blind, COUNTED_KEYS))
 
     def counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
-        """Correct the counts, given that `present` of the keys from `uncounted` were found on disk."""
+        """Correct the key counts after `present` of the `keys` from `uncounted` were found on disk."""
         if keys[0] not in checkpoint.blind:
-            return  # `exact` has checked them while a worker thread was looking them up
+            return  # `exact` has checked these keys while a worker thread was looking them up
         checkpoint.blind.difference_update(keys)
         later = False
         for other in self._buffer.checkpoints:

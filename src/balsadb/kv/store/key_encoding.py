@@ -5,13 +5,13 @@
     FF 01 g p b n          page n of the collection with id b, in generation g
     FF 01 g p b n +        that page's patch, only on disk (`kv.store.patches`)
 
-In the code, `name` is a storage key and `key` usually a user's key.
+In the code, `name` is a storage key and `key` is usually a user key, which is the key that clients see.
 
-A *generation* is the content of a database from one FLUSHDB to the next. Each database has one, and SWAPDB
-exchanges two. So FLUSHDB takes constant time: the database gets a new generation, and the old one's storage
-keys are removed from disk by a range deletion.
+A *generation* is the content of a database from one FLUSHDB to the next. Each database has one generation,
+and SWAPDB exchanges those of two databases. So FLUSHDB takes constant time: the database gets a new
+generation, and the old one's storage keys are removed from disk by a range deletion.
 
-Database 0 starts with generation 0, whose keys have no prefix, as in releases without databases.
+Database 0 starts with generation 0, whose keys have no prefix, as in the releases that had only one database.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ import struct
 from typing import Final, TypeAlias
 
 FIRST_OTHER: Final = b"\xff"
-"""Storage keys from here on are escaped or prefixed; smaller ones equal the user key."""
+"""Storage keys from this one on are escaped or prefixed. A smaller one equals the key that clients see."""
 _QUOTED: Final = b"\xff\x00"
 NAMED: Final = b"\xff\x01"
-"""Prefix of all storage keys except generation 0's user keys, which sort before it."""
+"""The prefix of all storage keys, except those for the user keys of generation 0, which sort before it."""
 
 _FOLLOWED: Final = b"\xff\x02"
 
@@ -70,12 +70,12 @@ def is_patch(name: bytes) -> bool:
 
 
 def followed(generation: int, prefix: bytes) -> bytes:
-    """Return the pseudo key that a blocked client waits on to follow all keys with a prefix."""
+    """Return the pseudo storage key on which a blocked CHANGES waits for all keys with a prefix."""
     return _FOLLOWED + _GENERATION.pack(generation) + prefix
 
 
 def is_followed(name: bytes) -> bool:
-    """Tell whether a storage key is a pseudo key from `followed`. No record has such a key."""
+    """Tell whether a storage key is the pseudo key of a blocked CHANGES. No record has such a key."""
     return name.startswith(_FOLLOWED)
 
 
@@ -86,7 +86,7 @@ def end_of(prefix: bytes) -> bytes:
 
 
 def needs_no_escape(key: bytes) -> bool:
-    """Tell whether a key needs no escaping. Equal to `key < FIRST_OTHER`, but faster when compiled."""
+    """Tell whether a key does not begin with the byte FF. With mypyc, faster than `key < FIRST_OTHER`."""
     return len(key) == 0 or key[0] != 0xFF
 
 

@@ -12,33 +12,33 @@ PAGE_WORK: Final = 4
 """Freeing a page takes as long as freeing this many strings."""
 _SAMPLED: Final = 1_024
 WHOLE_KEYS: Final = 8_192
-"""A group of up to this many strings is freed at once, which is faster than key by key."""
+"""A dict of up to this many string records is freed at once, which is faster than key by key."""
 
 
 class LazyFree:
-    """Groups of unreachable records that are waiting to be freed."""
+    """Dicts (*groups*) of deleted records that are waiting to be freed."""
 
     def __init__(self, keys_max: int, bytes_max: int) -> None:
         self.groups: list[dict[bytes, Cell | None]] = []
         self.keys = 0
         """Total number of records in `groups`."""
         self.bytes = 0
-        """Estimated size of `groups`. Callers add to it; it shrinks in proportion as records are freed."""
+        """Estimated bytes in `groups`. Callers add to this, and `free` reduces it proportionally."""
         self._keys_max, self._bytes_max = keys_max, bytes_max
 
     def add(self, group: dict[bytes, Cell | None]) -> None:
-        """Queue a group that nothing else references."""
+        """Queue a dict of records that nothing else references."""
         if group:
             self.groups.append(group)
             self.keys += len(group)
 
     def add_all(self, groups: list[dict[bytes, Cell | None]], keys: int) -> None:
-        """Queue groups that hold `keys` records in total, without iterating over them."""
+        """Queue dicts that hold `keys` records in total, without iterating over them."""
         self.groups += groups
         self.keys += keys
 
     def free(self, left: int) -> int:
-        """Free records within a budget of `left`, in units of one string; return the unused budget."""
+        """Free up to `left` records, a page counting as `PAGE_WORK`; return how much of `left` is unused."""
         while self.groups and left > 0:
             group = self.groups[-1]
             count = len(group)
@@ -57,16 +57,16 @@ class LazyFree:
 
     @property
     def leaving(self) -> bool:
-        """Tell whether records are waiting to be freed and the backlog is within its limits.
+        """Tell whether a checkpoint may go ahead of the freeing: there is a backlog, but within its limits.
 
-        Freeing millions of records takes seconds, and checkpoints should not wait for that. But they must
-        wait when repeated FLUSHALLs exceed the limits, or memory would grow without bound.
+        Freeing millions of records takes seconds, and checkpoints should not wait for that. But checkpoints
+        must wait when repeated FLUSHALLs exceed the limits, or memory would grow without bound.
         """
         return 0 < self.keys <= self._keys_max and self.bytes <= self._bytes_max
 
 
 def _has_pages(group: dict[bytes, Cell | None]) -> bool:
-    """Tell from a sample whether a group holds many pages."""
+    """Tell from a sample whether a dict of records holds many B+-tree pages."""
     for cell in islice(group.values(), 0, _SAMPLED, _SAMPLED // 16):
         if cell is not None and isinstance(cell.value, Page):
             return True

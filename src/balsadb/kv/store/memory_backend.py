@@ -32,7 +32,7 @@ class MemoryBatch:
         self.changes.append((key, None))
 
     def set_expiry_entry(self, entry: bytes, present: bool) -> None:
-        """Add an entry to the expiry index, or delete it if it exists."""
+        """Add an entry to the expiry index if `present`, or else delete it if it exists."""
         self.expiry_changes.append((entry, present))
 
     def clear(self) -> None:
@@ -40,7 +40,7 @@ class MemoryBatch:
         self.cleared = True
 
     def put_session(self, id: bytes, data: bytes) -> None:
-        """Set a session."""
+        """Store an encoded session under its id."""
         self.sessions.append((id, data))
 
     def remove_session(self, id: bytes) -> None:
@@ -57,7 +57,7 @@ class MemoryBatch:
 
 
 class MemoryBackend:
-    """Encoded records in a dict."""
+    """A `Backend` that keeps its encoded records in a dict instead of on disk."""
 
     def __init__(self) -> None:
         self.records: dict[bytes, bytes] = {}
@@ -87,8 +87,7 @@ class MemoryBackend:
             yield key, decode_record(data)
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` keys from `start` on, each with its expiry time or 0, and the key to resume
-        at."""
+        """Return up to `count` keys from `start` on, as (key, expiry time), and the key to resume at."""
         keys = nsmallest(count + 1, (key for key in self.records if key >= start))
         found = [(key, decode_deadline(self.records[key])) for key in keys[:count]]
         return found, keys[count] if len(keys) > count else None
@@ -98,11 +97,11 @@ class MemoryBackend:
         return max((key for key in self.records if key < end), default=None)
 
     def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
-        """Return up to `count` sorted expiry entries from `start` on."""
+        """Return up to `count` sorted expiry index entries from `start` on."""
         return nsmallest(count, (entry for entry in self.expiry_index if entry >= start))
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield all sessions, encoded, by their ids."""
+        """Yield (id, encoded session) for all sessions."""
         return iter(sorted(self.stored_sessions.items()))
 
     def batch(self) -> MemoryBatch:

@@ -15,15 +15,15 @@ STATE_VERSION: Final = 7
 """Newest version of the on-disk state format. A node that finds an unknown version stops with an error
 message."""
 STATE_VERSION_WITHOUT_ROBUST: Final = 6
-"""The version written until the cluster reaches `features.ROBUST`, so that older nodes can read it."""
+"""The state format version until the cluster reaches `features.ROBUST`, which older nodes can read."""
 STATE_VERSION_WITHOUT_TYPES: Final = 4
-"""The version written until the cluster reaches `features.TYPES`."""
+"""The state format version until the cluster reaches `features.TYPES`."""
 STATE_VERSION_WITHOUT_USERS: Final = 3
-"""The version written below `features.TYPES` if there has never been a user besides `default`."""
+"""The state format version below `features.TYPES` if there has never been a user besides `default`."""
 
 
 class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """All replicated state besides the keys, as of `index` (rule C2)."""
+    """All replicated state besides the keys and sessions, as of `index` (rule C2)."""
 
     version: int
     index: int
@@ -31,41 +31,43 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     term: int
     """Term of the entry at `index`."""
     log_time_ms: int
-    """Log time at `index`. A node that becomes leader after installing a snapshot must not go below it."""
+    """Log time at `index`. A node that leads after installing a snapshot must not stamp an earlier time."""
     members: tuple[int, ...]
     """Current voters and learners, sorted."""
     configuration: bytes
     """The current configuration, encoded as in its log entry; empty before the first MEMBERSHIP entry."""
     origins: tuple[tuple[int, int, int], ...]
-    """(node, boot, last sequence), by node (rule P2)."""
+    """(node, boot, sequence number) of the last applied batch of each origin, sorted by node (rule P2)."""
     digests: tuple[tuple[int, bytes], ...]
     """(index, hex digest) of the digests that can still be queried, ascending (rule S8)."""
     keys: int = 0
-    """Number of keys."""
+    """Number of records: the keys of all databases, and the pages of collections."""
     term_time_ms: int = 0
-    """Log time of the first entry of `term`: sessions live at least one ttl from then on (rule S6)."""
+    """Log time of the first entry of `term`. Every session lives at least one TTL from then on (rule S6)."""
     users: bytes = b""
-    """All users as `kv.apply.acl` encodes them; empty while there has never been one."""
+    """All users as `kv.apply.acl` encodes them; empty if there has never been a user besides `default`."""
     level: int = 0
-    """The feature level (`kv.protocol.features`); 0 while older nodes must be able to read the state."""
+    """The feature level (`kv.protocol.features`); 0 until the cluster first raises it, to
+    `features.TYPES`."""
     databases: tuple[tuple[int, int, int], ...] = ()
-    """(generation, keys, pages) of each database; for keys of generation 0 see `Databases`."""
+    """(generation, key count, page count) of each database. The key count of generation 0 is not kept here
+    (`Databases.keys`)."""
     births: int = 0
     """The last id allocated to a collection or a generation (`Databases`)."""
     scripts: tuple[tuple[bytes, bool], ...] = ()
-    """Scripts as `Scripts.plain` returns them."""
+    """The cached scripts: each one's source, and whether it was added by SCRIPT LOAD."""
     ahead_ms: int = 0
     """How far log time is ahead of wall-clock time (rule S6)."""
     libraries: tuple[Kept, ...] = ()
-    """Libraries of functions."""
+    """The libraries of FUNCTION LOAD."""
     events: int = 0
     """Enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
     kinds: tuple[tuple[int, ...], ...] = ()
-    """How many collections of each kind each database has."""
+    """How many collections of each type each database has."""
     checksum: int = 0
-    """Running checksum of the effects of all entries since feature level 4 (`kv.state.checksum`)."""
+    """Running checksum of the changes made by all entries since feature level 4 (`kv.state.checksum`)."""
     appliers: bytes = b""
-    """The latest appliers, encoded as in their log entry (`replica.appliers`); empty before the first."""
+    """The encoded list of the processes that may apply entries (`replica.appliers`); initially empty."""
     expiry_paused_ms: int = 0
     """Log time until which active expiry is paused because it raised an exception (rule S9)."""
 

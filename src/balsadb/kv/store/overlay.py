@@ -25,7 +25,7 @@ class OverlayStore(Records):
         self._dropped: list[tuple[list[Range], int]] = []
         """The transaction's range deletions, each with its record count."""
         self._expiry_changes: dict[bytes, bool] = {}
-        """Expiry entries that the transaction added (True) or deleted (False)."""
+        """Expiry index entries that the transaction added (True) or deleted (False)."""
         self._cleared = False
         """True if the transaction deleted all keys; `_changes` then holds only later writes."""
         self._grown = 0
@@ -33,11 +33,11 @@ class OverlayStore(Records):
         self._last_key: bytes | None = None
         self._last: Cell | None = None
         self._last_is_own = False
-        """A one-entry cache, since commands look up the same key repeatedly: the last key, its cell, and
-        whether that cell is in `_changes`."""
+        """With `_last_key` and `_last`, a cache of the last lookup, since commands look up the same key
+        repeatedly. True if the cached cell is one of the transaction's own writes."""
 
     def cell(self, key: bytes) -> Cell | None:
-        """Return the cell of a key, or None."""
+        """Return a key's `Cell` (its mutable record), or None."""
         if key is not self._last_key:
             is_own = len(self._changes) > 0 and key in self._changes
             self._last = self._changes[key] if is_own else self._behind(key)
@@ -45,7 +45,7 @@ class OverlayStore(Records):
         return self._last
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but may return only a header."""
+        """Like `cell`, but a long value may be replaced by a placeholder (`kv.store.headers`)."""
         if key is self._last_key:
             return self._last
         return (
@@ -101,8 +101,7 @@ class OverlayStore(Records):
         return page
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` storage keys from `start` on, each with its expiry time or 0, and the key to
-        resume at."""
+        """Return up to `count` (storage key, expiry time) pairs from `start` on, and where to resume."""
         found, upper = ([], None) if self._cleared else self._base.slice(start, count)
         names = dict(found)
         for name, cell in self._changes.items():
@@ -116,12 +115,12 @@ class OverlayStore(Records):
         return [(name, names[name]) for name in some[:count]], then
 
     def drop(self, ranges: list[Range], count: int) -> None:
-        """Delete ranges of storage keys that will never be used again and hold `count` records."""
+        """Delete storage key ranges, with `count` records in total. The keys must never be used again."""
         self._dropped.append((ranges, count))
         self._grown -= count
 
     def set_expiry_entry(self, entry: bytes, present: bool) -> None:
-        """Add an entry to the expiry index, or delete it."""
+        """Add an entry to the expiry index if `present`, or else delete it."""
         self._expiry_changes[entry] = present
 
     def clear(self) -> None:
@@ -130,7 +129,7 @@ class OverlayStore(Records):
         self._cleared = True
 
     def __len__(self) -> int:
-        """Return the number of keys."""
+        """Return the number of records, including pages."""
         return self._grown if self._cleared else len(self._base) + self._grown
 
     def merge(self) -> None:

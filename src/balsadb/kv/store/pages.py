@@ -1,9 +1,9 @@
 """Non-string values: collections and the pages of their B+-trees, as Python objects.
 
-A small collection is a single object in its key's record. In a larger one that object holds the root of each
-tree, and the nodes below are *pages*: separate records (`key_encoding.page_name`). In memory all of them stay
-decoded and are modified in place. A checkpoint encodes those that changed since the previous one, or only
-their edits (`kv.store.patches`).
+A small collection is a single object in its key's record. In a larger collection, that object holds only the
+root of each B+-tree, and the nodes below are *pages*: separate records (`key_encoding.page_name`). In memory,
+roots and pages stay decoded and are modified in place. A checkpoint encodes those that changed since the
+previous checkpoint, or only their edits (`kv.store.patches`).
 
     Collection   kind, the id that prefixes its pages, one root for each tree
     Leaf         sorted items, as parallel lists of keys and values
@@ -30,9 +30,9 @@ PATCH_SHARE: Final = 8
 """A leaf is rewritten in full when its patch would exceed 1/PATCH_SHARE of its size. Every checkpoint
 rewrites the whole patch, and this ratio roughly minimizes the total bytes written."""
 EDIT_BYTES: Final = 16
-"""Extra bytes charged per edit against that limit, because reading a leaf replays all its edits."""
+"""Extra bytes that each edit counts towards a patch's size limit, since reading a leaf replays all edits."""
 _PATCH_BYTES_MAX: Final = 4_096
-"""Absolute limit on a patch, which matters for a leaf that holds one large item."""
+"""Limit on a patch's size in addition to `PATCH_SHARE`. It matters for a leaf that holds one large item."""
 
 HASH: Final = 1
 LIST: Final = 2
@@ -40,12 +40,12 @@ SET: Final = 3
 SORTED_SET: Final = 4
 STREAM: Final = 5
 TYPE_NAMES: Final = ("string", "hash", "list", "set", "zset", "stream")
-"""The reply of TYPE for each kind; index 0 is for strings."""
+"""The reply of TYPE for each `Collection.kind`; index 0 is for strings."""
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
 _NOTHING: Final[list[Any]] = []
-"""A shared empty list, which is replaced and never appended to. Each small list or set would otherwise have
-two empty lists for the garbage collector to traverse."""
+"""One empty list that pages share; a page replaces it instead of appending to it. Without it, each small
+Redis list or set would have two empty Python lists for the garbage collector to traverse."""
 _INSERT: Final = 0
 _REPLACE: Final = 1
 _DELETE: Final = 2
@@ -59,7 +59,7 @@ _UNREADABLE: Final = msgspec.MsgspecError, ValueError, TypeError, LookupError, O
 
 @mypyc_attr(acyclic=True)
 class Page:
-    """A record value that is not a string. Only code that got it from `own` may modify it."""
+    """A record value that is not a string. Code may modify it only after getting it from `Records.own`."""
 
     __slots__ = ("patchable", "size")
 
@@ -67,8 +67,8 @@ class Page:
         self.size = PAGE_BYTES
         """Estimated size in memory. All replicas compute the same number."""
         self.patchable = False
-        """True if the disk has a full version of the page and `patch` returns all changes since. Local to
-        this node, not replicated."""
+        """True if the disk has a full version of the page, and `patch` returns all changes since that
+        version. Local to this node, not replicated."""
 
     def __len__(self) -> int:
         """Return `size`, so that records of strings and of pages are measured alike."""
@@ -90,7 +90,7 @@ class Page:
         """Record that the disk has the current version, so that later changes can be written as a patch."""
 
     def patch(self) -> bytes:
-        """Return the changes of a page that is `patchable`."""
+        """Return the encoded changes since the page was last written in full. It must be `patchable`."""
         raise NotImplementedError
 
     def seal(self) -> Sealed:
@@ -131,7 +131,7 @@ def _copied(items: list[Any]) -> list[Any]:
 
 
 def weight(value: Any) -> int:
-    """Return the size of an item's value, excluding `ITEM_BYTES`."""
+    """Return the size of an item's value in bytes, excluding the per-item overhead `ITEM_BYTES`."""
     if isinstance(value, bytes):
         return len(value)
     if isinstance(value, (list, tuple)):
@@ -278,9 +278,9 @@ class Branch(Page):
         self.size = size
         self.patchable = False
         self.names: list[bytes] = []
-        """Lazily filled cache of the children's storage keys. Not replicated; shared between copies."""
+        """Lazily filled cache of the children's storage keys. Not replicated; branch copies share it."""
         self.generation = self.collection_id = 0
-        """The generation and collection for which `names` is valid."""
+        """The generation and collection id for which the cached storage keys in `names` are valid."""
 
     def copy(self) -> Branch:
         """Return an independent copy."""
@@ -299,8 +299,7 @@ class Branch(Page):
         return sum(count for count in self.counts)
 
     def begin_patch(self) -> None:
-        """Record that the disk has the current version. A branch stays `patchable` while its children are the
-        same."""
+        """Record that the disk has the current version, so that new item counts can be written as a patch."""
         self.patchable = True
 
     def patch(self) -> bytes:
@@ -332,16 +331,16 @@ class Collection(Page):
         """Create a collection, and compute its size unless `size` is given."""
         self.kind = kind
         self.roots = roots
-        """The root of each tree. The kind's module in `kv.types` says what the trees hold."""
+        """The root of each B+-tree. The type's module in `kv.types` says what the trees hold."""
         self.collection_id = 0
-        """Unique id in the storage keys of the collection's pages; 0 until it has a page. Never reused."""
+        """The id in the storage keys of the collection's pages; 0 until it has a page. Never reused."""
         self.next_number = 1
         """Number of the next page to be allocated. Numbers are never reused."""
         self.pages = 0
         """Number of pages, not counting the roots."""
         self.item_bytes = UNKNOWN
-        """Total size of the items in all trees. Tracked while the collection has pages, if it got the first
-        of them at `features.ROBUST` or later."""
+        """Total size of the items in all trees, for MEMORY USAGE. `UNKNOWN` if the collection has no pages,
+        or has had pages since before feature level `features.ROBUST`."""
         self.extra = _NOTHING
         """Type-specific metadata. Only streams have any."""
         self.size = size
@@ -371,7 +370,7 @@ class Collection(Page):
 
     @property
     def count(self) -> int:
-        """Number of items in the first tree."""
+        """Number of elements, members, fields or stream entries: the items of the first tree."""
         return self.roots[0].count
 
 
@@ -386,7 +385,7 @@ def decode_page(data: bytes) -> Page:
 
 
 def apply_patch(page: Value, patch: Value) -> Page:
-    """Apply a patch to a freshly decoded page and return the page. Raises LocalFault if they don't match."""
+    """Apply a patch to a freshly decoded page and return the page. Raises LocalFault for a bad patch."""
     if not isinstance(page, (Leaf, Branch)) or not isinstance(patch, bytes):
         raise LocalFault("a record that is no page of a collection has a patch")
     try:

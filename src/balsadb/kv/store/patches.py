@@ -1,10 +1,10 @@
 """Patches: on-disk deltas that hold a page's changes since it was last written in full.
 
-Without them, changing one element would rewrite its whole page of some forty elements, and RocksDB would
+Without patches, changing one element would rewrite its whole page of some forty elements, and RocksDB would
 compact all of those again and again. Instead the page stays on disk unchanged, and a small record directly
 after it holds all later changes. When the patch grows too large, the page is rewritten (`pages.PATCH_SHARE`).
-The old patch stays on disk until the next one replaces it; it applies only if its log index is greater than
-the page's.
+The obsolete patch stays on disk until the next patch replaces it, so a patch is applied only if its log index
+is greater than the page's.
 
 Nodes checkpoint at different log indexes, so patches are not part of the replicated state. Readers of a
 backend always get pages with their patches applied.
@@ -22,7 +22,11 @@ from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, decode_reco
 def read_records(
     names: Sequence[bytes], find: Callable[[Sequence[bytes]], list[bytes | None]]
 ) -> list[Record | None]:
-    """Return the records of storage keys, with patches applied. `find` must read all its keys atomically."""
+    """Return the records of storage keys, with patches applied.
+
+    `find` reads encoded records from the backend. It must read all the keys of one call atomically, so that a
+    page and its patch match.
+    """
     pages = [place for place, name in enumerate(names) if is_page(name)]
     found = find([*names, *[patch_name(names[place]) for place in pages]] if pages else names)
     records = [None if data is None else decode_record(data) for data in found[: len(names)]]

@@ -1,4 +1,4 @@
-"""Decides which records stay in memory although they are on disk.
+"""The read cache: decides which of the records that are already on disk also stay in memory.
 
 Such records are tracked in *groups*: the changes of one written checkpoint, or about 32 KiB of records that
 were read from disk. The groups form a FIFO queue, so a cache hit needs no bookkeeping. When the cache is over
@@ -26,9 +26,10 @@ from balsadb.kv.store.write_buffer import WriteBuffer
 RECORD_MEMORY_BYTES: Final = 200
 """Memory overhead of a record, excluding its key and value."""
 READ_GROUP_BYTES: Final = 1 << 15
-"""Size of a group of records that were read from disk. Such a group has fewer than `SLICE_KEYS` keys."""
+"""Records read from disk are evicted in groups of this size, which have fewer than `SLICE_KEYS` keys."""
 STALE_FACTOR: Final = 2
-"""Compaction starts when the groups have this many times as many entries as there are keys in memory."""
+"""The cache starts to drop the entries of overwritten records when its queue has this many times as many
+entries as there are keys in memory."""
 OVER_BUDGET_STALE_FACTOR: Final = 1.25
 """Replaces `STALE_FACTOR` when the cache is over its budget and would otherwise evict live keys."""
 
@@ -40,7 +41,7 @@ class Group:
 
     def __init__(self, cells: dict[bytes, Cell | None], size: int, needs_fingerprints: bool) -> None:
         self.cells = cells
-        """The cell that each key had then. An entry is stale if the table now has another one."""
+        """Each key's cell when it joined the group. An entry is stale if the key now has another cell."""
         self.size = size
         """Memory of the records, including their overhead."""
         self.needs_fingerprints = needs_fingerprints
@@ -48,7 +49,7 @@ class Group:
 
 
 class ReadCache:
-    """Adds records from disk to the `RecordTable`, and evicts from it what the `WriteBuffer` doesn't need."""
+    """Adds records from disk to the `RecordTable`, and evicts those that have no unwritten changes."""
 
     def __init__(
         self,
@@ -65,15 +66,16 @@ class ReadCache:
         self.bytes_max = bytes_max
         """The cache's memory budget."""
         self.evictions = 0
-        """Changes whenever a recently written key may have left memory. A prefetch that started before such a
-        change may have read a stale record (rule R5)."""
+        """A counter that changes whenever a recently written key may have left memory. A prefetch that
+        started before such a change may have read a stale record (rule R5)."""
         self._start_empty()
 
     def _start_empty(self) -> None:
         self.headers = Headers()
-        """Headers of long records that are not in the table, until the record is read or written."""
+        """Headers (records without their long values) of keys that are not cached in full. A header is
+        dropped when its key's value is read or written."""
         self._reading = Group({}, 0, False)
-        """Collects the records that are read from disk, until it is large enough to join the queue."""
+        """The group that collects records read from disk, until it is full and joins the eviction queue."""
         self._queue: deque[Group] = deque()
         self._queued_bytes = 0
         self._queued_keys = 0
@@ -84,11 +86,11 @@ class ReadCache:
 
     @property
     def cached_bytes(self) -> int:
-        """Memory of the cached records, which are also on disk."""
+        """Bytes of the cached records that are already on disk."""
         return self._queued_bytes + self._reading.size
 
     def discard_all(self) -> None:
-        """Empty the cache, and queue its groups to be freed later. The caller empties the table."""
+        """Empty the cache, and queue its records to be freed later. The caller empties the `RecordTable`."""
         for group in [self._draining, self._reading, *self._queue]:
             self._discarded.add(group.cells)
         if self._survivors is not None:
@@ -98,7 +100,7 @@ class ReadCache:
     # ---------------------------------------------------------------- admission
 
     def add(self, key: bytes, record: Record | None) -> Cell | None:
-        """Cache the result of a disk read for a key that is not in the table, and return its cell."""
+        """Cache the result of a disk read for a key that is not in memory, and return the key's cell."""
         cell = (
             None
             if record is None
@@ -109,11 +111,13 @@ class ReadCache:
         self._table.count += 1
         self.headers.discard(key)
         group.size += len(key) + (0 if cell is None else len(cell.value)) + RECORD_MEMORY_BYTES
-        # Checked after every record: a group with more keys than one `trim` evicts would let memory grow.
+        # The group's size is checked after every record, because a group with more keys than one `trim`
+        # evicts would let memory grow.
         if group.size >= READ_GROUP_BYTES:
             self._reading = Group({}, 0, False)
             self._enqueue(group)
-            # Evict in proportion to its size, since one record may be larger than a thousand others.
+            # Evict in proportion to the new group's size, since one record may be larger than a thousand
+            # others.
             for _ in range(0, group.size, READ_GROUP_BYTES):
                 if not self.trim():
                     break
@@ -131,7 +135,7 @@ class ReadCache:
         self._queued_keys += len(group.cells)
 
     def _dequeued(self, group: Group) -> Group:
-        """Subtract a group that was taken from the queue from the totals, and return it."""
+        """Subtract a group that has left the eviction queue from the queue's totals; return the group."""
         self._queued_bytes -= group.size
         self._queued_keys -= len(group.cells)
         return group
@@ -181,14 +185,18 @@ class ReadCache:
         elif (
             queue and queue[-1].needs_fingerprints == needs_fingerprints and len(queue[-1].cells) < SLICE_KEYS
         ):
-            # Extend the newest group, or compaction could leave a thousand groups of one key each.
+            # Add the live records to the newest group, or compaction could leave a thousand groups of one key
+            # each.
             self._survivors = self._dequeued(queue.pop())
         else:
             self._survivors = Group({}, 0, needs_fingerprints)
         return True
 
     def _drain(self, count: int) -> None:
-        """Process `count` entries of the draining group. A compaction evicts only cached absences."""
+        """Evict `count` entries of `_draining`, or during a compaction move its live records to `_survivors`.
+
+        A compaction evicts only the entries that record that a key does not exist.
+        """
         table, group, survivors, missing = self._table, self._draining, self._survivors, MISSING
         unwritten = [self._buffer.changes, *(checkpoint.changes for checkpoint in self._buffer.checkpoints)]
         evicted_absence = False
@@ -196,7 +204,7 @@ class ReadCache:
             key, cell = group.cells.popitem()
             shard = table.shard(key)
             if shard.get(key, missing) is not cell:
-                continue  # stale: the key's current cell belongs to a later group
+                continue  # the entry is stale: the key's current cell belongs to a later group
             if survivors is not None and cell is not None:
                 survivors.cells[key] = cell
                 survivors.size += len(key) + len(cell.value) + RECORD_MEMORY_BYTES
@@ -208,7 +216,7 @@ class ReadCache:
                 del shard[key]
                 table.count -= 1
                 if cell is None:
-                    # An old None is identical to the tombstone of a recent deletion, so this may be one.
+                    # A cached miss and a recent deletion are both None, so assume that this was a deletion.
                     evicted_absence = True
                     self._on_disk.discard(key)
                 elif group.needs_fingerprints:

@@ -15,20 +15,22 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 SHARD_KEYS: Final = 4_096
-"""Keys per shard when the cache is full, or half as many. Such a shard is rehashed within a millisecond."""
+"""When the cache is full, a shard has between half this many and this many keys. A dict of that size is
+rehashed within a millisecond."""
 SHARDS_MIN: Final = 64
-"""Minimum number of shards. Unwritten keys stay in memory however small the cache is."""
+"""Minimum number of shards, because keys with unwritten changes stay in memory however small the cache is."""
 SHARDS_MAX: Final = 4_096
-"""Maximum number of shards, because FLUSHALL replaces them all. Above 3 GiB they exceed `SHARD_KEYS`."""
+"""Maximum number of shards, because FLUSHALL replaces them all. With a cache above 3 GiB, shards grow beyond
+`SHARD_KEYS`."""
 SHARD_SHIFT: Final = 24
-"""A dict uses the low bits of a hash, so the bits from this one on select the shard."""
+"""The shard is selected by the bits of a key's hash from this bit up, because each dict uses the low bits."""
 
 MISSING: Final = Cell(b"", 0, 0, 0, 0)
-"""The default for shard lookups, compared by identity: the key is not in memory and may be on disk."""
+"""The sentinel that a shard lookup returns for a key that is not in memory and may be on disk."""
 
 
 class RecordTable:
-    """Cells by storage key. None means that the key is known not to exist.
+    """The records in memory, as a `Cell` for each storage key. None means that the key is known not to exist.
 
     `CachedStore` and `ReadCache` modify the shards directly, to save a call, and keep `count` up to date.
     """
@@ -39,7 +41,8 @@ class RecordTable:
         self.shards = [_new_shard() for _ in range(shards)]
         self.mask = shards - 1
         self._spare = [_new_shard() for _ in range(shards)]
-        """Empty shards for the next FLUSHALL, which would take milliseconds to allocate them."""
+        """Empty shards for the next FLUSHALL to swap in, because allocating them then would take
+        milliseconds."""
         self.count = 0
         """Number of keys in all shards."""
         self.complete = True
@@ -47,7 +50,7 @@ class RecordTable:
 
     def shard(self, key: bytes) -> dict[bytes, Cell | None]:
         """Return the shard that a key belongs to."""
-        hashed: i64 = hash(key)  # in compiled code, an `int` of this size would be allocated
+        hashed: i64 = hash(key)  # typed `i64`, because mypyc would allocate an object for an `int` this large
         mask: i64 = self.mask
         return self.shards[hashed >> SHARD_SHIFT & mask]
 
@@ -56,7 +59,8 @@ class RecordTable:
         if self.count >= len(self.shards) == len(self._spare):
             discarded.add_all(self.shards, self.count)
             self.shards, self._spare = self._spare, []
-        elif self.count:  # replace only the shards in use: an entry may hold thousands of FLUSHALLs
+        # Replace only the non-empty shards, since one log entry may hold thousands of FLUSHALLs.
+        elif self.count:
             for place, shard in enumerate(self.shards):
                 if shard:
                     discarded.add(shard)

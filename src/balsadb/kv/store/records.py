@@ -9,10 +9,12 @@ from balsadb.errors import LocalFault
 from balsadb.kv.store.pages import Page, Value, decode_page
 
 Record: TypeAlias = tuple[Value, int, int] | tuple[Value, int, int, int]
-"""A key's value, its revision and its expiry time. Use the constants below and `deadline_of` for the fields.
+"""A key's value, its revision and its expiry time. Read the fields with `VALUE`, `INDEX`, `POSITION` and
+`deadline_of`.
 
 The expiry time is present only if the key has a TTL, so that other keys pay nothing for it. A record is a
-tuple because uncompiled code builds one several times faster than an instance, and digests encode it as is.
+tuple because interpreted Python builds a tuple several times faster than a class instance, and digests can
+encode it as is.
 """
 VALUE: Final = 0
 """Field of a record: the string or page."""
@@ -27,17 +29,18 @@ StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
 RECORDS_VERSION: Final = 4
-"""Newest version of the record format. A backup depends only on this, not on the state's version."""
+"""Newest version of the record format. A backup's format depends only on this, not on
+`metadata.STATE_VERSION`."""
 RECORDS_VERSION_WITHOUT_ROBUST: Final = 3
-"""The version written until the cluster reaches `features.ROBUST`."""
+"""The record format version until the cluster reaches `features.ROBUST`."""
 RECORDS_VERSION_WITHOUT_TYPES: Final = 2
-"""The version written until the cluster reaches `features.TYPES`."""
+"""The record format version until the cluster reaches `features.TYPES`."""
 
 _REVISION: Final = struct.Struct("<QI")
 _EXPIRES: Final = 1 << 31
-"""Flag in the position field: an expiry time follows. No entry has enough commands to reach this bit."""
+"""Flag in an encoded record's position field: an expiry time follows. Real positions never reach this bit."""
 _PAGE: Final = 1 << 30
-"""Flag in the position field: the value is a page (`kv.store.pages`), not a string."""
+"""Flag in an encoded record's position field: the value is a page (`kv.store.pages`), not a string."""
 _DEADLINE: Final = struct.Struct("<Q")
 _NUMBER_MAX: Final = 2**63 - 1
 """Upper bound of a valid log index or expiry time."""
@@ -80,7 +83,7 @@ def decode_record(data: bytes) -> Record:
 
 
 def decode_deadline(data: bytes) -> int:
-    """Return the expiry time of an encoded record, or 0. Records without one are not decoded."""
+    """Return the expiry time of an encoded record; 0, without decoding the value, if it has no expiry."""
     if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:
         return 0
     return deadline_of(decode_record(data))

@@ -6,8 +6,8 @@ from bisect import bisect_left
 from typing import Final
 
 CHUNK_MAX: Final = 256
-"""A chunk with more items is split."""
-_bisect: Final = bisect_left  # an imported name is looked up each time, compiled or not
+"""A chunk of `SortedBytes` with more items than this is split."""
+_bisect: Final = bisect_left  # module-level alias: mypyc looks up an imported name on every use
 
 
 class SortedBytes:
@@ -64,7 +64,7 @@ class SortedBytes:
                 self._bounds.pop(min(place, len(self._bounds) - 1))
 
     def before(self, end: bytes, limit: int) -> list[bytes]:
-        """Return the smallest `limit` of the items that sort before `end`."""
+        """Return the items that sort before `end`, smallest first, at most `limit` of them."""
         found: list[bytes] = []
         for chunk in self._chunks:
             if len(found) >= limit or chunk[0] >= end:
@@ -73,8 +73,7 @@ class SortedBytes:
         return found[:limit]
 
     def cut(self, keep: int) -> bytes:
-        """Keep only the smallest `keep` items, which must be fewer than `count`; return the first one
-        removed."""
+        """Keep the smallest `keep` items, and return the smallest removed one. Needs `keep < count`."""
         items = [item for chunk in self._chunks for item in chunk]
         step = CHUNK_MAX // 2
         self._chunks = [items[start : min(start + step, keep)] for start in range(0, keep, step)]

@@ -17,18 +17,19 @@ if TYPE_CHECKING:
 
 
 class WriteBuffer:
-    """The content of the next checkpoint, and a queue of frozen ones. Their keys are never evicted."""
+    """The changes for the next checkpoint, and the unwritten checkpoints. Their keys are never evicted."""
 
     def __init__(self) -> None:
         self.checkpoints: deque[Checkpoint] = deque()
-        """Checkpoints that are frozen but not written yet, oldest first."""
+        """Checkpoints that are created but not yet written to disk, oldest first."""
         self.pinned_bytes = 0
-        """Memory of all unwritten pages that `changed_bytes` and `Checkpoint.size` leave out."""
+        """Memory of changed, unwritten pages that counts towards the cache's budget, and not towards
+        `changed_bytes` or `Checkpoint.size`."""
         self.pending_clears = 0
-        """Number of unwritten checkpoints, including the next one, that delete all keys. While there is one,
-        the disk's content is obsolete: it must not be read, so nothing is evicted."""
+        """Number of unwritten checkpoints, including the next one, that delete all keys. While this is not 0,
+        the disk's content is obsolete and must not be read, so the cache evicts nothing."""
         self.epoch: i64 = 0
-        """Number of the next checkpoint. A cell of this epoch is in `changes` and may be overwritten."""
+        """Number of the next checkpoint. A cell with this epoch is in `changes` and may be overwritten."""
         self._start_epoch()
 
     def _start_epoch(self) -> None:
@@ -41,7 +42,7 @@ class WriteBuffer:
         self.changed_bytes = 0
         """Bytes of keys and values written since the last checkpoint."""
         self.discarded_bytes = 0
-        """The part of `changed_bytes` that a FLUSHALL has already reported to `LazyFree`."""
+        """The part of `changed_bytes` whose records a FLUSHALL has already queued in `LazyFree`."""
         self._epoch_pinned_bytes = 0
         """The part of `pinned_bytes` that belongs to the next checkpoint."""
         self.cleared = False
@@ -54,13 +55,13 @@ class WriteBuffer:
         """True if some keys in `changes` may not have been added to the `ExistenceFilter`."""
 
     def reset(self) -> None:
-        """Discard everything that is not written."""
+        """Discard all changes and checkpoints that are not on disk."""
         self.checkpoints.clear()
         self.pinned_bytes = self.pending_clears = 0
         self._start_epoch()
 
     def pin(self, size: int) -> None:
-        """Count `size` bytes of a changed page against the cache's budget instead of the checkpoint's."""
+        """Count `size` bytes of a changed page towards the cache's budget, not the checkpoint's size."""
         self.changed_bytes -= size
         self._epoch_pinned_bytes += size
         self.pinned_bytes += size

@@ -1,13 +1,13 @@
 """A counted B+-tree whose nodes are pages. It holds a collection's items, found by key or by position.
 
 Every branch stores the number of items below each child. So lookup by key, lookup by position and rank each
-take one descent. So does a write, which modifies one leaf and, if the item count changes, the branches above
-it.
+take one descent. A write also takes one descent, and modifies one leaf and, if the item count changes, the
+branches above it.
 
 A node that exceeds `LEAF_ITEMS`, `BRANCH_ITEMS` or `NODE_BYTES` is split in the middle, or at the end if the
 insert was there, which keeps the nodes of a queue full. A node is freed when it is empty. It is never merged
-with a sibling, which would have to be read from disk (Johnson and Shasha, "B-trees with inserts and deletes:
-why free-at-empty is better than merge-at-half").
+with a sibling, because the sibling would have to be read from disk (Johnson and Shasha, "B-trees with inserts
+and deletes: why free-at-empty is better than merge-at-half").
 """
 
 from __future__ import annotations
@@ -45,17 +45,18 @@ BRANCH_ITEMS: Final = 128
 NODE_BYTES: Final = 8 * 1024
 """Maximum size of a node with more than one item."""
 _REMOVED_A_LOOK: Final = 16
-"""Removing this many adjacent items counts as one item read towards a script's limit."""
+"""Removing this many adjacent items counts as one item read towards a script's step limit."""
 _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
-"""Reading an item counts as this many extra reads for every `_LARGE_BYTES` of its size."""
+"""In a script, a large item counts as this many extra item reads for every `_LARGE_BYTES` of its size."""
 ROOT: Final = b""
-"""Used as the storage key of the root, which is stored in the collection and not as a page."""
+"""Stands for the storage key of a tree's root, which has none: it is inside the collection's record."""
 
 _PUT: Final = -1
 _INSERT: Final = -2
 _REMOVE: Final = -3
-"""Tags of item changes in an entry's effects (`kv.state.checksum`)."""
+"""`_PUT`, `_INSERT` and `_REMOVE` tag the item changes that enter the running checksum
+(`kv.state.checksum`)."""
 
 
 class _Absent:
@@ -71,14 +72,14 @@ _Path = list[tuple[bytes, int]]
 
 
 def looks_at(size: int) -> int:
-    """Return how many item reads a key or value of this size counts as towards a script's limit."""
+    """Return how many item reads a key or value of this size counts as towards a script's step limit."""
     return 1 if size < _LARGE_BYTES else 1 + size // _LARGE_BYTES * _LARGE_LOOKS
 
 
-@mypyc_attr(acyclic=True, free_list_len=1)  # each command makes one
+# The free list saves an allocation, since nearly every collection command creates a `Tree`.
+@mypyc_attr(acyclic=True, free_list_len=1)
 class Tree:
-    """One B+-tree of a collection. To modify it, the collection must have been obtained for writing from the
-    `Keyspace`."""
+    """One B+-tree of a collection. To modify the tree, the collection must come from `Keyspace.own`."""
 
     __slots__ = ("_collection", "_space", "_which")
 
@@ -94,7 +95,7 @@ class Tree:
     # ----------------------------------------------------------------- looking
 
     def get(self, key: bytes) -> Any:
-        """Return the value of a key, or ABSENT. A set's members have the value None."""
+        """Return the value of a key; `ABSENT` if the key is missing. A set's members have the value None."""
         self._space.tree_looked += looks_at(len(key))
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
@@ -105,7 +106,7 @@ class Tree:
         return node.values[at] if node.values else None
 
     def rank(self, key: bytes) -> int:
-        """Return how many items sort before a key, present or not."""
+        """Return how many items sort before a key, whether or not the tree has that key."""
         self._space.tree_looked += looks_at(len(key))
         node = self._collection.roots[self._which]
         before = 0
@@ -123,9 +124,9 @@ class Tree:
         return leaf.keys[at] if leaf.keys else b"", leaf.values[at] if leaf.values else None
 
     def chunks(self, start: int, count: int) -> Iterator[tuple[list[bytes], list[Any]]]:
-        """Yield keys and values of up to `count` items from a position on, those of one leaf at a time.
+        """Yield (keys, values) for up to `count` items from position `start` on, one leaf at a time.
 
-        The caller must report the items that it used to `count_looked`.
+        The caller must pass the number of items that it used to `count_looked`, for a script's step limit.
         """
         count = min(count, len(self) - start)
         while count > 0:
@@ -138,11 +139,11 @@ class Tree:
             count -= taken
 
     def count_looked(self, count: int) -> None:
-        """Count item reads towards a script's limit. `count` must not depend on the page layout."""
+        """Count item reads towards a script's step limit. `count` must not depend on the page layout."""
         self._space.tree_looked += count
 
     def all_keys(self, start: int, count: int) -> list[bytes]:
-        """Return the keys of up to `count` items from `start` on, without a limit on their size."""
+        """Return the keys of up to `count` items from position `start` on, ignoring the reply limit."""
         self.count_looked(max(0, min(count, len(self) - start)))
         return [key for keys, _ in self.chunks(start, count) for key in keys]
 
@@ -159,8 +160,11 @@ class Tree:
     def item_range(
         self, start: int = 0, count: int | None = None, *, partly: bool = False
     ) -> list[tuple[bytes, Any]]:
-        """Return (key, value) pairs from `start` on. If they exceed the reply limit, raise CommandFailed, or
-        with `partly` return as many as fit, and at least one."""
+        """Return (key, value) pairs from position `start` on.
+
+        If they exceed the reply limit, raise CommandFailed. With `partly`, return as many as fit instead, and
+        at least one.
+        """
         keys, values = self._range(start, count, partly)
         return list(zip(keys, values or [None] * len(keys), strict=True))
 
@@ -177,7 +181,7 @@ class Tree:
             if size > REPLY_BYTES_MAX and taken:
                 if partly:
                     break
-                raise CommandFailed(REPLY_TOO_LONG)  # before the whole range is loaded into memory
+                raise CommandFailed(REPLY_TOO_LONG)  # fail before the whole range is loaded into memory
             if leaf.size > _LARGE_BYTES:
                 parts = leaf.keys[at : at + left - taken] + leaf.values[at : at + left - taken]
                 self.count_looked(sum(looks_at(weight(part)) - 1 for part in parts))
@@ -200,8 +204,7 @@ class Tree:
         return node, position
 
     def look_ahead(self, key: bytes) -> Leaf | bytes:
-        """For prefetching: return a key's leaf, or the storage key of the first uncached page on the path to
-        it."""
+        """Return a key's leaf, or the storage key of the first uncached page on its path, to prefetch."""
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             name = self._child(node, bisect_right(node.firsts, key) - 1)
@@ -229,7 +232,10 @@ class Tree:
     # ---------------------------------------------------------------- changing
 
     def put(self, key: bytes, value: Any) -> Any:
-        """Set the value of a key; return the old value, or ABSENT. Setting an equal float writes nothing."""
+        """Set the value of a key; return the old value, or `ABSENT` for a new key.
+
+        Setting a sorted set member to its current score writes nothing.
+        """
         self._space.effects.append((_PUT, key, value))
         path, name, leaf = self._path_to(key)
         at = bisect_left(leaf.keys, key)
@@ -251,7 +257,7 @@ class Tree:
         return True
 
     def pop(self, key: bytes) -> Any:
-        """Remove a key; return its value, or ABSENT."""
+        """Remove a key; return its value, or `ABSENT` if the key was missing."""
         path, name, leaf = self._path_to(key)
         at = bisect_left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
@@ -280,7 +286,8 @@ class Tree:
         path, name, leaf, at = self._path_at(position)
         value = leaf.values[at]
         self._space.tree_looked += 1
-        self._space.legacy_looked += 1 + len(path)  # one descent to read it and one to remove it
+        # Older versions charge a script for two descents: to read the item and to remove it.
+        self._space.legacy_looked += 1 + len(path)
         self._space.effects.append((_REMOVE, position, 1))
         self._cut_out(path, name, at, 1)
         return value
@@ -372,7 +379,7 @@ class Tree:
             self._lower(branch)
 
     def _lower(self, root: Branch) -> None:
-        """Replace the root by its only child, unless that is so full that it would soon be split again."""
+        """Replace the root by its only child, unless the child is so full that it would soon be split."""
         if not root.numbers:
             self._set_root(empty_leaf())
         elif len(root.numbers) == 1:
@@ -417,8 +424,7 @@ class Tree:
         return page_name(self._space.generation, self._collection.collection_id, number)
 
     def _child(self, branch: Branch, place: int) -> bytes:
-        """Return a child's storage key. It is cached, because a new bytes object must be hashed and
-        compared."""
+        """Return a child's storage key, cached in the branch since a new bytes object must be hashed."""
         generation, collection_id = self._space.generation, self._collection.collection_id
         if not branch.names or branch.generation != generation or branch.collection_id != collection_id:
             branch.names, branch.generation, branch.collection_id = (
@@ -434,12 +440,13 @@ class Tree:
     def _page(self, name: bytes) -> Node:
         self._space.legacy_looked += 1
         page = self._space.page(name)
-        if isinstance(page, (Leaf, Branch)):  # a tuple: compiled code rebuilds a union on each call
+        # A tuple of types, because mypyc would rebuild `Leaf | Branch` on each call.
+        if isinstance(page, (Leaf, Branch)):
             return page
         raise InvariantError(f"page {name!r} of collection {self._collection.collection_id} is missing")
 
     def _own(self, name: bytes) -> Node:
-        """Return a node that may be changed."""
+        """Return the node with a storage key, for in-place modification."""
         if not name:
             return self._collection.roots[self._which]
         node = self._space.own_page(name)
@@ -457,8 +464,7 @@ class Tree:
         return node
 
     def _edited(self, name: bytes, leaf: Leaf, size: int, patchable: bool) -> None:
-        """Update the size accounting after a leaf was edited. `size` and `patchable` are its values
-        before."""
+        """Update the sizes after a leaf was edited. `size` and `patchable` are the leaf's old values."""
         if self._collection.item_bytes != UNKNOWN:
             self._collection.item_bytes += leaf.size - size
         if not name:
@@ -513,7 +519,7 @@ def _halves(node: Node, middle: int) -> tuple[Node, Node, bytes | None]:
 
 
 def _shortest_between(lower: bytes, upper: bytes) -> bytes:
-    """Return the shortest prefix of `upper` that sorts after `lower`. Members may be megabytes long."""
+    """Return the shortest prefix of `upper` that sorts after `lower`, so that separator keys stay short."""
     low, high = 0, min(len(lower), len(upper))
     while low < high:  # binary search for the length of the common prefix
         middle = (low + high + 1) // 2

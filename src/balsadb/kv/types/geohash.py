@@ -1,9 +1,9 @@
 """Geohashes: coordinates encoded as the scores of a sorted set.
 
 Longitude and latitude are each quantized to 26 bits, and the bits are interleaved, longitude first. So a
-larger cell, with fewer bits, is one contiguous range of scores. A search scans the cell of its center and the
-eight neighbors, at a cell size that covers the search area. All of this matches Redis, including the order in
-which the cells are scanned.
+larger cell, with fewer bits, is one contiguous range of scores. A search scans the grid cell that holds its
+center and the eight neighboring cells, at a cell size at which these nine cover the search area. All of this
+matches Redis, including the order in which the cells are scanned.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from balsadb.kv.types.sphere import EARTH_RADIUS_M, cosine, degrees, distance, l
 
 LONGITUDE_MAX: Final = 180.0
 LATITUDE_MAX: Final = 85.05112878
-"""The limit of the Web Mercator projection."""
+"""The greatest latitude that can be stored: the limit of the Web Mercator projection."""
 _STEPS: Final = 26
 _MERCATOR_MAX: Final = 20037726.37
 _STEEP_DEGREES: Final = (66.0, 80.0)
-"""Beyond each of these latitudes, cells are so narrow that a search uses the next larger size."""
+"""Beyond each of these latitudes, geohash cells are so narrow that a search uses the next larger size."""
 _AROUND: Final[tuple[tuple[int, int], ...]] = (
     (0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1),
 )  # fmt: skip
@@ -71,13 +71,14 @@ def score_of(place: Place) -> int:
 
 
 def whole_score(score: float) -> int:
-    """Convert a score to a 64-bit integer. ZADD may have set it to any float."""
+    """Convert a score to a 64-bit geohash integer. The score may be any float, if ZADD has set it."""
     return int(score) if abs(score) < 2.0**63 else -(2**63)
 
 
 def place_of(score: float) -> Place:
     """Return the center of the cell that a score encodes."""
-    bits = whole_score(score) if score < 2.0**63 else 0  # what the cast in C gives on common CPUs
+    # A score out of range becomes what Redis' C cast gives on common CPUs.
+    bits = whole_score(score) if score < 2.0**63 else 0
     column, row = _gather(bits >> 1), _gather(bits)
     longitude = (_edge(column, _STEPS, LONGITUDE_MAX) + _edge(column + 1, _STEPS, LONGITUDE_MAX)) / 2
     latitude = (_edge(row, _STEPS, LATITUDE_MAX) + _edge(row + 1, _STEPS, LATITUDE_MAX)) / 2

@@ -3,8 +3,8 @@
 The first tree maps fields to values. A field with a TTL is stored as `[value, expiry time]`. The second tree
 exists once any field has had a TTL, and has one key per such field: the expiry time (8 bytes, big endian)
 followed by the field. A field that has expired by log time is treated as absent, even if it is not deleted
-yet (rule S6). The expiry index has an entry for the hash at these times, when `take_due` deletes the expired
-fields.
+yet (rule S6). The expiry index has an entry for the hash at each field's expiry time, and active expiry then
+deletes the expired fields with `take_due`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from balsadb.kv.types.btree import ABSENT, Tree
 
 FIELDS: Final = 0
 DEADLINES: Final = 1
-"""Indexes of the two trees in `Collection.roots`."""
+"""`FIELDS` and `DEADLINES` are the indexes in `Collection.roots` of the field tree and expiry time tree."""
 _DEADLINE: Final = struct.Struct(">Q")
 
 StoredValue: TypeAlias = bytes | list[Any]
@@ -28,7 +28,7 @@ _EXPIRES_MS: Final = 1
 
 
 def field_value(stored: StoredValue) -> bytes:
-    """Return the value of a field as it is stored in the tree, even if it has expired."""
+    """Extract a field's value from its stored form, even if the field has expired."""
     if isinstance(stored, bytes):
         return stored
     value: bytes = stored[_VALUE]
@@ -36,7 +36,7 @@ def field_value(stored: StoredValue) -> bytes:
 
 
 def field_deadline(stored: StoredValue) -> int:
-    """Return the expiry time of a field as it is stored in the tree; 0 if it has no TTL."""
+    """Extract a field's expiry time from its stored form; 0 if the field has no TTL."""
     if isinstance(stored, bytes):
         return 0
     deadline_ms: int = stored[_EXPIRES_MS]
@@ -55,7 +55,7 @@ class Hash:
 
     @property
     def expires(self) -> bool:
-        """Tell whether any field may expire."""
+        """Tell whether any field of the hash has ever had a TTL."""
         return len(self._collection.roots) > DEADLINES
 
     def __len__(self) -> int:
@@ -72,7 +72,7 @@ class Hash:
         return self._value(self.tree.get(field))
 
     def deadline(self, field: bytes) -> int | None:
-        """Return when a field expires, 0 for never; None when there is no such field."""
+        """Return a field's expiry time; 0 if it has no TTL, None if there is no such field."""
         found = self.tree.get(field)
         if self._value(found) is None:
             return None
@@ -93,7 +93,7 @@ class Hash:
         return [(field, value) for field, found in items if (value := self._value(found)) is not None]
 
     def put(self, field: bytes, value: bytes, deadline_ms: int = 0) -> bool:
-        """Set a field, with an expiry time unless that is 0; tell whether the field is new."""
+        """Set a field, with expiry time `deadline_ms` (0 for no expiry); tell whether the field is new."""
         former = self.tree.put(field, [value, deadline_ms] if deadline_ms else value)
         new = self._value(former) is None
         if type(former) is list:
@@ -122,7 +122,7 @@ class Hash:
 
     @property
     def next_deadline(self) -> int:
-        """When the first field expires; 0 when none does."""
+        """The earliest expiry time of any field; 0 if no field has a TTL."""
         if not self.expires:
             return 0
         due = Tree(self._space, self._collection, DEADLINES)
@@ -130,5 +130,5 @@ class Hash:
 
 
 def has_deadlines(value: Value) -> bool:
-    """Tell whether a value is a hash whose fields may expire."""
+    """Tell whether a value is a hash in which any field has ever had a TTL."""
     return isinstance(value, Collection) and value.kind == HASH and len(value.roots) > DEADLINES

@@ -25,7 +25,7 @@ _HEADER_BYTES: Final = 16
 _DENSE: Final = b"HYLL\x00"
 _SPARSE: Final = b"HYLL\x01"
 _NOT_COUNTED: Final = b"\x00" * 10 + b"\x80"
-"""The rest of the header, with the cached cardinality flagged as invalid."""
+"""The header's bytes after the magic and encoding, with the cached cardinality flagged as invalid."""
 _DENSE_BYTES: Final = _HEADER_BYTES + REGISTERS * 6 // 8
 _SPARSE_BYTES_MAX: Final = 3_000
 _SPARSE_RANK_MAX: Final = 32
@@ -35,18 +35,18 @@ _MASK: Final = 2**64 - 1
 _MIX: Final = 0xC6A4A7935BD1E995
 _SEED: Final = 0xADC83B19
 _ALPHA: Final = 0.721347520444481703680
-"""Half of 1 / ln 2."""
+"""The constant 1 / (2 ln 2) of Ertl's estimator."""
 
 
 def is_sketch(value: bytes) -> bool:
-    """Tell whether a string looks like a sketch."""
+    """Tell whether a string has the header of a HyperLogLog sketch, and a plausible length."""
     if value.startswith(_DENSE):
         return len(value) == _DENSE_BYTES
     return len(value) >= _HEADER_BYTES and value.startswith(_SPARSE)
 
 
 def registers_of(value: bytes | None) -> bytearray | None:
-    """Return the registers of a sketch, a byte for each; None when it is corrupted."""
+    """Return the registers of a sketch, one byte each; None if the sketch is corrupt."""
     if value is None:
         return bytearray(REGISTERS)
     return _unpack(value) if value.startswith(_DENSE) else _expand(value)
@@ -96,7 +96,7 @@ def _compress(registers: bytearray) -> bytes:
 
 
 def _table(shift: int, mask: int = 255) -> bytes:
-    """Return what `translate` takes to shift every byte left, or right with a negative number."""
+    """Return a `bytes.translate` table that shifts each byte left by `shift` bits, or right if negative."""
     return bytes([(byte << shift if shift > 0 else byte >> -shift) & mask for byte in range(256)])
 
 
@@ -132,7 +132,7 @@ def _pack(registers: bytearray) -> bytes:
 
 
 def add(registers: bytearray, element: bytes) -> bool:
-    """Count an element; tell whether a register has changed."""
+    """Add an element to the registers; tell whether a register has changed."""
     hashed = _murmur(element)
     place, rest = hashed % REGISTERS, hashed >> 14 | 1 << _RANKS
     rank = (rest & -rest).bit_length()
@@ -149,7 +149,7 @@ def estimate(registers: bytearray) -> int:
     for rank in range(_RANKS, 0, -1):
         total = 0.5 * (total + counts[rank])
     total += REGISTERS * _sigma(counts[0] / REGISTERS)
-    if not total:  # all registers are saturated, which only a string made by SET can be
+    if not total:  # all registers are at their maximum, which happens only in a sketch crafted with SET
         return INTEGER_MAX
     return math.floor(_ALPHA * REGISTERS * REGISTERS / total + 0.5)
 

@@ -1,7 +1,8 @@
 """How many bytes a collection takes with all its items, for MEMORY USAGE.
 
-Almost all collections track their size (`Collection.item_bytes`). For one that has had pages since before
-`features.ROBUST`, it is estimated from a sample of leaves that is the same on all replicas.
+Almost all collections track their size (`Collection.item_bytes`). For a collection that has had pages since
+before feature level `features.ROBUST`, the size is estimated from a sample of leaves that is the same on all
+replicas.
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ from balsadb.kv.store.pages import PAGE_BYTES, UNKNOWN, Branch, Collection, Leaf
 
 LEAVES_MIN: Final = 16
 LEAVES_MAX: Final = 1_024
-"""Bounds of the sample size, in leaves."""
+"""`LEAVES_MIN` and this bound the number of B+-tree leaves that MEMORY USAGE samples."""
 READ_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Read budget of an estimate. Once it is used up, only one more leaf is read below each branch in progress,
-and in each remaining tree."""
+"""Bytes of pages that one size estimate may read. Beyond that, it reads only one more leaf below each branch
+that it has entered, and in each remaining tree."""
 _LOOKS_A_LEAF: Final = 16
 
 
@@ -45,8 +46,8 @@ class _Sampler:
         """Estimate the size of the items below a node.
 
         A large item fills a leaf by itself, so the children with the fewest items may hold most of the bytes.
-        Half of the reads go to those children, which are not extrapolated. The other half samples the rest
-        evenly.
+        Half of the reads go to those children, whose sizes are added without extrapolation. The other half
+        samples the remaining children evenly, and is extrapolated.
         """
         if isinstance(node, Leaf):
             return node.size - PAGE_BYTES

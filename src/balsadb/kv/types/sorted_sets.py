@@ -1,7 +1,7 @@
 """A sorted set: members with scores, found by member and by rank.
 
-The first tree maps members to scores. The second orders them by rank and has no values: each key is the
-score, in 8 order-preserving bytes (`kv.protocol.scores`), followed by the member.
+The first tree maps members to scores. The second tree orders the members by rank and has no values: each key
+is the score, in 8 order-preserving bytes (`kv.protocol.scores`), followed by the member.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ TREES: Final = 2
 
 
 class SortedSet:
-    """One sorted set."""
+    """A view of one sorted set, which keeps its member tree and its rank tree consistent."""
 
     __slots__ = ("members", "ranks")
 
@@ -41,7 +41,7 @@ class SortedSet:
         return None if score is None else self.ranks.rank(score_prefix(score) + member)
 
     def put(self, member: bytes, score: float) -> float | None:
-        """Set the score of a member; return the old score, or None."""
+        """Set the score of a member; return the old score, or None if the member is new."""
         former = self.members.put(member, score)
         if former is ABSENT:
             self.ranks.add(score_prefix(score) + member)
@@ -52,7 +52,7 @@ class SortedSet:
         return former  # type: ignore[no-any-return]
 
     def pop(self, member: bytes) -> float | None:
-        """Remove a member; return its score, or None."""
+        """Remove a member; return its score, or None if there is no such member."""
         former = self.members.pop(member)
         if former is ABSENT:
             return None
@@ -60,7 +60,7 @@ class SortedSet:
         return former  # type: ignore[no-any-return]
 
     def cut_out(self, start: int, found: list[tuple[bytes, float]]) -> None:
-        """Remove the members that `by_rank` returned for the same `start`."""
+        """Remove the members `found`, which must be the result of `by_rank` from rank `start` on."""
         self.ranks.remove(start, len(found))
         for member, _ in found:
             self.members.pop(member)
@@ -74,6 +74,6 @@ class SortedSet:
         return [(key[SCORE_BYTES:], score_of(key)) for key in self.ranks.key_range(start, count)]
 
     def below(self, score: float, included: bool) -> int:
-        """Return how many members have a lower score, or with `included` a lower or equal one."""
+        """Return how many members have a score below `score`, or with `included` at most `score`."""
         prefix = score_prefix(score)
         return self.ranks.rank(end_of(prefix) if included else prefix)

@@ -1,10 +1,10 @@
 """Great-circle distances that are bit-identical on every machine.
 
-The members that a search finds, and with STOREDIST their scores, become replicated state, also through
-scripts and the replies that sessions keep. `math.sin` and similar functions may differ by one ulp between C
-libraries, which would make replicas diverge. So they are built here from addition, multiplication, division
-and square root, whose results IEEE 754 fixes (rule S4). The compiled package uses `-ffp-contract=off` to
-prevent fused multiply-add.
+The results of a geo search can become replicated state: through STORE and STOREDIST, through scripts, and as
+replies that sessions keep. `math.sin` and similar functions may differ by one ulp between C libraries, which
+would make replicas diverge. So these functions are built here from addition, multiplication, division and
+square root, whose results IEEE 754 fixes (rule S4). The compiled package uses `-ffp-contract=off` to prevent
+fused multiply-add.
 
 The formulas are those of Redis, and the results are within a few ulps of Redis' results.
 """
@@ -15,11 +15,11 @@ from math import factorial, sqrt
 from typing import Final
 
 EARTH_RADIUS_M: Final = 6372797.560856
-"""The quadratic mean radius for WGS 84, as in Redis."""
+"""The Earth's quadratic mean radius for WGS 84, in meters, as in Redis."""
 _DEGREE: Final = 3.141592653589793 / 180.0
 _HALF_PI: Final = 1.5707963267948966
 _HALF_PI_HEAD: Final = 1.5707963267341256
-"""The first 33 bits of pi/2, so that small multiples are exact."""
+"""The first 33 bits of pi/2, so that multiplying this by a small integer is exact."""
 _HALF_PI_TAIL: Final = 6.077100506506192e-11
 
 _SINE: Final[tuple[float, ...]] = tuple([(-1) ** n / factorial(2 * n + 1) for n in range(8, 0, -1)])
@@ -27,7 +27,8 @@ _COSINE: Final[tuple[float, ...]] = tuple([(-1) ** n / factorial(2 * n) for n in
 _ARCSINE: Final[tuple[float, ...]] = tuple(
     [factorial(2 * n) / (4**n * factorial(n) ** 2 * (2 * n + 1)) for n in range(24, 0, -1)]
 )
-"""Taylor coefficients, highest order first, down to x^3 (sine, arcsine) or x^4 (cosine)."""
+"""`_SINE`, `_COSINE` and `_ARCSINE` are Taylor coefficients, highest order first, down to x^3 (sine, arcsine)
+or x^4 (cosine)."""
 
 
 def _series(coefficients: tuple[float, ...], square: float) -> float:
@@ -71,12 +72,12 @@ def arcsine(value: float) -> float:
 
 
 def radians(degrees: float) -> float:
-    """Return an angle in radians."""
+    """Convert an angle from degrees to radians."""
     return degrees * _DEGREE
 
 
 def degrees(radians: float) -> float:
-    """Return an angle in degrees."""
+    """Convert an angle from radians to degrees."""
     return radians / _DEGREE
 
 

@@ -23,7 +23,7 @@ PART_MAX: Final = 2**64 - 1
 NODE_ENTRIES: Final = 100
 """Entries per node of Redis' radix tree. Approximate trimming removes whole nodes."""
 _NAMES_A_LOOK: Final = 16
-"""Comparing this many group or consumer names counts as one item read towards a script's limit."""
+"""Comparing this many group or consumer names counts as one item read towards a script's step limit."""
 FIRST: Final = bytes(_ID.size)
 LAST: Final = b"\xff" * _ID.size
 
@@ -31,45 +31,45 @@ Entry = tuple[bytes, list[bytes]]
 """An entry's id, and its flat list of fields and values."""
 
 # A stream's metadata is kept as the nested lists that are written to disk, so that copying, measuring and
-# encoding a collection need not know about streams. `Stream`, `Group` and `Consumer` are typed views of them.
-# The positions are part of the disk format. In `Collection.extra`:
+# encoding a collection need not know about streams. `Stream`, `Group` and `Consumer` are typed views of these
+# lists. The list indexes below are part of the disk format. Indexes in `Collection.extra`:
 _LAST: Final = 0
 _DELETED: Final = 1
 _ADDED: Final = 2
 _GROUPS: Final = 3
-# In a group:
+# Indexes in the list that stores a consumer group:
 _GROUP_NAME: Final = 0
 _DELIVERED: Final = 1
 _ENTRIES_READ: Final = 2
 _FIRST_TREE: Final = 3
 _CONSUMERS: Final = 4
-# In a consumer:
+# Indexes in the list that stores a consumer:
 _CONSUMER_NAME: Final = 0
 _SEEN_MS: Final = 1
 _ACTIVE_MS: Final = 2
 _PENDING_COUNT: Final = 3
-# In a pending entry:
+# Indexes in the list that stores a pending entry:
 _OWNER: Final = 0
 
 
 def make_id(millis: int, number: int) -> bytes:
-    """Pack two numbers into an id."""
+    """Pack milliseconds and a sequence number into a 16-byte stream id."""
     return _ID.pack(millis, number)
 
 
 def split_id(id: bytes) -> tuple[int, int]:
-    """Return both numbers of an id."""
+    """Return the milliseconds and the sequence number of a stream id."""
     millis, number = _ID.unpack(id)
     return millis, number
 
 
 def show_id(id: bytes) -> bytes:
-    """Return an id as clients see it."""
+    """Format a stream id as clients see it: `<milliseconds>-<sequence>`."""
     return b"%d-%d" % _ID.unpack(id)
 
 
 def parse_id(text: bytes, missing: int) -> bytes | None:
-    """Parse an id, using `missing` if it has no sequence number. Return None if it is invalid."""
+    """Parse a stream id; None if it is invalid. `missing` is the default for the sequence number."""
     first, dash, second = text.partition(b"-")
     millis = _part(first)
     number = _part(second) if dash else missing
@@ -103,8 +103,7 @@ def begin(collection: Collection) -> None:
 
 
 def outline(collection: Collection) -> list[Any]:
-    """Return a stream's metadata for the checksum. Consumers may be many, so only their number is
-    included."""
+    """Return a stream's metadata for the running checksum. Its many consumers are only counted."""
     groups = [
         [group[_GROUP_NAME], group[_DELIVERED], group[_ENTRIES_READ], len(group[_CONSUMERS])]
         for group in collection.extra[_GROUPS]
@@ -113,7 +112,7 @@ def outline(collection: Collection) -> list[Any]:
 
 
 class Stream:
-    """One stream."""
+    """A view of one stream, with its entries and consumer groups."""
 
     __slots__ = ("_collection", "_space", "entries")
 
@@ -158,7 +157,7 @@ class Stream:
 
     @property
     def first(self) -> bytes:
-        """The id of the oldest entry, or `FIRST` when there is none."""
+        """The id of the oldest entry; 0-0 (`FIRST`) if the stream is empty."""
         return self.entries.at(0)[0] if len(self) else FIRST
 
     def has_gaps(self, id: bytes) -> bool:
@@ -166,7 +165,7 @@ class Stream:
         return bool(self.deleted != FIRST and len(self) and self.first <= self.deleted and id <= self.deleted)
 
     def count_up_to(self, id: bytes) -> int:
-        """Return how many entries were ever added up to an id, or -1 where that is not known."""
+        """Return how many entries were ever added up to an id; -1 if that is not known."""
         if not self.added:
             return 0
         if id >= self.last or not len(self):
@@ -192,7 +191,7 @@ class Stream:
         return [stored[_GROUP_NAME] for stored in self._stored_groups]
 
     def add(self, id: bytes, fields: list[bytes]) -> None:
-        """Add an entry, whose id is greater than all before."""
+        """Append an entry, whose id must be greater than all earlier ids."""
         self.entries.put(id, fields)
         self.last = id
         self.added += 1
@@ -205,16 +204,17 @@ class Stream:
         return True
 
     def trim(self, count: int) -> int:
-        """Delete the oldest entries; return how many."""
+        """Delete up to `count` of the oldest entries; return how many were deleted."""
         count = min(count, len(self))
         if count > 0:
             self.entries.remove(0, count)
         return max(count, 0)
 
     def whole_nodes(self, count: int, more: int = 0) -> int:
-        """Round a number of oldest entries to trim down to whole nodes, as Redis would lay them out.
+        """Round down the number of entries to trim, so that only whole radix tree nodes would go in Redis.
 
-        `more` is the number of entries that will be added before the trim.
+        This is how approximate (`~`) trimming works. `more` is the number of entries that will be added
+        before the trim.
         """
         size = len(self) + more
         if count >= size:
@@ -225,7 +225,10 @@ class Stream:
     def between(
         self, first: bytes, last: bytes, count: int, backwards: bool = False, *, partly: bool = False
     ) -> list[Entry]:
-        """Return up to `count` entries from one id to another, both included; see `Tree.item_range`."""
+        """Return up to `count` entries with ids from `first` to `last`, both included.
+
+        If they exceed the reply limit, raise CommandFailed, or with `partly` return as many as fit.
+        """
         start, behind = self.entries.rank(first), next_id(last)
         end = len(self) if behind is None else self.entries.rank(behind)
         size = min(count, max(0, end - start))
@@ -275,7 +278,7 @@ class Consumer:
 
     @property
     def seen_ms(self) -> int:
-        """Log time of its last attempt to read or claim."""
+        """Log time of the consumer's last attempt to read or claim."""
         found: int = self._stored[_SEEN_MS]
         return found
 
@@ -285,7 +288,7 @@ class Consumer:
 
     @property
     def active_ms(self) -> int:
-        """Log time of its last successful read or claim; -1 if there was none."""
+        """Log time of the consumer's last successful read or claim; -1 if there was none."""
         found: int = self._stored[_ACTIVE_MS]
         return found
 
@@ -295,13 +298,13 @@ class Consumer:
 
     @property
     def pending_count(self) -> int:
-        """Number of entries that are pending for it."""
+        """Number of entries in this consumer's pending list."""
         found: int = self._stored[_PENDING_COUNT]
         return found
 
 
 class PendingEntry:
-    """A copy of an entry of a group's pending entries list."""
+    """A copy of one item of a consumer group's pending entries list (PEL)."""
 
     __slots__ = ("consumer", "delivered_ms", "times")
 
@@ -324,7 +327,7 @@ class Group:
         self.pending = Tree(space, collection, stored[_FIRST_TREE])
         """The pending entries: `[consumer, delivery time, delivery count]` by id."""
         self.by_consumer = Tree(space, collection, stored[_FIRST_TREE] + 1)
-        """The pending ids, each prefixed with its consumer's name."""
+        """An index of the pending entries by consumer: each key is a consumer's name plus an entry id."""
 
     @property
     def name(self) -> bytes:
@@ -334,7 +337,7 @@ class Group:
 
     @property
     def delivered(self) -> bytes:
-        """The last id that was delivered."""
+        """The id of the last entry that was delivered to the group."""
         found: bytes = self._stored[_DELIVERED]
         return found
 
@@ -344,7 +347,7 @@ class Group:
 
     @property
     def entries_read(self) -> int:
-        """Number of entries ever added up to `delivered`; -1 if that is unknown."""
+        """The group's entries-read counter: entries ever added up to the id `delivered`; -1 if unknown."""
         found: int = self._stored[_ENTRIES_READ]
         return found
 
@@ -363,7 +366,7 @@ class Group:
         return len(self._stored[_CONSUMERS])
 
     def advance(self, stream: Stream, entries: list[Entry]) -> None:
-        """Advance the last delivered id and the read counter over newly delivered entries."""
+        """Advance the group's last delivered id and entries-read counter past newly delivered entries."""
         stored = self._stored
         for id, _ in entries:
             if stored[_ENTRIES_READ] >= 0 and not stream.has_gaps(id):
@@ -403,7 +406,7 @@ class Group:
     ) -> None:
         """Add a new consumer with its pending entries, each as (id, delivery time, delivery count).
 
-        No other consumer may have any of the ids.
+        None of these ids may be pending for another consumer.
         """
         for id, delivered_ms, times in pending:
             self.pending.put(id, [name, delivered_ms, times])
@@ -417,7 +420,7 @@ class Group:
         return consumer
 
     def deliver(self, id: bytes, consumer: bytes, now_ms: int, times: int) -> None:
-        """Make an entry pending for a consumer, taking it from any other consumer."""
+        """Add an entry to a consumer's pending list, and remove it from that of any other consumer."""
         former = self.pending.put(id, [consumer, now_ms, times])
         if former is not ABSENT and former[_OWNER] != consumer:
             self.by_consumer.pop(_prefix(former[_OWNER]) + id)
