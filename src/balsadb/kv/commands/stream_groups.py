@@ -36,7 +36,6 @@ _NO_KEY: Final = ErrorReply(
 )
 _BUSY: Final = ErrorReply(b"BUSYGROUP Consumer Group name already exists")
 _BAD_COUNT: Final = ErrorReply(b"ERR COUNT must be > 0")
-_BAD_OPTION: Final = b"ERR unknown subcommand or wrong number of arguments for '%b'. Try XGROUP HELP."
 _CLAIM_OPTIONS: Final = {b"FORCE": 0, b"JUSTID": 0, b"IDLE": 1, b"TIME": 1, b"RETRYCOUNT": 1, b"LASTID": 1}
 
 _SLOW: Final = "stream slow"
@@ -73,7 +72,7 @@ XGROUP: Final = (
 
 
 def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
-    """XGROUP CREATE | SETID | DESTROY | CREATECONSUMER | DELCONSUMER key group ..."""
+    """Run `XGROUP CREATE | SETID | DESTROY | CREATECONSUMER | DELCONSUMER key group ...`."""
     name = subcommand_of(argv, XGROUP)
     if name == b"HELP":
         return help_of(argv, XGROUP)
@@ -81,7 +80,8 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     make, read = False, -1
     if name in (b"CREATE", b"SETID"):
         counts = {b"ENTRIESREAD": 1, b"MKSTREAM": 0} if name == b"CREATE" else {b"ENTRIESREAD": 1}
-        unknown = ErrorReply(_BAD_OPTION % shown(argv[1]))
+        text = b"ERR unknown subcommand or wrong number of arguments for '%b'. Try XGROUP HELP."
+        unknown = ErrorReply(text % shown(argv[1]))
         for option, values in each_option(argv[5:], counts, lambda _: unknown):
             if option == b"MKSTREAM":
                 make = True
@@ -269,7 +269,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         former = group.find_pending(id)
         fields = stream.entries.get(id)
         if fields is ABSENT:
-            group.acknowledge(id)  # the entry was deleted from the stream
+            group.acknowledge(id)  # the entry was deleted from the stream, so drop it from the pending list
             continue
         if former is None and not force:
             continue
@@ -306,7 +306,7 @@ def _check_claimed(space: Keyspace, key: bytes, ids: list[bytes]) -> None:
     tips="nondeterministic_output",
 )
 def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Claim the next idle pending entries as XCLAIM does, and return them with a cursor."""
+    """Scan for idle pending entries, transfer them to a consumer, and return them with a cursor."""
     idle_ms = max(0, take_integer(argv[4], ErrorReply(b"ERR Invalid min-idle-time argument for XAUTOCLAIM")))
     bounds = take_interval(argv[5], b"+")
     count, just_id = 100, False
