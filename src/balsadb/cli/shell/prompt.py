@@ -220,7 +220,7 @@ def _history() -> History:
 
     class Kept(FileHistory):
         def store_string(self, string: str) -> None:
-            if string.split(maxsplit=1)[0].upper() not in SECRETS:
+            if string.strip() and string.split(maxsplit=1)[0].upper() not in SECRETS:
                 super().store_string(string)
 
     return Kept(path)
