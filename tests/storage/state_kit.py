@@ -74,11 +74,12 @@ def membership(index: int, term: int, configuration: Configuration = CLUSTER) ->
 class NodeDirectory:
     """A data directory as a stopped node leaves it."""
 
-    def __init__(self, path: Path, *, node: int = 1, cluster: str = CLUSTER_TEXT) -> None:
+    def __init__(self, path: Path, *, node: int = 1, cluster: str = CLUSTER_TEXT, peers=(2, 3)) -> None:
         self.path = path
         files = OsFiles()
         directory = DataDirectory.open(str(path), files, node, cluster)
-        meta = msgspec.structs.replace(directory.meta, admitted=True, met={2: b"2" * 16, 3: b"3" * 16})
+        met = {peer: b"%d" % peer * 16 for peer in peers}
+        meta = msgspec.structs.replace(directory.meta, admitted=True, met=met)
         directory.update_meta(meta)
         directory.close()
         self.store_id = meta.store_id

@@ -165,15 +165,22 @@ def test_a_log_that_an_installed_state_replaces_is_a_note(tmp_path):
     node.start()
 
 
-def test_a_lost_state_is_a_note_where_other_nodes_have_it_and_damage_where_none_does(tmp_path):
-    # A node that joined later names no initial members; others are there that it joined.
-    for cluster, sound in (("1=a:1,2=b:2,3=c:3", True), ("1=a:1", False), ("", True)):
-        node = NodeDirectory(tmp_path / f"node-{cluster}", cluster=cluster)
-        node.write(*entries(1, 12), state=HardState(1, 2, 11))
-        node.compact(7, 1)
-        report = look(node)
-        assert report.sound is sound
-        assert "the state ends at entry 0 and the log begins at 8" in report.findings[0].problem
+@pytest.mark.parametrize(
+    ("cluster", "peers", "sound"),
+    [
+        ("1=a:1,2=b:2,3=c:3", (), True),
+        ("1=a:1", (), False),
+        ("1=a:1", (2, 3), True),  # the cluster began with this node and has grown
+        ("", (), True),  # a node that joined later names no initial members
+    ],
+)
+def test_a_lost_state_is_damage_only_if_no_other_node_has_it(tmp_path, cluster, peers, sound):
+    node = NodeDirectory(tmp_path / "node", cluster=cluster, peers=peers)
+    node.write(*entries(1, 12), state=HardState(1, 2, 11))
+    node.compact(7, 1)
+    report = look(node)
+    assert report.sound is sound
+    assert "the state ends at entry 0 and the log begins at 8" in report.findings[0].problem
 
 
 # -------------------------------------------------------------------------------------------- what is wrong

@@ -403,7 +403,7 @@ class _Inspection:
             problem = f"the state ends at entry {index} and the log begins at {recovered.first_index}"
             path, meta = f"{self._group}/state", self.report.meta
             # In a single-node cluster, no peer can send a snapshot.
-            if meta is not None and not (meta.joined or "," in meta.cluster_text):
+            if meta is not None and not (meta.joined or meta.met or "," in meta.cluster_text):
                 self._damage(DataError(path, None, problem, "Put the state back: no other node has it"))
             else:
                 self._note(path, problem + "; the node fetches the state from the others")
