@@ -24,8 +24,8 @@ from balsadb.client.recipes.steps import (
 from balsadb.errors import UsageError
 
 _ARRIVE: Final = """
--- KEYS: a hash of those that wait, one of those that may go on with their numbers, and messages for them.
--- ARGV: who is there, for how many ms without a further word, and how many it takes.
+-- KEYS: a hash of waiting parties, a hash of released parties with their numbers, and a list that wakes them.
+-- ARGV: the id of the arriving party, its TTL in ms, and the number of parties.
 local number = redis.call('HGET', KEYS[2], ARGV[1])
 if number then
   redis.call('HDEL', KEYS[2], ARGV[1])

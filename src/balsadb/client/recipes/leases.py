@@ -36,8 +36,8 @@ from balsadb.client.recipes.steps import (
 from balsadb.errors import ClientError, LeaseLost, UsageError
 
 _ACQUIRE: Final = """
--- KEYS: a hash with a field for every place that is taken, the list of those that were given back, and a mark
--- that clients wait. ARGV: who wants a place, for how many ms, how many there are, which of the list it got.
+-- KEYS: a hash of the lease holders, a list of released leases, and a flag that says that clients wait.
+-- ARGV: the client's id, the TTL in ms, the number of leases, and the released lease that it popped, if any.
 local taken, last = {}, 0
 local fields = redis.call('HGETALL', KEYS[1])
 for i = 1, #fields, 2 do
@@ -57,7 +57,7 @@ if not given_back then
   end
   return {0, wait}
 end
--- The token rises with log time, and also when that stands still: so it needs no key that is kept for ever.
+-- The fencing token is based on log time, so no counter has to outlive the leases.
 local now = redis.call('TIME')
 local token = math.max(now[1] * 1000000 + now[2], last + 1)
 redis.call('HSET', KEYS[1], ARGV[1], '', 'last', string.format('%.0f', token))

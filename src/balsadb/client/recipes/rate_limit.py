@@ -13,8 +13,8 @@ from balsadb.errors import UsageError
 _HIT: Final = (
     NOW
     + """
--- KEYS: a sorted set of what was admitted, by its time. ARGV: the limit, in how many ms, and names for what
--- wants to be admitted.
+-- KEYS: a sorted set of the admitted requests, scored by time.
+-- ARGV: the limit, the window in ms, and a unique id for each unit that is requested.
 local limit, per, cost = tonumber(ARGV[1]), tonumber(ARGV[2]), #ARGV - 2
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now - per)
 local left = limit - redis.call('ZCARD', KEYS[1])

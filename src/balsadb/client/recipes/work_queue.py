@@ -38,7 +38,7 @@ _ADD: Final = (
     NOW
     + """
 local function add(keys, due, values)
-  -- Ids rise, since jobs of the same moment are taken in their order, and none is used again.
+  -- Ids only increase: they order jobs that are due at the same time, and must never be reused.
   local id = math.max(now * 1000, (redis.call('HGET', keys[2], 'last') or 0) + 1)
   local ids, fields, dues = {}, {}, {}
   for i, value in ipairs(values) do
@@ -69,8 +69,8 @@ _PUT_MAX: Final = 1000
 _TAKE: Final = (
     _ADD
     + """
--- KEYS: those of the queue, and of that for dead letters. ARGV: for how many ms the job is hidden, and how
--- many attempts there are.
+-- KEYS: the keys of the queue, then those of its dead-letter queue.
+-- ARGV: the visibility timeout in ms, and the maximum number of attempts.
 for _ = 1, 100 do
   local id, due = unpack(redis.call('ZRANGE', KEYS[1], 0, 0, 'WITHSCORES'))
   if not id or tonumber(due) > now then
@@ -95,7 +95,7 @@ return {'', 1}
 _SETTLE: Final = (
     NOW
     + """
--- ARGV: a job, the attempt that it is about, and in how many ms it may be taken again, or '' when it is done.
+-- ARGV: the job's id, the number of the attempt, and the delay in ms until a retry, or '' if the job is done.
 if redis.call('HGET', KEYS[2], ARGV[1] .. ':attempts') ~= ARGV[2] then return 0 end
 if ARGV[3] == '' then
   redis.call('ZREM', KEYS[1], ARGV[1])
