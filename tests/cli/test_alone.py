@@ -81,7 +81,7 @@ def test_the_data_is_where_the_system_expects_that_of_a_service(monkeypatch, use
 
 
 @pytest.mark.slow
-def test_it_says_where_it_is_in_its_first_line_keeps_what_it_has_and_lets_others_join(tmp_path):
+def test_it_says_where_it_is_keeps_what_it_has_and_lets_others_join(tmp_path):
     # Other ports than the usual ones, which tests beside this one may have.
     free = LocalCluster(nodes=2, directory=tmp_path / "ports")
     one, two = free.nodes.values()
@@ -93,7 +93,11 @@ def test_it_says_where_it_is_in_its_first_line_keeps_what_it_has_and_lets_others
         line = [sys.executable, "-m", "balsadb", "serve", "--log-format", "JSON", *arguments]
         with subprocess.Popen(line, stderr=subprocess.PIPE, text=True, env=variables) as process:
             try:
-                yield json.loads(process.stderr.readline())
+                # The node works while it opens its ports, so other events may come first.
+                events = map(json.loads, process.stderr)
+                said = next(event for event in events if event["event"] in ("started", "stopped"))
+                assert said["event"] == "started", said
+                yield said
             finally:
                 process.send_signal(signal.SIGTERM)
                 process.communicate()

@@ -46,7 +46,7 @@ def test_every_pattern_of_hot_modules_names_some():
             assert (SOURCE / f"balsadb/{folder}/{name}.py").exists()
 
 
-@pytest.mark.parametrize("name", ["hashes", "strings"])
+@pytest.mark.parametrize("name", ["hashes", "lists"])
 def test_commands_keep_their_summaries_without_docstrings(name):
     module = importlib.import_module(f"balsadb.kv.commands.{name}")
     source = (SOURCE / f"balsadb/kv/commands/{name}.py").read_text()

@@ -49,6 +49,8 @@ def page(cluster, node: int, path: str) -> str:
 def serving(command, nodes: int, timeout_ms: int):
     settings = {"request-timeout-ms": timeout_ms}
     with LocalCluster(nodes, command=command, settings=settings) as cluster:
+        # Unlike SET, HSET waits until a new cluster has raised its feature level, and verdicts need that.
+        until(lambda: at(cluster, 1).hset("all nodes", "are", "admitted"))
         for node in cluster.nodes:  # a node that answers a write is admitted
             until(lambda node=node: at(cluster, node).set("kept", "yes"))
         yield cluster

@@ -400,7 +400,7 @@ def test_a_process_that_is_killed_at_any_step_leaves_the_old_node_or_the_recover
     counting = StepFiles(0, fail)
     recover(make_node(tmp_path / "whole", state=True).path, counting)
     outcomes = []
-    here = Path(__file__).parents[1]
+    here = Path(__file__).parent
     for at in range(1, counting.steps + 1):
         node = make_node(tmp_path / f"{at}", state=True)
         done = subprocess.run(
