@@ -126,14 +126,14 @@ _OWN: Final = "noscript loading stale"
 _DANGEROUS: Final = "admin slow dangerous"
 
 ACL: Final = (
-    sub("CAT", -2, _OWN, "Return the categories, or the commands of one"),
-    sub("DELUSER", -3, _ADMIN, "Delete users; their connections lose all rights", _DANGEROUS),
-    sub("DRYRUN", -4, _ADMIN, "Say whether a user may run a command, without running it", _DANGEROUS),
-    sub("GENPASS", -2, _OWN, "Return a random password of 256 bits, or of as many as are asked for"),
-    sub("GETUSER", 3, _ADMIN, "Return a user's rights and the hashes of the passwords", _DANGEROUS),
+    sub("CAT", -2, _OWN, "List the ACL categories, or the commands in the given category"),
+    sub("DELUSER", -3, _ADMIN, "Delete users, revoking the permissions of their connections", _DANGEROUS),
+    sub("DRYRUN", -4, _ADMIN, "Check whether a user may run a command, without running it", _DANGEROUS),
+    sub("GENPASS", -2, _OWN, "Generate a random password of the given number of bits (default 256)"),
+    sub("GETUSER", 3, _ADMIN, "Return a user's ACL rules and password hashes", _DANGEROUS),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
-    sub("LIST", 2, _ADMIN, "Return all users, a line each", _DANGEROUS),
-    sub("SETUSER", -3, _ADMIN, "Make a user or change what one may do", _DANGEROUS),
+    sub("LIST", 2, _ADMIN, "List all users with their ACL rules", _DANGEROUS),
+    sub("SETUSER", -3, _ADMIN, "Create a user, or change a user's ACL rules", _DANGEROUS),
     sub("USERS", 2, _ADMIN, "Return the names of all users", _DANGEROUS),
     sub("WHOAMI", 2, _OWN, "Return the name of the connection's user"),
 )

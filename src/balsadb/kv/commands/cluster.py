@@ -13,18 +13,20 @@ _STALE: Final = "stale"
 _DANGEROUS: Final = "admin slow dangerous"
 
 CLUSTER: Final = (
-    sub("COUNT-FAILURE-REPORTS", 3, "admin stale", "Return 0: nodes don't report each other", _DANGEROUS),
+    sub(
+        "COUNT-FAILURE-REPORTS", 3, "admin stale", "Return 0, since nodes send no failure reports", _DANGEROUS
+    ),
     sub("COUNTKEYSINSLOT", 3, _STALE, "Return the number of keys in a hash slot"),
-    sub("GETKEYSINSLOT", 4, _STALE, "Return keys of a hash slot"),
+    sub("GETKEYSINSLOT", 4, _STALE, "Return up to the given number of keys in a hash slot"),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
-    sub("INFO", 2, _STALE, "Say how the cluster is"),
+    sub("INFO", 2, _STALE, "Return the state of the cluster"),
     sub("KEYSLOT", 3, _STALE, "Return the hash slot of a key"),
-    sub("MYID", 2, _STALE, "Return the node's id as cluster clients know it"),
-    sub("NODES", 2, _STALE, "Return the members, a line each"),
-    sub("REPLICAS", 3, "admin stale", "Return the members that don't lead", _DANGEROUS),
-    sub("SHARDS", 2, _STALE, "Return the one shard with its members, the leader first"),
-    sub("SLAVES", 3, "admin stale", "Old name of REPLICAS", _DANGEROUS),
-    sub("SLOTS", 2, _STALE, "Return all hash slots with the members, the leader first"),
+    sub("MYID", 2, _STALE, "Return this node's id in Redis Cluster format"),
+    sub("NODES", 2, _STALE, "List the nodes with their ids, addresses and roles"),
+    sub("REPLICAS", 3, "admin stale", "List the replicas of the given master (the leader)", _DANGEROUS),
+    sub("SHARDS", 2, _STALE, "Return the only shard with its slots and nodes, the leader first"),
+    sub("SLAVES", 3, "admin stale", "List the replicas of a master; alias of REPLICAS", _DANGEROUS),
+    sub("SLOTS", 2, _STALE, "Return the single hash slot range and its nodes, the leader first"),
 )
 
 _cluster.command(
@@ -35,7 +37,7 @@ _cluster.command(
     1,
     "3.0.0",
     "loading stale fast",
-    summary="Let reads of this connection be answered from the node's own, possibly older, data",
+    summary="Serve this connection's reads from the node's local state, which may be stale",
     categories="connection",
 )
 _cluster.command(
@@ -43,7 +45,7 @@ _cluster.command(
     1,
     "3.0.0",
     "loading stale fast",
-    summary="Let reads of this connection be linearizable again",
+    summary="Make this connection's reads linearizable again after READONLY",
     categories="connection",
 )
 

@@ -16,28 +16,42 @@ _OWN: Final = "slow connection"
 _OTHERS: Final = "admin slow dangerous connection"
 
 CLIENT: Final = (
-    sub("CACHING", 3, _MUTE, "Say whether the keys count that the next command reads: YES or NO", _OWN),
+    sub("CACHING", 3, _MUTE, "Choose whether to track the keys that the next command reads", _OWN),
     sub("GETNAME", 2, _MUTE, "Return the connection's name", _OWN),
-    sub("GETREDIR", 2, _MUTE, "Return which client is told of changed keys instead", _OWN),
+    sub("GETREDIR", 2, _MUTE, "Return the id of the client to which invalidations are redirected", _OWN),
     sub("HELP", 2, _HELP, "Print the subcommands", _OWN),
-    sub("ID", 2, _MUTE, "Return the connection's number", _OWN),
+    sub("ID", 2, _MUTE, "Return the connection's client id", _OWN),
     sub("INFO", 2, _MUTE, "Describe the connection", _OWN),
-    sub("KILL", -3, _ADMIN, "Close connections of this node", _OTHERS, level=UNSHARED),
-    sub("LIST", -2, _ADMIN, "Describe the connections of this node", _OTHERS),
-    sub("NO-EVICT", 3, _ADMIN, "Accepted for compatibility", _OTHERS),
-    sub("NO-TOUCH", 3, _MUTE, "Accepted for compatibility", _OWN),
-    sub("PAUSE", -3, _ADMIN, "Let the clients of this node wait for a while", _OTHERS, level=UNSHARED),
+    sub(
+        "KILL",
+        -3,
+        _ADMIN,
+        "Close this node's client connections that match the filters",
+        _OTHERS,
+        level=UNSHARED,
+    ),
+    sub("LIST", -2, _ADMIN, "List this node's client connections", _OTHERS),
+    sub("NO-EVICT", 3, _ADMIN, "Set or clear the no-evict flag, which has no effect", _OTHERS),
+    sub("NO-TOUCH", 3, _MUTE, "Set or clear the no-touch flag, which has no effect", _OWN),
+    sub(
+        "PAUSE",
+        -3,
+        _ADMIN,
+        "Suspend all commands, or only writes, of this node's clients for a given time",
+        _OTHERS,
+        level=UNSHARED,
+    ),
     sub("REPLY", 3, _MUTE, "Choose whether commands get replies: ON, OFF, or SKIP for the next one", _OWN),
-    sub("SETINFO", 4, _MUTE, "Say which client library is connected", _OWN),
-    sub("SETNAME", 3, _MUTE, "Name the connection", _OWN),
-    sub("TRACKING", -3, _MUTE, "Let the client hear when keys change that it has read: ON or OFF", _OWN),
-    sub("TRACKINGINFO", 2, _MUTE, "Return what the client wants to hear of keys", _OWN),
-    sub("UNBLOCK", -3, _ADMIN, "End the wait of a client's command", _OTHERS),
-    sub("UNPAUSE", 2, _ADMIN, "Let them go on", _OTHERS, level=UNSHARED),
+    sub("SETINFO", 4, _MUTE, "Set the name or version of the connection's client library", _OWN),
+    sub("SETNAME", 3, _MUTE, "Set the connection's name", _OWN),
+    sub("TRACKING", -3, _MUTE, "Turn key tracking for client-side caching on or off", _OWN),
+    sub("TRACKINGINFO", 2, _MUTE, "Return the connection's key tracking settings", _OWN),
+    sub("UNBLOCK", -3, _ADMIN, "Unblock a client that is waiting in a blocking command", _OTHERS),
+    sub("UNPAUSE", 2, _ADMIN, "Resume clients after CLIENT PAUSE", _OTHERS, level=UNSHARED),
 )
 
-_connection.command("PING", -1, "1.0.0", "fast", "", "[message]", "Answer PONG, or the argument")
-_connection.command("ECHO", 2, "1.0.0", "loading stale fast", "", "message", "Answer the argument")
+_connection.command("PING", -1, "1.0.0", "fast", "", "[message]", "Return PONG, or the message if given")
+_connection.command("ECHO", 2, "1.0.0", "loading stale fast", "", "message", "Return the given message")
 _connection.command(
     "HELLO",
     -1,
@@ -48,14 +62,20 @@ _connection.command(
     "Choose the protocol version and describe the server",
 )
 _connection.command(
-    "AUTH", -2, "1.0.0", "noscript loading stale fast no_auth allow_busy", "", "[username] password", "Log in"
+    "AUTH",
+    -2,
+    "1.0.0",
+    "noscript loading stale fast no_auth allow_busy",
+    "",
+    "[username] password",
+    "Authenticate the connection",
 )
 _connection.command(
     "QUIT",
     -1,
     "1.0.0",
     "noscript loading stale fast no_auth allow_busy",
-    summary="Close the connection after all replies",
+    summary="Close the connection once all pending replies are sent",
 )
 _connection.command(
     "RESET",
@@ -73,6 +93,8 @@ _connection.command(
     "index",
     "Choose the database for the commands that follow",
 )
-_connection.command("CLIENT", -2, "2.4.0", "", summary="Describe and name connections", subcommands=CLIENT)
+_connection.command(
+    "CLIENT", -2, "2.4.0", "", summary="Inspect and manage client connections", subcommands=CLIENT
+)
 
 COMMANDS: Final = _connection.commands

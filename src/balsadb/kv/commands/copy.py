@@ -103,7 +103,7 @@ _generic.command(
     "2.2.3",
     "",
     "2:RO",
-    summary="Tell how a value is kept, as tools want to know",
+    summary="Inspect a key's encoding and other Redis object metadata",
     handler=object_,
     kind=Kind.READ,
     subcommands=OBJECT,

@@ -48,7 +48,7 @@ _generic.command(
     "write denyoom",
     "1:OW update",
     "key seconds value",
-    "Store a value under a key that expires after the given seconds",
+    "Set the value of a key and its time to live in seconds",
     handler=partial(_set_with_time, SECOND_MS, b"setex"),
     group="string",
     prefetch=Headers(),
@@ -60,7 +60,7 @@ _generic.command(
     "write denyoom",
     "1:OW update",
     "key milliseconds value",
-    "Store a value under a key that expires after the given milliseconds",
+    "Set the value of a key and its time to live in milliseconds",
     handler=partial(_set_with_time, 1, b"psetex"),
     group="string",
     prefetch=Headers(),
@@ -161,7 +161,7 @@ _generic.command(
     "write fast",
     "1:RW update",
     "key seconds [NX | XX | GT | LT]",
-    "Let a key expire after a time in seconds; return 1 if it will",
+    "Set a key's time to live in seconds; return 1 if it was set",
     handler=partial(_expire, SECOND_MS, True, b"expire"),
 )
 _generic.command(
@@ -171,7 +171,7 @@ _generic.command(
     "write fast",
     "1:RW update",
     "key milliseconds [NX | XX | GT | LT]",
-    "Let a key expire after a time in milliseconds; return 1 if it will",
+    "Set a key's time to live in milliseconds; return 1 if it was set",
     handler=partial(_expire, 1, True, b"pexpire"),
 )
 _generic.command(
@@ -181,7 +181,7 @@ _generic.command(
     "write fast",
     "1:RW update",
     "key unix-seconds [NX | XX | GT | LT]",
-    "Let a key expire at a moment in seconds; return 1 if it will",
+    "Set a key's expiry time in Unix seconds; return 1 if it was set",
     handler=partial(_expire, SECOND_MS, False, b"expireat"),
 )
 _generic.command(
@@ -191,7 +191,7 @@ _generic.command(
     "write fast",
     "1:RW update",
     "key unix-milliseconds [NX | XX | GT | LT]",
-    "Let a key expire at a moment in milliseconds; return 1 if it will",
+    "Set a key's expiry time in Unix milliseconds; return 1 if it was set",
     handler=partial(_expire, 1, False, b"pexpireat"),
 )
 

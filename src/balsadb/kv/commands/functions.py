@@ -223,7 +223,7 @@ _functions.command(
     -2,
     "7.0.0",
     "",
-    summary="Keep libraries of functions, to be run by FCALL",
+    summary="Manage the function libraries that FCALL uses",
     handler=function,
     kind=Kind.WRITE,
     subcommands=FUNCTION,

@@ -310,7 +310,7 @@ _geo.command(
     "write denyoom",
     "1:OW update; 2:RO access",
     f"destination source {_WHERE} [STOREDIST]",
-    "Store the members in a circle or box, and return how many they are",
+    "Store the members in a circle or box, and return their number",
     handler=partial(_geosearch, True),
 )
 
@@ -344,7 +344,8 @@ for _name, _by_member, _may_store in (
         ("key member" if _by_member else "key longitude latitude")
         + " radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]"
         + (" [STORE key | STOREDIST key]" if _may_store else ""),
-        "Old form of GEOSEARCH with FROMMEMBER" if _by_member else "Old form of GEOSEARCH with FROMLONLAT",
+        f"Return {'or store ' if _may_store else ''}the members within a radius of "
+        f"{'a given member' if _by_member else 'a longitude and latitude'}",
         handler=partial(_georadius, _by_member, _may_store),
     )
 

@@ -415,15 +415,15 @@ for _name, _unit_ms, _relative, _unit in (
         "write denyoom fast",
         "1:RW update",
         f"key {'' if _relative else 'unix-'}{_unit} [NX | XX | GT | LT] FIELDS numfields field [field ...]",
-        f"Let fields expire {'after a time' if _relative else 'at a moment'} in {_unit}",
+        f"Set each given field's {'time to live in' if _relative else 'expiry time in Unix'} {_unit}",
         handler=partial(_expire, _unit_ms, _relative, _name.lower().encode()),
     )
 
 for _name, _unit_ms, _relative, _what in (
-    ("HTTL", SECOND_MS, True, "in how many seconds"),
-    ("HPTTL", 1, True, "in how many milliseconds"),
-    ("HEXPIRETIME", SECOND_MS, False, "at which Unix second"),
-    ("HPEXPIRETIME", 1, False, "at which Unix millisecond"),
+    ("HTTL", SECOND_MS, True, "time to live in seconds"),
+    ("HPTTL", 1, True, "time to live in milliseconds"),
+    ("HEXPIRETIME", SECOND_MS, False, "expiry time in Unix seconds"),
+    ("HPEXPIRETIME", 1, False, "expiry time in Unix milliseconds"),
 ):
     _hash.command(
         _name,
@@ -432,7 +432,7 @@ for _name, _unit_ms, _relative, _what in (
         "readonly fast",
         "1:RO access",
         "key FIELDS numfields field [field ...]",
-        f"Return {_what} fields expire; -1 for one that does not, -2 for one that is not there",
+        f"Return each given field's {_what}; -1 if it does not expire, -2 if it does not exist",
         handler=partial(_tell, _unit_ms, _relative),
     )
 

@@ -268,7 +268,7 @@ for _name, _left in (("BLPOP", True), ("BRPOP", False)):
         "write noscript blocking",
         "1..-2:RW access delete",
         "key [key ...] timeout",
-        f"Remove the {'first' if _left else 'last'} element of the first list that has one, or wait for one",
+        f"Pop the {'head' if _left else 'tail'} of the first non-empty list, blocking while all are empty",
         handler=partial(_pop_or_wait, _left),
     )
 

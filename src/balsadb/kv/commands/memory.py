@@ -84,7 +84,7 @@ _server.command(
     "4.0.0",
     "",
     "2:RO",
-    summary="Say how much memory a key or the node takes",
+    summary="Report the memory usage of a key or of this node",
     handler=memory,
     kind=Kind.READ,
     subcommands=MEMORY,

@@ -54,12 +54,42 @@ def choose_events(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 PUBSUB: Final = (
-    sub("CHANNELS", -2, "pubsub loading stale", "Return the channels with subscribers", "pubsub slow"),
+    sub(
+        "CHANNELS",
+        -2,
+        "pubsub loading stale",
+        "List the channels that have subscribers on this node",
+        "pubsub slow",
+    ),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
-    sub("NUMPAT", 2, "pubsub loading stale", "Return the number of patterns", "pubsub slow"),
-    sub("NUMSUB", -2, "pubsub loading stale", "Return how many listen to channels", "pubsub slow"),
-    sub("SHARDCHANNELS", -2, "pubsub loading stale", "Do the same for shard channels", "pubsub slow"),
-    sub("SHARDNUMSUB", -2, "pubsub loading stale", "Do the same for shard channels", "pubsub slow"),
+    sub(
+        "NUMPAT",
+        2,
+        "pubsub loading stale",
+        "Return the number of distinct patterns subscribed to on this node",
+        "pubsub slow",
+    ),
+    sub(
+        "NUMSUB",
+        -2,
+        "pubsub loading stale",
+        "Return the number of subscribers on this node for each given channel",
+        "pubsub slow",
+    ),
+    sub(
+        "SHARDCHANNELS",
+        -2,
+        "pubsub loading stale",
+        "List the shard channels that have subscribers on this node",
+        "pubsub slow",
+    ),
+    sub(
+        "SHARDNUMSUB",
+        -2,
+        "pubsub loading stale",
+        "Return the number of subscribers on this node for each given shard channel",
+        "pubsub slow",
+    ),
 )
 
 _local.command(
@@ -69,7 +99,7 @@ _local.command(
     "pubsub noscript loading stale",
     "",
     "channel [channel ...]",
-    "Listen to channels",
+    "Subscribe to channels",
 )
 _local.command(
     "UNSUBSCRIBE",
@@ -78,7 +108,7 @@ _local.command(
     "pubsub noscript loading stale",
     "",
     "[channel [channel ...]]",
-    "Listen no more to channels, or to none",
+    "Unsubscribe from the given channels, or from all if none is given",
 )
 _local.command(
     "PSUBSCRIBE",
@@ -87,7 +117,7 @@ _local.command(
     "pubsub noscript loading stale",
     "",
     "pattern [pattern ...]",
-    "Listen to all channels that match",
+    "Subscribe to all channels that match the given patterns",
 )
 _local.command(
     "PUNSUBSCRIBE",
@@ -96,7 +126,7 @@ _local.command(
     "pubsub noscript loading stale",
     "",
     "[pattern [pattern ...]]",
-    "Listen no more to patterns, or to none",
+    "Unsubscribe from the given patterns, or from all if none is given",
 )
 _local.command(
     "SSUBSCRIBE",
@@ -105,7 +135,7 @@ _local.command(
     "pubsub noscript loading stale",
     "1..-1:not_key",
     "shardchannel [shardchannel ...]",
-    "Listen to shard channels",
+    "Subscribe to shard channels",
 )
 _local.command(
     "SUNSUBSCRIBE",
@@ -114,8 +144,10 @@ _local.command(
     "pubsub noscript loading stale",
     "1..-1:not_key",
     "[shardchannel [shardchannel ...]]",
-    "Listen no more to shard channels, or to none",
+    "Unsubscribe from the given shard channels, or from all if none is given",
 )
-_local.command("PUBSUB", -2, "2.8.0", "", summary="Say who listens at this node", subcommands=PUBSUB)
+_local.command(
+    "PUBSUB", -2, "2.8.0", "", summary="Inspect this node's Pub/Sub subscriptions", subcommands=PUBSUB
+)
 
 COMMANDS: Final = [*_pubsub.commands, *_local.commands]

@@ -25,14 +25,22 @@ _DANGEROUS: Final = "admin slow dangerous"
 
 RAFT: Final = (
     sub("ADD", -5, _ADMIN, "Add a server: id, peer address, client address", _DANGEROUS),
-    sub("DIGEST", -2, _ADMIN, "Return a log index and the digest of all state right after it", _DANGEROUS),
+    sub(
+        "DIGEST",
+        -2,
+        _ADMIN,
+        "Return a log index and a hash of the replicated state at that index",
+        _DANGEROUS,
+    ),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
     sub("MEMBERS", 2, _ADMIN, "Return the members and their addresses", _DANGEROUS),
     sub("REMOVE", -3, _ADMIN, "Remove a server by its id", _DANGEROUS),
     sub("REPLACE", -6, _ADMIN, "Replace a server: old id, new id, peer address, client address", _DANGEROUS),
-    sub("SNAPSHOT", 2, _ADMIN, "Make a snapshot soon and let the log before it go", _DANGEROUS),
+    sub("SNAPSHOT", 2, _ADMIN, "Request a checkpoint, then compact the log up to it", _DANGEROUS),
     sub("STATUS", 2, _ADMIN, "Return the node's consensus state", _DANGEROUS),
-    sub("TRANSFER", -2, _ADMIN, "Hand leadership over, to a server by its id or to any", _DANGEROUS),
+    sub(
+        "TRANSFER", -2, _ADMIN, "Transfer leadership, optionally to the server with the given id", _DANGEROUS
+    ),
 )
 
 

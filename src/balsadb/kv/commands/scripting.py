@@ -278,8 +278,8 @@ _WORST: Final = "We cannot tell how the keys will be used so we assume the worst
 
 for _name, _handler, _first, _since, _what in (
     ("EVAL", _eval, "script", "2.6.0", "Run a script"),
-    ("EVALSHA", _evalsha, "sha1", "2.6.0", "Run a script that is known by its SHA-1"),
-    ("FCALL", _fcall, "function", "7.0.0", "Run a function of a library"),
+    ("EVALSHA", _evalsha, "sha1", "2.6.0", "Run a cached script by its SHA-1"),
+    ("FCALL", _fcall, "function", "7.0.0", "Call a library function"),
 ):
     _words = f"{_first} numkeys [key [key ...]] [arg [arg ...]]"
     _scripting.command(
@@ -289,7 +289,7 @@ for _name, _handler, _first, _since, _what in (
         _RUN_FLAGS,
         "2#:RW access update",
         _words,
-        _what + "; all that it changes happens, or nothing",
+        _what + " atomically; an uncaught error rolls back its writes",
         handler=partial(_handler, False),
         notes="" if _name == "EVALSHA" else _WORST + "RW and UPDATE",
         kind=Kind.WRITE,
@@ -302,7 +302,7 @@ for _name, _handler, _first, _since, _what in (
         "readonly " + _RUN_FLAGS,
         "2#:RO access",
         _words,
-        _what + " that changes nothing",
+        _what + " in read-only mode",
         handler=partial(_handler, True),
         notes="" if _name == "EVALSHA" else _WORST + "RO and ACCESS",
         kind=Kind.READ,
@@ -365,7 +365,7 @@ _scripting.command(
     -2,
     "2.6.0",
     "",
-    summary="Keep scripts, to be run by EVALSHA",
+    summary="Manage the script cache that EVALSHA uses",
     handler=script,
     kind=Kind.WRITE,
     subcommands=SCRIPT,

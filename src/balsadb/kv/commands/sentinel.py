@@ -10,16 +10,18 @@ from balsadb.kv.protocol.features import PLAIN, UNSHARED
 _sentinel = Family("sentinel", level=PLAIN)
 
 SENTINEL: Final = (
-    sub("CKQUORUM", 3, "", "Say whether enough nodes are there to elect a leader"),
-    sub("GET-MASTER-ADDR-BY-NAME", 3, "", "Return host and port of the node to connect to"),
+    sub("CKQUORUM", 3, "", "Check whether this node reaches enough voters to elect a leader"),
+    sub("GET-MASTER-ADDR-BY-NAME", 3, "", "Return the host and port of the master, normally the leader"),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
-    sub("IS-MASTER-DOWN-BY-ADDR", 6, "", "Return whether a node is out of reach, without a vote"),
-    sub("MASTER", 3, "", "Describe the node to connect to"),
-    sub("MASTERS", 2, "", "Describe it under each of its names"),
-    sub("MYID", 2, "", "Return the node's id"),
-    sub("REPLICAS", 3, "", "Describe the other nodes as replicas"),
+    sub(
+        "IS-MASTER-DOWN-BY-ADDR", 6, "", "Return whether the node at an address is unreachable from this node"
+    ),
+    sub("MASTER", 3, "", "Describe the master, normally the leader"),
+    sub("MASTERS", 2, "", "Describe the master once for each configured master name"),
+    sub("MYID", 2, "", "Return this node's Sentinel id"),
+    sub("REPLICAS", 3, "", "Describe all nodes except the master as replicas"),
     sub("SENTINELS", 3, "", "Describe the other nodes as Sentinels"),
-    sub("SLAVES", 3, "", "Old name of REPLICAS"),
+    sub("SLAVES", 3, "", "Describe the master's replicas; alias of REPLICAS"),
 )
 
 _sentinel.command(
@@ -27,7 +29,7 @@ _sentinel.command(
     -2,
     "2.8.4",
     "noscript stale",
-    summary="Tell clients of Redis Sentinel where the cluster is",
+    summary="Describe the cluster to Redis Sentinel clients",
     level=UNSHARED,
     subcommands=SENTINEL,
 )

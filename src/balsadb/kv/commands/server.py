@@ -16,34 +16,34 @@ _DANGEROUS: Final = "admin slow dangerous"
 
 COMMAND: Final = (
     sub("COUNT", 2, _HELP, "Return the number of commands", _OWN),
-    sub("DOCS", -2, _HELP, "Return what commands do", _OWN),
-    sub("GETKEYS", -4, _HELP, "Return the keys among the words of a command", _OWN),
-    sub("GETKEYSANDFLAGS", -4, _HELP, "Return the keys of a command and how it uses them", _OWN),
+    sub("DOCS", -2, _HELP, "Return the documentation of commands", _OWN),
+    sub("GETKEYS", -4, _HELP, "Extract the key names from a full command", _OWN),
+    sub("GETKEYSANDFLAGS", -4, _HELP, "Extract the key names and access flags from a full command", _OWN),
     sub("HELP", 2, _HELP, "Print the subcommands", _OWN),
-    sub("INFO", -2, _HELP, "Return how commands are called", _OWN),
+    sub("INFO", -2, _HELP, "Return the arity, flags and key positions of commands", _OWN),
     sub("LIST", -2, _HELP, "Return the names of the commands", _OWN),
 )
 CONFIG: Final = (
-    sub("GET", -3, _ADMIN, "Return settings whose names match", _DANGEROUS),
+    sub("GET", -3, _ADMIN, "Return the configuration parameters that match the patterns", _DANGEROUS),
     sub("HELP", 2, _HELP, "Print the subcommands"),
-    sub("RESETSTAT", 2, _ADMIN, "Accepted for compatibility", _DANGEROUS),
-    sub("REWRITE", 2, _ADMIN, "Refused: a node only reads its config file", _DANGEROUS),
-    sub("SET", -4, _ADMIN, "Change settings that programs of Redis expect", _DANGEROUS),
+    sub("RESETSTAT", 2, _ADMIN, "Return OK without resetting any statistics", _DANGEROUS),
+    sub("REWRITE", 2, _ADMIN, "Return an error: a node never writes its config file", _DANGEROUS),
+    sub("SET", -4, _ADMIN, "Set Redis configuration parameters; some have no effect", _DANGEROUS),
 )
 
 SLOWLOG: Final = (
-    sub("GET", -2, "admin loading stale", "Return the newest commands that took long here", _DANGEROUS),
+    sub("GET", -2, "admin loading stale", "Return this node's newest slow log entries", _DANGEROUS),
     sub("HELP", 2, _HELP, "Print the subcommands"),
-    sub("LEN", 2, "admin loading stale", "Return how many there are", _DANGEROUS),
-    sub("RESET", 2, "admin loading stale", "Forget them", _DANGEROUS),
+    sub("LEN", 2, "admin loading stale", "Return the number of slow log entries", _DANGEROUS),
+    sub("RESET", 2, "admin loading stale", "Clear the slow log", _DANGEROUS),
 )
 LATENCY: Final = (
-    sub("DOCTOR", 2, _ADMIN, "Say in sentences what took long, and what to do", _DANGEROUS),
+    sub("DOCTOR", 2, _ADMIN, "Return a human-readable latency report with advice", _DANGEROUS),
     sub("HELP", 2, _HELP, "Print the subcommands"),
-    sub("HISTOGRAM", -2, _ADMIN, "Return nothing: commands are not timed one by one", _DANGEROUS),
-    sub("HISTORY", 3, _ADMIN, "Return when an event took long, and how long", _DANGEROUS),
-    sub("LATEST", 2, _ADMIN, "Return when each event last took long, and the longest time", _DANGEROUS),
-    sub("RESET", -2, _ADMIN, "Forget the times of events", _DANGEROUS),
+    sub("HISTOGRAM", -2, _ADMIN, "Return an empty map: no per-command histograms are kept", _DANGEROUS),
+    sub("HISTORY", 3, _ADMIN, "Return the timestamps and latencies of an event's spikes", _DANGEROUS),
+    sub("LATEST", 2, _ADMIN, "Return the latest and the highest latency spike of each event", _DANGEROUS),
+    sub("RESET", -2, _ADMIN, "Clear the latency samples of the given events, or of all events", _DANGEROUS),
 )
 
 
@@ -62,7 +62,7 @@ _server.command(
     -1,
     "1.0.0",
     "admin noscript loading stale no_multi",
-    summary="Refused: there is nothing to save, and another way to copy everything",
+    summary="Return an error: writes are already durable; use `balsadb backup` for a copy",
     categories="admin dangerous",
 )
 _server.command(
@@ -70,7 +70,7 @@ _server.command(
     -1,
     "1.0.0",
     "admin noscript loading stale no_multi",
-    summary="Refused, as BGSAVE is",
+    summary="Return an error: writes are already durable; use `balsadb backup` for a copy",
     categories="admin dangerous",
 )
 _server.command(
@@ -78,7 +78,7 @@ _server.command(
     -1,
     "1.0.0",
     "admin noscript loading stale no_multi",
-    summary="Refused: a node is stopped by a signal",
+    summary="Return an error: stop a node with SIGTERM instead",
     categories="admin dangerous",
 )
 _server.command(
@@ -104,7 +104,7 @@ _server.command(
     1,
     "1.0.0",
     "admin noscript loading stale",
-    summary="Show every command that clients give to this node",
+    summary="Stream the commands that this node receives from clients",
     categories="admin dangerous",
     level=UNSHARED,
 )
@@ -115,7 +115,7 @@ _server.command(
     "loading stale",
     "",
     "[section ...]",
-    "Describe the node, its clients and its part in the cluster",
+    "Return information and statistics about this node",
     categories="dangerous",
 )
 _server.command(
@@ -125,7 +125,7 @@ _server.command(
     "blocking",
     "",
     "numreplicas timeout",
-    "Return how many other nodes have the connection's writes on disk, as soon as numreplicas have",
+    "Wait until numreplicas other nodes have the connection's writes on disk, and return how many do",
     group="generic",
     categories="connection -keyspace",
     tips="request_policy:all_shards response_policy:agg_min",
@@ -137,7 +137,7 @@ _server.command(
     "blocking",
     "",
     "numlocal numreplicas timeout",
-    "Return whether this node has the connection's writes on its disk, and how many others",
+    "Wait until the connection's writes are on disk locally and on other nodes, and return both counts",
     group="generic",
     categories="connection -keyspace",
     tips="request_policy:all_shards response_policy:agg_min",
@@ -150,7 +150,7 @@ _server.command(
     1,
     "2.8.12",
     "noscript loading stale fast",
-    summary="Say whether the node leads (master) or follows (slave)",
+    summary="Return this node's replication role: master (leader) or slave (follower)",
     categories="admin dangerous",
 )
 

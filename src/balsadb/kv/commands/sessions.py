@@ -172,7 +172,7 @@ _sessions.command(
     -2,
     "0.1.0",
     "write noscript fast no_multi",
-    summary="Open, keep and close sessions, in which ONCE runs commands",
+    summary="Manage the sessions in which ONCE runs commands exactly once",
     handler=session,
     subcommands=SESSION,
 )

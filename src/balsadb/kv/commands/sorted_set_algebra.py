@@ -162,9 +162,9 @@ def _store(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 for _command, _since, _what in (
-    (b"ZUNION", "2.0.0", "that any of the sorted sets has"),
-    (b"ZINTER", "2.0.0", "that all sorted sets have"),
-    (b"ZDIFF", "6.2.0", "of the first sorted set that none of the others has"),
+    (b"ZUNION", "2.0.0", "the union of sorted sets"),
+    (b"ZINTER", "2.0.0", "the intersection of sorted sets"),
+    (b"ZDIFF", "6.2.0", "the difference between the first sorted set and the others"),
 ):
     _options = "" if _command == b"ZDIFF" else " [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX]"
     _zset.command(
@@ -174,7 +174,7 @@ for _command, _since, _what in (
         "readonly movablekeys",
         "1#:RO access",
         f"numkeys key [key ...]{_options} [WITHSCORES]",
-        f"Return the members {_what}",
+        f"Return {_what}",
         handler=partial(_tell, _command),
     )
     _zset.command(
@@ -184,7 +184,7 @@ for _command, _since, _what in (
         "write denyoom movablekeys",
         "1:OW update; 2#:RO access",
         f"destination numkeys key [key ...]{_options}",
-        f"Store the members {_what}, and return how many they are",
+        f"Store {_what}, and return its size",
         handler=partial(_store, _command),
     )
 

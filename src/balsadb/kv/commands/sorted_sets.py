@@ -217,7 +217,7 @@ for _name, _backwards, _from in (("ZRANK", False, "lowest"), ("ZREVRANK", True, 
         "readonly fast",
         "1:RO access",
         "key member [WITHSCORE]",
-        f"Return the rank of a member, from the {_from} score on, or nil",
+        f"Return a member's rank, counted from the {_from} score; nil if the member does not exist",
         handler=partial(_rank, _backwards),
         prefetch=Members(),
     )
@@ -369,7 +369,7 @@ for _name, _by, _backwards, _since, _syntax in (
     ("ZRANGEBYLEX", b"BYLEX", False, "2.8.9", "key min max [LIMIT offset count]"),
     ("ZREVRANGEBYLEX", b"BYLEX", True, "2.8.9", "key max min [LIMIT offset count]"),
 ):
-    _what = {b"RANK": "ranks", b"BYSCORE": "scores", b"BYLEX": "names"}[_by]
+    _what = {b"RANK": "rank", b"BYSCORE": "score", b"BYLEX": "lexicographic"}[_by]
     _zset.command(
         _name,
         -4,
@@ -377,7 +377,7 @@ for _name, _by, _backwards, _since, _syntax in (
         "readonly",
         "1:RO access",
         _syntax,
-        f"Return the members of some {_what}{', the highest first' if _backwards else ''}, as ZRANGE does",
+        f"Return the members in a {_what} range{', in descending order' if _backwards else ''}",
         handler=partial(_older_range, _by, _backwards),
     )
 
@@ -516,7 +516,7 @@ for _name, _lowest in (("ZPOPMIN", True), ("ZPOPMAX", False)):
         "write fast",
         "1:RW access delete",
         "key [count]",
-        f"Remove the members with the {'lowest' if _lowest else 'highest'} scores and return both",
+        f"Pop the {'lowest' if _lowest else 'highest'}-scoring members, and return them with their scores",
         handler=partial(_pop, _lowest),
     )
 
@@ -555,7 +555,8 @@ for _name, _lowest in (("BZPOPMIN", True), ("BZPOPMAX", False)):
         "write noscript blocking fast",
         "1..-2:RW access delete",
         "key [key ...] timeout",
-        f"Do what {_name[1:]} does with the first sorted set that has a member, or wait for one",
+        f"Pop the {'lowest' if _lowest else 'highest'}-scoring member of the first non-empty sorted set, "
+        "blocking while all are empty",
         handler=partial(_pop_or_wait, _lowest),
     )
 

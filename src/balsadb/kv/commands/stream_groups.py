@@ -358,7 +358,7 @@ _stream.command(
     "5.0.0",
     "",
     "2:RW insert",
-    summary="Administer groups of consumers",
+    summary="Manage a stream's consumer groups",
     handler=xgroup,
     kind=Kind.WRITE,
     subcommands=XGROUP,

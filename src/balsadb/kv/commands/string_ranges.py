@@ -35,7 +35,14 @@ def getrange(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 _string.command(
-    "SUBSTR", 4, "1.0.0", "readonly", "1:RO access", "key start end", "Old name of GETRANGE", handler=getrange
+    "SUBSTR",
+    4,
+    "1.0.0",
+    "readonly",
+    "1:RO access",
+    "key start end",
+    "Return a substring of a key's value; alias of GETRANGE",
+    handler=getrange,
 )
 
 

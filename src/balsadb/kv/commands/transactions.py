@@ -32,7 +32,7 @@ _transactions.command(
     1,
     "1.2.0",
     "noscript loading stale skip_slowlog",
-    summary="Run the queued commands as one, with nothing in between",
+    summary="Run the transaction's queued commands atomically",
     kind=Kind.TRANSACTION,
 )
 _transactions.command(
@@ -40,7 +40,7 @@ _transactions.command(
     1,
     "2.0.0",
     "noscript loading stale fast allow_busy",
-    summary="Forget the queued commands",
+    summary="Discard the transaction and its queued commands",
     kind=Kind.TRANSACTION,
 )
 _transactions.command(
@@ -50,7 +50,7 @@ _transactions.command(
     "noscript loading stale fast allow_busy",
     "1..-1:RO",
     "key [key ...]",
-    "Let the next EXEC do nothing if one of the keys has changed until then",
+    "Watch keys, so that the next EXEC aborts if any of them has changed",
     kind=Kind.TRANSACTION,
 )
 _transactions.command(
@@ -58,7 +58,7 @@ _transactions.command(
     1,
     "2.2.0",
     "noscript loading stale fast allow_busy",
-    summary="Forget the watched keys",
+    summary="Stop watching all keys",
     kind=Kind.TRANSACTION,
 )
 
