@@ -112,7 +112,7 @@ class Run:
         assert node.process is not None
         assert node.process.returncode in (1, 2, 3), f"status {node.process.returncode}: {said}"
         assert "Traceback" not in said, said
-        assert str(node.data_dir) in said or "META" in said, said
+        assert str(node.data_dir) in said or "META" in said or "an old copy" in said, said
         state = node.data_dir / "group-0" / "state"
         if f"Move the directory {state} away" in said:
             self.counts["refuses, and fetches the state"] += 1

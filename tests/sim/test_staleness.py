@@ -52,9 +52,10 @@ class Watching(World):
             if stale_ms is None:
                 continue
             self.compared += 1
-            # What was acknowledged before that moment must be in the state.
+            # What was acknowledged before that moment must be in the state. After a rollback, reads wait
+            # until the state is back at `reached`.
             count = bisect.bisect_left(self.acknowledged_ms, now_ms - stale_ms)
-            missed = count and self.acknowledged[count - 1] > replica.machine.applied_index
+            missed = count and self.acknowledged[count - 1] > replica.gate.reached
             assert not missed, f"server {server.id} says {stale_ms} ms and lacks what is older"
 
 

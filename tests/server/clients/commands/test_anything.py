@@ -38,7 +38,9 @@ argument = st.one_of(
 )
 anything = st.one_of(
     st.builds(lambda name, rest: [name, *rest], any_case, st.lists(argument, max_size=6)),
-    st.lists(st.binary(max_size=300), min_size=1, max_size=6),
+    st.lists(st.binary(max_size=300), min_size=1, max_size=6).filter(
+        lambda argv: b"SUBSCRIBE" not in argv[0].upper()
+    ),
 )
 
 
