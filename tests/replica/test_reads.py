@@ -89,9 +89,9 @@ def test_reads_that_were_refused_for_want_of_a_leader_are_not_kept():
     reads = Reads(node, ReplicaOptions())
     reads.add(read())
     reads.flush(0)
-    for request in list(reads.tick(1_000)):
+    for request in list(reads.tick(1_000, 1_000)):
         request.replies = [None]
-    assert not list(reads.tick(1_010))
+    assert not list(reads.tick(1_010, 1_010))
     assert reads.idle
 
 

@@ -78,6 +78,7 @@ class Rig:
         self.wakes = 0
         self.settings = Settings()
         self.events = 0
+        self.level = 4
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
         self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)
 

@@ -57,8 +57,10 @@ class Program:
 
     def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
         """Run the program and return its reply. Raises ScriptError."""
-        run, limit = Run(host, steps), _get_recursion_limit()
-        _set_recursion_limit(limit + FRAMES_MAX)  # so the result never depends on the caller's stack depth
+        run = Run(host, steps)
+        _set_recursion_limit(
+            _get_recursion_limit() + FRAMES_MAX
+        )  # so the result never depends on the caller's stack depth
         try:
             return self.execute(run, keys, arguments)
         except INTERNAL_ERRORS as error:
@@ -66,8 +68,9 @@ class Program:
                 raise
             raise ScriptError(internal_error_text(error)) from error
         finally:
-            _set_recursion_limit(limit)
-            self.steps = steps - run.steps + ITEM_STEPS * run.looked
+            # Relative, because the suspended runs of simulated nodes end in any order.
+            _set_recursion_limit(_get_recursion_limit() - FRAMES_MAX)
+            self.steps = run.steps_used + ITEM_STEPS * run.looked
             if self.steps > self.longest:
                 self.longest = self.steps
 

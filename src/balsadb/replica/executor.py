@@ -5,6 +5,9 @@ memory (rule R5).
 
 If an entry raises, the state is rolled back to the newest checkpoint, and the entries since that checkpoint
 are replayed without clients noticing (rule S9).
+
+An entry or a read that outlasts its time slice is suspended, and resumed in later turns. Until it has
+finished, nothing else runs on the state (rule B4).
 """
 
 from __future__ import annotations
@@ -19,10 +22,11 @@ from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
-from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.state.faults import ALL_COMMANDS, EntryFailed, Fault
 from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.state.side_effects import Stopwatch
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration
@@ -47,6 +51,7 @@ from balsadb.replica.proposals import Payload, Proposals
 from balsadb.replica.refusals import UNKNOWN
 from balsadb.replica.request import Command, Request
 from balsadb.replica.suspects import Suspects
+from balsadb.replica.time_slices import TimeSlices
 from balsadb.replica.touched import Touched, note_reads, touched_by
 from balsadb.replica.waiters import Waiters
 
@@ -120,6 +125,37 @@ class Executor:
         self.loading = machine.applied_index < self._loaded_index
         """True while the log is being replayed up to the commit index found at startup."""
         machine.store.catch_up(self.loading)
+        self.stopwatch: Stopwatch | None = None
+        """Times this node's commands; None if timing is off."""
+        self.slices = TimeSlices()
+        self.is_busy = False
+        """True from the first suspension of an entry or a read until it has finished."""
+        self._effects = Effects([])
+        self._now_ms = 0
+        """The output and the time of the current turn. A suspended job sees them change."""
+        self._reading: Request | None = None
+        """The read that is running."""
+        self._published = 0
+        """Number of buffered Pub/Sub messages that precede the running entry."""
+        machine.meter.on_interval = self._offer_yield
+
+    def begin_turn(self, effects: Effects, now_ms: int) -> None:
+        """Begin a turn, whose output goes to `effects`."""
+        self._effects, self._now_ms = effects, now_ms
+        self.spent_bytes = self.answered_bytes = 0
+
+    def _offer_yield(self) -> None:
+        # A snapshot could replace the state under a suspended read.
+        if not self.installing and self.slices.must_yield():
+            self.is_busy = self._effects.again = True
+            self.slices.suspend()
+
+    def take_messages(self) -> list[Publication]:
+        """Remove and return the Pub/Sub messages, except those of a suspended entry, which may yet fail."""
+        messages = self._observed.messages
+        count = self._published if self.running else len(messages)
+        self._observed.messages, self._published = messages[count:], 0
+        return messages[:count]
 
     # ---------------------------------------------------------------- entries
 
@@ -128,33 +164,38 @@ class Executor:
         """Tell whether the state may serve clients: it is not being rolled back and has not diverged."""
         return not (self.broken or self._gate.replaying or self._gate.diverged)
 
-    def apply(self, effects: Effects, now_ms: int) -> None:
+    def apply(self) -> None:
         """Apply the entries in `handed`, until one must wait for `ApplyGate`, a checkpoint or a prefetch."""
-        handed, machine, gate = self.handed, self._machine, self._gate
-        store = machine.store
         if self.broken or self.incidents:  # incidents are logged before any further entry runs
-            effects.again |= not self.broken
-            return
-        gate.follow()
-        while handed and not self.installing and (not self._checkpoints.due or self.freeze(effects)):
+            self._effects.again |= not self.broken
+        elif not self.is_busy:
+            self.slices.run(self._apply_handed)
+
+    def _apply_handed(self) -> None:
+        handed, machine = self.handed, self._machine
+        store = machine.store
+        self._gate.follow()
+        while handed and not self.installing and (not self._checkpoints.due or self.freeze()):
             if self.spent_bytes >= self._apply_bytes_max:
                 # A few bytes of log can write megabytes (rule S5), so yield to the event loop.
-                effects.again = True
+                self._effects.again = True
                 break
             entry = handed[0]
-            if not self._may_run(entry, effects):
+            if not self._may_run(entry):
                 break
             if not store.table.complete and not self.prefetcher.serve_entries(handed, self._is_risky):
                 break
-            published = len(self._observed.messages)
-            self.running = entry.index
+            self._published, self.running = len(self._observed.messages), entry.index
             try:
-                self._apply_entry(entry, effects, now_ms)
+                self._apply_entry(entry)
             except EntryFailed as failure:
-                self._fail(failure.fault, published, effects)
+                self._fail(failure.fault)
                 break
             handed.popleft()
-        self.running = 0
+            if self.is_busy:
+                self._effects.again = True  # the reads that have waited for this entry go next
+                break
+        self.running, self.is_busy = 0, False
         self._checksums.own.trim()
         if store.catching_up:
             self.loading = machine.applied_index < self._loaded_index
@@ -162,7 +203,7 @@ class Executor:
                 store.catch_up(False)
         self._node.applied(machine.applied_index)
 
-    def _may_run(self, entry: Entry, effects: Effects) -> bool:
+    def _may_run(self, entry: Entry) -> bool:
         index, gate = entry.index, self._gate
         if index == self._skip_entry and gate.fault is None and ALL_COMMANDS not in gate.skips.get(index, ()):
             gate.fail(Fault(index, ALL_COMMANDS, "", None))
@@ -171,22 +212,22 @@ class Executor:
         suspect = None if gate.replaying else self.suspects.before(entry)
         if suspect is not None:
             self.incidents.append(suspect)
-            effects.again = True
+            self._effects.again = True
         return suspect is None
 
     def _is_risky(self, index: Index) -> bool:
         return index == self._skip_entry or index in self._gate.announced or self.suspects.has(index)
 
-    def _apply_entry(self, entry: Entry, effects: Effects, now_ms: int) -> None:
+    def _apply_entry(self, entry: Entry) -> None:
         machine, observed, gate, index = self._machine, self._observed, self._gate, entry.index
         skips = gate.skips.get(index, ()) if gate.skips else ()
         if gate.replaying:
             self._apply_again(entry, skips)
         else:
             if entry.kind is _COMMANDS:
-                is_own = self._apply_commands(entry, skips, now_ms)
+                is_own = self._apply_commands(entry, skips)
                 self.spent_bytes += machine.spent
-                self._note_scripts(effects, is_own)
+                self._note_scripts(is_own)
             else:
                 apply_entry(machine, entry, skips)
                 if entry.kind is EntryKind.MEMBERSHIP:
@@ -203,36 +244,30 @@ class Executor:
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
         """Replay an entry after a rollback. Clients have already seen its effects."""
         machine, observed = self._machine, self._observed
-        published, expired = len(observed.messages), observed.expired
-        stopwatch, observed.stopwatch = observed.stopwatch, None
-        try:
-            apply_entry(machine, entry, skips)
-        finally:
-            observed.stopwatch = stopwatch
+        expired = observed.expired
+        observed.stopwatch = None
+        apply_entry(machine, entry, skips)
         observed.expired = expired
         self.spent_bytes += machine.spent if entry.kind is _COMMANDS else 0
-        self._forget_observed(published)
+        self._forget_observed()
         if not self._gate.replaying and entry.index - self._checkpoints.durable_index > REPLAYED_MAX:
             self._checkpoints.wanted = True
 
-    def _forget_observed(self, published: int) -> None:
-        """Discard the latest entry's notifications, Pub/Sub messages and script log lines.
-
-        The first `published` Pub/Sub messages come from earlier entries, and are kept.
-        """
+    def _forget_observed(self) -> None:
+        """Discard the latest entry's notifications, Pub/Sub messages and script log lines."""
         observed = self._observed
         observed.changes, observed.database_replaced, observed.reads = {}, False, []
-        del observed.messages[published:]
+        del observed.messages[self._published :]
         self.spent_bytes += _STEP_BYTES * self._machine.take_steps()
         self._machine.take_lines()
 
-    def _fail(self, fault: Fault, published: int, effects: Effects) -> None:
-        self._forget_observed(published)
-        self._observed.reading = self.broken = effects.again = True
+    def _fail(self, fault: Fault) -> None:
+        self._forget_observed()
+        self._observed.reading = self.broken = self._effects.again = True
         self._gate.fail(fault)
         self.incidents.append(fault)
 
-    def roll_back(self, effects: Effects) -> None:
+    def roll_back(self) -> None:
         """Roll back to the newest checkpoint after an entry raised, once pending checkpoints are written."""
         machine = self._machine
         if machine.store.checkpoints or self.installing:
@@ -241,7 +276,7 @@ class Executor:
         self._node.rewind(machine.applied_index)
         self._reset()
         self._gate.renew()
-        effects.rolled_back = True
+        self._effects.rolled_back = True
 
     def _reset(self) -> None:
         """Reset the executor after the state machine has loaded a checkpoint or a snapshot."""
@@ -250,28 +285,23 @@ class Executor:
         self.prefetcher.reset()
         self._checksums.begin(self._machine.applied_index, self._machine.checksum)
 
-    def _note_scripts(self, effects: Effects, is_own: bool) -> None:
+    def _note_scripts(self, is_own: bool) -> None:
         """Add the steps of recent scripts to this turn's cost, and keep their log lines if `is_own`."""
         steps = self._machine.take_steps()
         if steps:
             self.spent_bytes += _STEP_BYTES * steps
             lines = self._machine.take_lines()
             if lines and is_own:
-                effects.logged = [*effects.logged, *lines]
+                self._effects.logged = [*self._effects.logged, *lines]
 
-    def _apply_commands(self, entry: Entry, skips: tuple[int, ...], now_ms: int) -> bool:
+    def _apply_commands(self, entry: Entry, skips: tuple[int, ...]) -> bool:
         """Apply a COMMANDS entry. If this process proposed it, answer its clients and return True."""
-        payload, index, stopwatch = payload_of(entry), entry.index, self._observed.stopwatch
+        payload, index, stopwatch = payload_of(entry), entry.index, self.stopwatch
         own = self._proposals.find(payload)
         slots, batch = ([], None) if own is None else (own.reads, own.batch)
-        if own is None and stopwatch is not None and not stopwatch.of_all_nodes:
-            self._observed.stopwatch = None
-        try:
-            outcome = self._machine.apply_commands(
-                index, entry.term, entry.time_ms, payload, slots, batch, skips
-            )
-        finally:
-            self._observed.stopwatch = stopwatch
+        is_timed = stopwatch is not None and (own is not None or stopwatch.of_all_nodes)
+        self._observed.stopwatch = stopwatch if is_timed else None
+        outcome = self._machine.apply_commands(index, entry.term, entry.time_ms, payload, slots, batch, skips)
         self._levels.follow_log()
         self._tell_changes(own)
         if self._observed.reads:
@@ -283,11 +313,11 @@ class Executor:
         if own is None:  # the payload has our node id and a current or later boot, but is not ours
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
         # This process is the entry's origin, so it answers the clients, with the replies it just computed.
-        for request, replies in self._proposals.ran(outcome.sequence, outcome.replies, now_ms):
+        for request, replies in self._proposals.ran(outcome.sequence, outcome.replies, self._now_ms):
             request.order.written = index
             request.seen_index = index - 1  # later commands in the entry may change keys that it read
             if request.waits:
-                self.blocked.answer(request, replies, now_ms)
+                self.blocked.answer(request, replies, self._now_ms)
             else:
                 self._requests.finish(request, replies)
         return True
@@ -312,28 +342,38 @@ class Executor:
 
     # ------------------------------------------------------------------ reads
 
-    def answer_reads(self, effects: Effects, now_ms: int) -> None:
+    def answer_reads(self) -> None:
         """Answer the runnable reads in order, stopping at one whose keys are not in memory (rule P6)."""
+        if self.is_usable and not self.is_busy:
+            self.slices.run(self._answer_due)
+
+    def _answer_due(self) -> None:
         due, store = self.due, self._machine.store
-        if not self.is_usable:
-            return
-        if (stopwatch := self._observed.stopwatch) is not None:
+        stopwatch = self._observed.stopwatch = self.stopwatch
+        if stopwatch is not None:
             stopwatch.begin()
         while due:
             if self.answered_bytes >= self._apply_bytes_max:
-                effects.again = True  # end the turn, so that output buffer limits see these replies
+                self._effects.again = True  # end the turn, so that output buffer limits see these replies
                 return
             if not store.table.complete and not self.prefetcher.serve_reads(due):
                 return
             self.prefetcher.read_answered()
             request = due.popleft()
             if request.replies is None:
-                self._run(request, now_ms)
+                self._reading = request
+                self._run(request)
+                was_long, self.is_busy, self._reading = self.is_busy, False, None
                 if request.scripts:
-                    self._note_scripts(effects, True)
-                if due and (request.costly or self.spent_bytes >= self._apply_bytes_max):
-                    effects.again = True  # yield to other clients between expensive reads
+                    self._note_scripts(True)
+                if due and (was_long or request.costly or self.spent_bytes >= self._apply_bytes_max):
+                    self._effects.again = True  # yield to other clients between expensive reads
                     return
+
+    def unanswered_reads(self) -> list[Request]:
+        """Return the suspended read and the runnable ones, if they have no answer yet."""
+        reads = [*self.due] if self._reading is None else [self._reading, *self.due]
+        return [request for request in reads if request.replies is None]
 
     def overdue_reads(self, now_ms: int) -> list[Request]:
         """Remove and return the runnable reads whose deadline is at or before `now_ms`.
@@ -346,23 +386,26 @@ class Executor:
         self.prefetcher.forget_reads()
         return [request for request in waiting if request.deadline_ms <= now_ms]
 
-    def _run(self, request: Request, now_ms: int) -> None:
+    def _run(self, request: Request) -> None:
         machine = self._machine
         machine.tell_time(request.clock_ms)
         request.seen_index = machine.applied_index
         if request.transaction:
             reply = machine.read_transaction(request.commands)
             self.answered_bytes += reply_bytes(reply)
-            self._requests.finish(request, [reply])
+            if request.replies is None:
+                self._requests.finish(request, [reply])
             return
         replies = self._read_all(request.commands)
         if self._observed.reads:
             request.seen_keys = [key for _, key in self._observed.reads]
             self._observed.reads = []
+        if request.replies is not None:
+            return  # refused while it was suspended, because the node stops or was removed
         if replies[-1] is NOT_KEPT and machine.level >= TYPES and self._own_entries.idle:
             self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.events | FOLLOWED)])
         if request.waits:
-            self.blocked.answer(request, replies, now_ms)
+            self.blocked.answer(request, replies, self._now_ms)
         else:
             self._requests.finish(request, replies)
 
@@ -373,10 +416,9 @@ class Executor:
         size = 0
         for command in commands:
             reply = machine.read(command) if size <= _READS_BYTES_MAX else TOO_MUCH
-            if type(reply) is bytes:
-                size += len(reply)
-            elif reply is not None:
-                size += reply_bytes(reply)
+            added = len(reply) if type(reply) is bytes else 0 if reply is None else reply_bytes(reply)
+            size += added
+            machine.meter.add_command(added)
             replies.append(reply)
             if stopwatch is not None:
                 before, stopwatch.last = stopwatch.last, stopwatch.clock()
@@ -387,11 +429,11 @@ class Executor:
 
     # ---------------------------------------------------------- checkpoints and snapshots
 
-    def freeze(self, effects: Effects) -> bool:
+    def freeze(self) -> bool:
         """Make a checkpoint of the applied state. Return False if that is not possible now."""
-        checkpoint = None if self.installing or self.broken else self._checkpoints.freeze()
+        checkpoint = None if self.installing or self.broken or self.is_busy else self._checkpoints.freeze()
         if checkpoint is not None:
-            effects.checkpoints.append(checkpoint)
+            self._effects.checkpoints.append(checkpoint)
         return checkpoint is not None
 
     @property
@@ -402,9 +444,11 @@ class Executor:
     def begin_install(self, index: Index) -> bool:
         """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.
 
-        Returns False if this node has already applied that far, is the leader, or is writing checkpoints.
+        Returns False if this node has already applied that far, is the leader, or is using its state for a
+        checkpoint or a suspended command.
         """
-        if self.installing or self._machine.store.checkpoints or not self._node.begin_restore(index):
+        is_in_use = self.installing or self.is_busy or self._machine.store.checkpoints
+        if is_in_use or not self._node.begin_restore(index):
             return False
         self.installing = True
         return True
@@ -414,7 +458,6 @@ class Executor:
 
         `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
         False, ignoring the snapshot, if this node has applied that far in the meantime.
-
         """
         state, node, proposals = metadata, self._node, self._proposals
         self.installing = False

@@ -237,8 +237,8 @@ class Proposals:
             # Use one message: payloads run only in sequence, and separate messages could be reordered.
             node.propose_again([payload.data for payload in self._window], node.term)
 
-    def tick(self, now_ms: int) -> tuple[list[Request], list[Request]]:
-        """Resend payloads that made no progress, and return the requests whose deadline has passed.
+    def tick(self, now_ms: int, late_ms: int) -> tuple[list[Request], list[Request]]:
+        """Resend payloads that made no progress, and return the requests whose deadline is up to `late_ms`.
 
         The first list holds requests in flight, whose outcome is unknown. The second holds those that were
         certainly not applied.
@@ -250,10 +250,10 @@ class Proposals:
         self._queued_commands -= sum(len(request.commands) for request in answered)
         in_flight: list[Request] = []
         for payload in self._window:
-            in_flight += _overdue(payload.requests, now_ms)
-            if now_ms < payload.requests[-1].deadline_ms < FOREVER:
+            in_flight += _overdue(payload.requests, late_ms)
+            if late_ms < payload.requests[-1].deadline_ms < FOREVER:
                 break
-        return in_flight, _overdue(self._queue, now_ms)
+        return in_flight, _overdue(self._queue, late_ms)
 
     def everything(self) -> tuple[list[Request], list[Request]]:
         """Return the unanswered requests as (in flight, queued), for a node that stops or is removed."""

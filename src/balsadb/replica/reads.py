@@ -158,8 +158,8 @@ class Reads:
             requests += [request for request in batch.requests if request.replies is None]
         return requests
 
-    def tick(self, now_ms: int) -> Iterator[Request]:
-        """Abandon unanswered ReadIndex requests, and yield the reads whose deadline has passed."""
+    def tick(self, now_ms: int, late_ms: int) -> Iterator[Request]:
+        """Abandon unanswered ReadIndex requests, and yield the reads whose deadline is up to `late_ms`."""
         lost = [
             context
             for context, batch in self._asked.items()
@@ -170,7 +170,7 @@ class Reads:
         # Drop timed-out reads: without a leader, which may last for days, nothing else shrinks the queue.
         self._waiting = [request for request in self._waiting if request.replies is None]
         for request in self.everything():
-            if request.deadline_ms <= now_ms:
+            if request.deadline_ms <= late_ms:
                 yield request
 
     def everything(self) -> Iterator[Request]:

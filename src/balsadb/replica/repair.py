@@ -115,6 +115,14 @@ class Repair:
         self._leader, self._level = node.leader, self._machine.level
         self.due = gate.changed = False
 
+    def report(self, effects: Effects) -> None:
+        """Send an `ApplyReport` if one is due, in place of `review` while a command is suspended.
+
+        A review could give up this process's permission to apply an entry that it is about to finish.
+        """
+        if self.reports.due:
+            effects.messages += self.reports.send(self.donor)
+
     # ---------------------------------------------------------------- this node's state
 
     def _compare(self, effects: Effects, now_ms: int) -> None:

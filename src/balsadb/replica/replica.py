@@ -95,6 +95,9 @@ class Replica:
         self._queued_bytes_max = options.queued_bytes_max
         self.now_ms = 0
         """Monotonic time of the current turn."""
+        self._busy_ms = 0
+        """Total time spent with a suspended command. It does not count towards the deadlines of requests."""
+        self._ticked_ms = 0
         self.wall_ms = 0
         """Wall clock of the current turn. Log time does not follow its jumps (rule S6)."""
         self.membership = Membership(node.id, node.settled_configuration, store_id, client_address)
@@ -137,6 +140,7 @@ class Replica:
             self.gate,
             checksums,
         )
+        self.slices = self._executor.slices
         self._observed = machine.observed
         self._observed.awaited = self._waiters.by_name
         self._listened = False
@@ -183,6 +187,11 @@ class Replica:
         return self._executor.broken
 
     @property
+    def is_busy(self) -> bool:
+        """Tell whether a long entry or read has begun and not finished. The state must be left alone then."""
+        return self._executor.is_busy
+
+    @property
     def running(self) -> Index:
         """Index of the entry being applied, for an observer on another thread; 0 for none."""
         return self._executor.running
@@ -191,7 +200,9 @@ class Replica:
     def idle(self) -> bool:
         """Tell whether no request waits for an answer."""
         idle = self._proposals.idle and self._reads.idle and self._changes.idle
-        return self.removed or (idle and not self._executor.due and not self._long.waiting)
+        return self.removed or (
+            idle and not self._executor.due and not self._long.waiting and not self.is_busy
+        )
 
     @property
     def has_work(self) -> bool:
@@ -199,6 +210,7 @@ class Replica:
         node, executor = self.node, self._executor
         return bool(
             self.requests.finished
+            or executor.is_busy
             or executor.handed
             or executor.due
             or self.repair.has_work
@@ -245,7 +257,7 @@ class Replica:
         """
         order, requests = request.order, self.requests
         self.now_ms = max(self.now_ms, now_ms)
-        request.deadline_ms = self.now_ms + self._timeout_ms
+        request.deadline_ms = self.now_ms - self._busy_ms + self._timeout_ms
         # Rule B1: a request over the memory limit is refused before it is queued, so it never runs.
         refused = requests.held_bytes > 0 and requests.held_bytes + request.size > self._queued_bytes_max
         requests.held_bytes += request.size
@@ -268,7 +280,7 @@ class Replica:
             requests.refuse(request, self.repair.refusal)
         elif self._executor.loading:
             requests.refuse(request, LOADING)
-        elif request.deadline_ms <= self.now_ms:
+        elif request.deadline_ms <= self.now_ms - self._busy_ms:
             requests.refuse(request, NOT_APPLIED)  # it timed out in its connection's backlog
         elif request.kind is _WRITE:
             if self.machine.level < NEWEST and self._levels.is_early(request):
@@ -306,7 +318,7 @@ class Replica:
 
     def time_commands(self, stopwatch: Stopwatch | None) -> None:
         """Set the stopwatch that times the commands run on this node; None turns timing off."""
-        self._observed.stopwatch = stopwatch
+        self._executor.stopwatch = stopwatch
 
     def listen(self, wanted: bool) -> None:
         """Record whether this node has Pub/Sub subscribers."""
@@ -403,7 +415,8 @@ class Replica:
     def begin_install(self, index: Index) -> bool:
         """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.
 
-        Returns False if this node has already applied that far, is the leader, or is writing checkpoints.
+        Returns False if this node has already applied that far, is the leader, or is using its state for a
+        checkpoint or a suspended command.
         """
         return self._executor.begin_install(index)
 
@@ -412,7 +425,6 @@ class Replica:
 
         `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
         False, ignoring the snapshot, if this node has applied that far in the meantime.
-
         """
         return self._executor.install(base, metadata, sessions)
 
@@ -433,7 +445,11 @@ class Replica:
         """Advance one tick: run Raft's timers, time out requests, and propose internal entries."""
         self.now_ms, self.wall_ms = now_ms, wall_ms
         node, requests = self.node, self.requests
-        is_usable = self._executor.is_usable
+        is_busy = self._executor.is_busy
+        is_usable = self._executor.is_usable and not is_busy
+        if is_busy:
+            self._busy_ms += now_ms - self._ticked_ms
+        self._ticked_ms, late_ms = now_ms, now_ms - self._busy_ms
         if is_usable and node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
             # Checkpoint the new clock offset: after a restart, a leader needs it before the log is replayed.
@@ -445,24 +461,24 @@ class Replica:
         self._applying.waits = False
         if node.removed and not self.removed:
             self._refuse_all()
-        in_flight, waiting = self._proposals.tick(now_ms)
+        in_flight, waiting = self._proposals.tick(now_ms, late_ms)
         for request in in_flight:
             requests.refuse(request, UNKNOWN)
         for request in waiting:
             requests.refuse(request, NOT_APPLIED if request.sent or node.leader else NO_LEADER)
-        for request in list(self._reads.tick(now_ms)):
+        for request in list(self._reads.tick(now_ms, late_ms)):
             requests.refuse(request, NOT_CONFIRMED if node.leader else NO_LEADER)
-        for request in self._long.overdue(now_ms):
+        for request in self._long.overdue(late_ms):
             requests.refuse(request, NOT_APPLIED if node.leader else NO_LEADER)
-        for request, refusal in self._levels.overdue(now_ms):
+        for request, refusal in self._levels.overdue(late_ms):
             requests.refuse(request, refusal)
-        self._executor.blocked.end_waits(now_ms, now_ms + self._timeout_ms)
+        self._executor.blocked.end_waits(now_ms, late_ms + self._timeout_ms)
         self.repair.tick()
         if is_usable:
             self._own_entries.tick()
-        else:
+        elif not is_busy:
             told = self.repair.refusal
-            for request in self._executor.overdue_reads(now_ms if told is None else FOREVER):
+            for request in self._executor.overdue_reads(late_ms if told is None else FOREVER):
                 requests.refuse(request, told or NOT_CONFIRMED)
         if self._disk.slow(now_ms) and node.role is Role.LEADER:
             self._leave_slow_disk()
@@ -477,7 +493,7 @@ class Replica:
         in_flight, waiting = self._proposals.everything()
         for request in in_flight:
             requests.refuse(request, UNKNOWN)
-        due = [request for request in executor.due if request.replies is None]
+        due = executor.unanswered_reads()
         waiting += [*self._long.everything(), *self._levels.everything()]
         for request in [*waiting, *self._reads.everything(), *due, *self._waiters.everything()]:
             requests.refuse(request, refusal)
@@ -500,7 +516,7 @@ class Replica:
         in_flight, waiting = self._proposals.everything()
         for request in in_flight:
             requests.refuse(request, UNKNOWN)
-        due = [request for request in self._executor.due if request.replies is None]
+        due = self._executor.unanswered_reads()
         waiting += [*self._long.everything(), *self._levels.everything()]
         for request in [*waiting, *self._reads.everything(), *due]:
             requests.refuse(request, NOT_APPLIED)
@@ -524,28 +540,32 @@ class Replica:
         node, reads, machine = self.node, self._reads, self.machine
         requests, executor = self.requests, self._executor
         node.tell_time(wall_ms, now_ms)
-        executor.spent_bytes = executor.answered_bytes = 0
         effects = Effects(requests.finished)
+        executor.begin_turn(effects, now_ms)
         acknowledges, applied_index = disk_idle and self._applying.waits, machine.applied_index
+        if executor.is_busy:
+            self._resume()
         for _ in range(READY_ROUNDS_MAX):
             self._recover(effects)
             self._pass_requests(disk_idle)
             before = machine.applied_index
             if executor.handed:
                 if not self._applying.waits:
-                    executor.apply(effects, now_ms)
+                    executor.apply()
             elif self._checkpoints.urgent:
-                executor.freeze(effects)
+                executor.freeze()
             if machine.applied_index > before:  # the new entries may have made confirmed reads runnable
                 executor.due.extend(reads.runnable(machine.applied_index))
             if executor.due:
-                executor.answer_reads(effects, now_ms)
+                executor.answer_reads()
             take_committed = not (executor.handed or executor.installing or node.stateless)
             if not node.has_ready(disk_idle, take_committed):
                 # A payload may just have been applied. Loop again to propose the commands that queued behind
                 # it, since no other event may trigger a turn for them.
                 may_leave = self._proposals.waiting and machine.applied_index > before
-                if not (requests.ready_backlogs or may_leave or self.repair.has_work):
+                if not (
+                    requests.ready_backlogs or may_leave or (self.repair.has_work and not executor.is_busy)
+                ):
                     break
                 continue
             ready = node.ready(disk_idle, take_committed)
@@ -559,10 +579,10 @@ class Replica:
                     self._applying.handed(effects.write is not None and self._may_apply_later)
                     executor.due.extend(reads.runnable(machine.applied_index))
                     break
-                executor.apply(effects, now_ms)
+                executor.apply()
             executor.due.extend(reads.runnable(machine.applied_index))
             if executor.due:
-                executor.answer_reads(effects, now_ms)
+                executor.answer_reads()
         else:
             effects.again = True
         if acknowledges:
@@ -571,6 +591,14 @@ class Replica:
             self._applying.applied(executor.spent_bytes)
         self._complete(effects)
         return effects
+
+    def _resume(self) -> None:
+        """Continue the suspended entry or read. Reads go next after a long entry, so they can't starve."""
+        executor, was_entry = self._executor, self._executor.running > 0
+        self.slices.resume()
+        if was_entry and not executor.is_busy:
+            executor.due.extend(self._reads.runnable(self.machine.applied_index))
+            executor.answer_reads()
 
     @property
     def _may_apply_later(self) -> bool:
@@ -581,9 +609,11 @@ class Replica:
         """Handle failed entries and diverged states, here or on other nodes (rules S9, S10)."""
         executor, repair = self._executor, self.repair
         if executor.broken:
-            executor.roll_back(effects)
+            executor.roll_back()
         self.gate.follow()
-        if repair.has_work:
+        if executor.is_busy:
+            repair.report(effects)
+        elif repair.has_work:
             repair.review(effects, self.now_ms)
             executor.suspects.clear_up_to(repair.applied_elsewhere)
 
@@ -592,7 +622,7 @@ class Replica:
         now_ms, requests, proposals = self.now_ms, self.requests, self._proposals
         self._move_backlogs()
         if not self._changes.idle:
-            for request, reply in self._changes.poll(now_ms, self.configuration):
+            for request, reply in self._changes.poll(now_ms - self._busy_ms, self.configuration):
                 requests.finish(request, [reply])
         if len(self.durability):
             for request, reply in self.durability.poll(now_ms):
@@ -614,7 +644,7 @@ class Replica:
         for follower, least in ready.snapshots:
             self.repair.send_snapshot(follower, least, effects)
         for response in ready.answers:
-            outcome = self._changes.answered(response, self.now_ms)
+            outcome = self._changes.answered(response, self.now_ms - self._busy_ms)
             if outcome is not None:
                 self.requests.finish(outcome[0], [outcome[1]])
         if ready.dropped_reads:
@@ -633,7 +663,7 @@ class Replica:
             effects.incidents += [*executor.incidents, *self._observed.failed_reads]
             executor.incidents, self._observed.failed_reads = [], []
         if self._observed.messages:
-            effects.published, self._observed.messages = self._observed.messages, []
+            effects.published = executor.take_messages()
         waits = self._proposals.wait, self._reads.wait
         effects.soon = Wait.BRIEFLY in waits
         effects.again |= Wait.LOOK in waits
@@ -644,7 +674,8 @@ class Replica:
 
     def prefetched(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
         """Accept the results of `prefetch`."""
-        self._executor.prefetcher.take(prefetch, records)
+        # The cache must not change under a suspended command, so the keys are read again when needed.
+        self._executor.prefetcher.take(prefetch, () if self.is_busy else records)
 
     # ------------------------------------------------------------------------- checkpoints
 

@@ -15,7 +15,8 @@ nested arrays as arguments. The checks needed to make it strict cost more time t
 
 The limits ensure that a client can make the server buffer at most `command_bytes_max` plus one read, and that
 each byte is examined a bounded number of times, however the stream is split (bad inputs 4, 8, 15 in
-docs/bad-inputs.md).
+docs/bad-inputs.md). A command beyond them is read to its end and discarded, so that its client, which is
+still sending, can read the error.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from balsadb.resp.header import CRLF_BYTES, parse_number
 from balsadb.resp.inline import split_arguments
 from balsadb.util.pieces import Pieces
 
-ARGUMENTS_MAX: Final = 65_536
+ARGUMENTS_MAX: Final = 262_144
 """Maximum number of arguments of one command. Redis allows 2^31."""
 BULK_BYTES_MAX: Final = 8 * 1024 * 1024
 """Maximum size of one argument, and so of a value. It is low because each value is copied into the log, the
@@ -36,6 +37,14 @@ COMMAND_BYTES_MAX: Final = 16 * 1024 * 1024
 """Maximum total size of the arguments of one command."""
 LINE_BYTES_MAX: Final = 64 * 1024
 """Maximum length of a header line or an inline command, without its line ending, as in Redis."""
+
+TOO_MANY_ARGUMENTS: Final = b"(too many arguments)"
+ARGUMENT_TOO_LONG: Final = b"(argument too long)"
+COMMAND_TOO_LONG: Final = b"(command too long)"
+"""A discarded command is returned as one of these three names, without arguments."""
+_DISCARDED_ARGUMENTS_MAX: Final = 2**24
+_DISCARDED_BULK_BYTES_MAX: Final = 512 * 1024 * 1024
+"""Larger counts and lengths are protocol errors."""
 
 _EMPTY_LINES: Final = re.compile(rb"(?:[ \t\r\n]{0,1000}\n|\*(?:0|-[1-9]\d{0,17})\r\n)+")
 """Blank lines and empty arrays, which are ignored.
@@ -68,6 +77,8 @@ class CommandParser:
         "_begun",
         "_bulk_bytes_max",
         "_command_bytes_max",
+        "_discarding",
+        "_discards",
         "_held",
         "_size",
         "at_boundary",
@@ -81,7 +92,12 @@ class CommandParser:
         arguments_max: int = ARGUMENTS_MAX,
         bulk_bytes_max: int = BULK_BYTES_MAX,
         command_bytes_max: int = COMMAND_BYTES_MAX,
+        discards: bool = False,
     ) -> None:
+        """With `discards`, a command beyond the limits is skipped; otherwise it is a protocol error."""
+        self._discards = discards
+        self._discarding = False
+        """True while the rest of the unfinished command is skipped."""
         self._arguments_max = arguments_max
         self._bulk_bytes_max = bulk_bytes_max
         self._command_bytes_max = command_bytes_max
@@ -126,6 +142,8 @@ class CommandParser:
         parts = [b"*%d\r\n" % count, *[b"$%d\r\n%b\r\n" % (len(word), word) for word in self._argv]]
         if self.bulk_left:
             begun = b"" if self._begun is None else self._begun.joined()
+            if self._discarding and self.bulk_left < CRLF_BYTES:
+                begun = b"\r"
             parts += [b"$%d\r\n" % (len(begun) + self.bulk_left - CRLF_BYTES), begun]
         return b"".join(parts) + self._held
 
@@ -134,7 +152,7 @@ class CommandParser:
         commands: list[list[bytes]] = []
         position, end = 0, len(data)
         while position < end and self.error is None:
-            if self.at_boundary or not (self.bulk_left or self._held):
+            if self.at_boundary or not (self.bulk_left or self._held or self._discarding):
                 position = self._take_whole(data, position, commands)
             if position < end:
                 position = self._take_next(data, position, commands)
@@ -246,29 +264,36 @@ class CommandParser:
 
     def _begin_command(self, line: bytes) -> None:
         count = parse_number(line[1:])
-        if count is None or count > self._arguments_max:
+        if count is None or count > (_DISCARDED_ARGUMENTS_MAX if self._discards else self._arguments_max):
             self._fail(b"invalid multibulk length")
         elif count > 0:
             self._arguments_left = count
+            if count > self._arguments_max:
+                self._discard(TOO_MANY_ARGUMENTS)
+
+    def _discard(self, name: bytes) -> None:
+        self._argv, self._size, self._discarding = [name], 0, True
 
     def _maybe_finish(self, commands: list[list[bytes]]) -> None:
         if not self._arguments_left and not self.bulk_left:
             commands.append(self._argv)
-            self._argv = []
-            self._size = 0
+            self._argv, self._size, self._discarding = [], 0, False
 
     def _begin_argument(self, line: bytes) -> None:
         if not line or line[0] != _DOLLAR:
             self._fail(b"expected '$', got '%b'" % _printable(line))
             return
         length = parse_number(line[1:])
-        if length is None or not 0 <= length <= self._bulk_bytes_max:
+        if length is None or not 0 <= length <= _DISCARDED_BULK_BYTES_MAX:
             self._fail(b"invalid bulk length")
             return
-        self._size += length
-        if self._size > self._command_bytes_max:
-            self._fail(b"invalid bulk length")
-            return
+        if not self._discarding:
+            self._size += length
+            if length > self._bulk_bytes_max or self._size > self._command_bytes_max:
+                if not self._discards:
+                    self._fail(b"invalid bulk length")
+                    return
+                self._discard(ARGUMENT_TOO_LONG if length > self._bulk_bytes_max else COMMAND_TOO_LONG)
         self._arguments_left -= 1
         self.bulk_left = length + CRLF_BYTES
 
@@ -277,6 +302,9 @@ class CommandParser:
         left = self.bulk_left
         stop = position + left
         begun = self._begun
+        if self._discarding:
+            self.bulk_left = max(0, stop - len(data))
+            return min(stop, len(data))
         if stop > len(data):
             if begun is None:
                 begun = self._begun = Pieces()

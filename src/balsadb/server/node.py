@@ -58,6 +58,8 @@ HTTP_CONNECTIONS_MAX = 32
 """Limit on concurrent HTTP connections; beyond it the oldest one is closed."""
 MEMBERS_EXPECTED = 8
 """Minimum number of peers for which file descriptors are reserved, since a cluster may grow."""
+BUSY_READY_MS = 60_000
+"""A node that runs one long command stays ready until its state is this stale."""
 DRAIN_SECONDS_MAX = 2.0
 """How long a stopping node waits for requests in flight."""
 
@@ -471,6 +473,11 @@ class Node:
         return self._registry
 
     @property
+    def level(self) -> int:
+        """The cluster's feature level."""
+        return self.replica.machine.level
+
+    @property
     def events(self) -> int:
         """The classes of keyspace notifications that are enabled."""
         return self.replica.machine.events
@@ -519,7 +526,9 @@ class Node:
         if not self.replica.node.leader:
             return "no leader is known"
         stale_ms = self.replica.stale_ms(self._clock.monotonic_ms())
-        if stale_ms is None or stale_ms > self.replica.options.stale_read_ms:
+        # All nodes run a long write at the same time, and must not all be taken out of service for it.
+        stale_ms_max = BUSY_READY_MS if self.replica.is_busy else self.replica.options.stale_read_ms
+        if stale_ms is None or stale_ms > stale_ms_max:
             return "this node is behind the others and catches up"
         return None
 

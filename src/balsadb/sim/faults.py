@@ -67,6 +67,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Probability that a command of `workloads.prober` raises: on all servers, on some, or intermittently."""
     drifts: float = 0.0
     """Probability that a command of `workloads.prober` has a different result on one server."""
+    slow_commands: float = 0.0
+    """Probability that a step of a command takes so long that the command is suspended."""
     election_ticks: int = 50
     """Raft's election timeout in ticks. A short one causes many elections."""
     padding_bytes: int = 0
@@ -113,6 +115,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     any_command = aside.random() < 0.3
     raises = aside.choice((0.01, 0.1)) if aside.random() < 0.25 else 0.0
     drifts = aside.choice((0.005, 0.03)) if aside.random() < 0.15 else 0.0
+    slow_commands = aside.choice((0.0005, 0.003, 0.02)) if aside.random() < 0.5 else 0.0
     slow = rng.random() < 0.3
     return FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
@@ -152,4 +155,5 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         any_command=any_command,
         raises=raises,
         drifts=drifts,
+        slow_commands=slow_commands,
     )

@@ -44,6 +44,7 @@ from balsadb.sim.env.log_disk import SimulatedLogDisk
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.env.network import Network
 from balsadb.sim.env.scheduler import Scheduler
+from balsadb.sim.env.slow_commands import SlowCommands
 from balsadb.sim.env.snapshots import Received, SimulatedIncoming, SimulatedOutgoing
 from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.sim.failures import SafetyViolation
@@ -283,6 +284,10 @@ class Server:
         self._loop = self._new_loop()
         loop = self._loop.for_asyncio
         driver = self._driver = Driver(replica, self._wal, self, loop, self._make_log_disk)
+        if self._world.plan.slow_commands:
+            SlowCommands(replica, self._loop, self._rng, self._slow_chance)
+        else:
+            replica.machine.meter.on_interval = None
         # SimulatedStore has all methods of StateStore that the checkpoint writer uses.
         store = cast(StateStore, self._store)
         checkpoints = self._checkpoints = CheckpointWriter(
@@ -308,6 +313,9 @@ class Server:
         driver.on_rolled_back = checkpoints.begin_anew
         driver.on_turn_end = self._look
         driver.start()
+
+    def _slow_chance(self) -> float:
+        return 0.0 if self._world.healthy else self._world.plan.slow_commands
 
     def _new_loop(self) -> ProcessLoop:
         return ProcessLoop(self._world.scheduler, self._rng, self._stopped)
@@ -368,6 +376,7 @@ class Server:
     def end(self, *, power_loss: bool) -> None:
         """Kill the process. With `power_loss`, unsynced writes may be lost as well."""
         self.paused = False
+        self.abandon_command()
         was_up, self.replica = self.replica is not None, None
         self._world.connections.ended(self._loop, silently=power_loss)
         self._interrupt(self._loop.kill())
@@ -380,6 +389,11 @@ class Server:
             self.state.power_loss()
             self._received.power_loss(self._rng)
         self._world.ended(self, was_up=was_up)
+
+    def abandon_command(self) -> None:
+        """Unwind the suspended command, if there is one, because the process or the run has ended."""
+        if self.replica is not None:
+            self.replica.slices.abandon()
 
     def _interrupt(self, jobs: list[Callable[[], object]]) -> None:
         """Run the pending jobs of a killed process's threads, each up to a random file operation."""

@@ -180,9 +180,13 @@ class World:
         if self.plan.padding_bytes:
             self._pad()
         self.nemesis.begin()
-        self.scheduler.run(SAFETY_US)
-        self.settle()
-        self.judge()
+        try:
+            self.scheduler.run(SAFETY_US)
+            self.settle()
+            self.judge()
+        finally:
+            for server in self.servers.values():
+                server.abandon_command()
 
     def _pad(self) -> None:
         """Keep writing large filler values to random servers, and ignore the replies."""
@@ -395,7 +399,7 @@ class World:
         if server.replica is not None:
             machine = server.replica.machine
             assert isinstance(machine, WatchedMachine)
-            if machine.has_drifted or server.replica.is_broken:
+            if machine.has_drifted or server.replica.is_broken or server.replica.is_busy:
                 return
             if server.joins is not None and not machine.configuration:
                 # A joining server's state is not comparable until it has applied the log's first

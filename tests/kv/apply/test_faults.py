@@ -22,7 +22,7 @@ def broken(space, argv):
 
 @pytest.fixture(autouse=True)
 def bug(monkeypatch):
-    for table in (execution.LOGGED, execution.INSIDE, execution._TRANSACTED):
+    for table in (execution.LOGGED, execution.INSIDE, execution._TRANSACTED, execution._WITH_SCANS):
         monkeypatch.setitem(table, b"GETDEL", (broken, 2, 2))
     monkeypatch.setitem(execution.READS, b"STRLEN", (lambda space, argv: {}[argv[1]], 2, 2))
 

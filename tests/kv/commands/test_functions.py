@@ -151,7 +151,7 @@ def test_a_script_pays_for_what_its_commands_look_at(fed):
     for cheap in "'LINDEX', 'l', 5000", "'STRLEN', 's'", "'GETBIT', 's', 9":
         assert fed.do([b"EVAL", (loop % cheap).encode(), b"0"]) == b"done"
     for dear in "'LPOS', 'l', 'x'", "'BITCOUNT', 's'", "'SORT', 'l', 'LIMIT', 0, 1":
-        assert "more than 1000000 elements" in fed.do([b"EVAL", (loop % dear).encode(), b"0"])
+        assert "more than 5000000 elements" in fed.do([b"EVAL", (loop % dear).encode(), b"0"])
 
 
 def test_a_dump_is_restored(fed):
@@ -230,7 +230,7 @@ def test_a_script_that_comes_again_is_not_read_again():
 
 @pytest.mark.slow
 def test_all_scripts_of_a_transaction_have_a_limit_together(fed):
-    work = b"local s = ('x'):rep(55e6) return 1"  # as many steps as three million additions
+    work = b"for i = 1, 5 do local s = ('x'):rep(55e6) end return 1"  # 17 million steps
     replies = fed.batch([EXEC, b"6"], *[[b"EVAL", work, b"0"]] * 6)[0]
     assert replies[:4] == [1] * 4
     assert all("script ended because it took more than" in reply for reply in replies[4:])

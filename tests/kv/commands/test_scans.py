@@ -103,8 +103,6 @@ def test_what_depends_on_a_node_never_runs_from_the_log(timed, command):
     """Rule S4."""
     assert timed.do(command) == "-ERR command belongs to one node and can't go through the log"
     assert timed.do(command.lower().title()).startswith("-ERR command belongs to one node")
-    assert timed.batch("EXEC 1", command) == [["-ERR Command not allowed inside a transaction"]]
-    assert timed.machine.read_transaction([command.encode().split()])[0].text.startswith(b"ERR Command not")
 
 
 @pytest.mark.slow
@@ -190,23 +188,28 @@ def test_two_positions_never_share_a_cursor(monkeypatch):
     assert {table.cursor(position) for position in positions} == set(given_out)
 
 
-def test_the_table_of_cursors_is_bounded_and_keeps_those_in_use(monkeypatch):
+def test_the_table_of_cursors_is_bounded_and_a_long_scan_evicts_no_other(monkeypatch):
     monkeypatch.setattr(scan_cursors, "CURSORS_MAX", 4)
+    monkeypatch.setattr(scan_cursors, "SPENT_MAX", 2)
     table = Cursors()
-    first = table.cursor(b"first position")
+    paused = table.cursor(b"position 0")
+    for number in range(20):  # this scan passes the position of the paused one
+        assert table.resume(table.cursor(b"position %d" % number)) == b"position %d" % number
+    assert table.resume(paused) == b"position 0"
     for number in range(20):
-        assert table.position(first) == b"first position"
-        table.cursor(b"position %d" % number)
-    assert len(table._positions) == 4
+        table.cursor(b"abandoned %d" % number)
+    assert len(table._positions) == 4 + 2
 
 
 def test_keys_answers_all_or_refuses(timed, monkeypatch):
-    monkeypatch.setattr(key_scans, "KEYS_MAX", 50)
+    monkeypatch.setattr(key_scans, "FOUND_MAX", 50)
     keys = fill(timed, 50)
     assert timed.read("KEYS *") == keys
     assert timed.read("KEYS key:0000?") == keys[:10]
     fill(timed, 50, "other:%d")
-    assert timed.read("KEYS *").startswith("-ERR KEYS would have to look at more than")
+    assert timed.read("KEYS *").startswith("-ERR KEYS would return more than")
+    monkeypatch.setattr(key_scans, "VISITED_MAX", 50)
+    assert timed.read("KEYS *x").startswith("-ERR KEYS would have to look at more than 50")
     assert timed.read("KEYS key:*") == keys
     assert timed.read("KEYS key:00001") == [b"key:00001"]
 
@@ -261,5 +264,5 @@ def test_keys_are_prefetched_from_the_database_that_is_scanned(timed):
     asked = [RUN_AS, b"default", b"0", b"3"]
     prefix = key_prefix(space.databases.generations[3])
     assert key_scans.place([*asked, b"SCAN", b"0"], space) == (prefix, key_scans.SCAN_KEYS_MAX)
-    assert key_scans.place([*asked, b"KEYS", b"a*"], space) == (prefix + b"a", key_scans.KEYS_MAX)
-    assert key_scans.place([b"KEYS", b"a*"], space) == (b"a", key_scans.KEYS_MAX)
+    assert key_scans.place([*asked, b"KEYS", b"a*"], space) == (prefix + b"a", key_scans.PREFETCHED_KEYS)
+    assert key_scans.place([b"KEYS", b"a*"], space) == (b"a", key_scans.PREFETCHED_KEYS)

@@ -73,5 +73,5 @@ def test_a_loop_of_commands_with_a_small_reply_and_much_work_ends(meter, command
     source = b"while true do pcall(redis.pcall, unpack(ARGV)) end"
     [reply] = meter.run([b"EVAL", source, b"0", *command.encode().split()])
     assert reply.text.startswith(
-        b"ERR script ended because its commands looked at more than 1000000 elements"
+        b"ERR script ended because its commands looked at more than 5000000 elements"
     )

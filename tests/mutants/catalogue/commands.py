@@ -40,7 +40,7 @@ COMMANDS = (
         "a script nests deeper than Python allows",
         "S4",
         100,
-        ("lua.execution:Program.run", "limit + FRAMES_MAX", "limit"),
+        ("lua.execution:Program.run", "_get_recursion_limit() + FRAMES_MAX", "_get_recursion_limit()"),
     ),
 )
 if (3, 12) <= sys.version_info < (3, 12, 2):  # these bound recursion through C tightly

@@ -20,7 +20,7 @@ MACHINE = (
         "S8",
         "kv/apply/test_machine.py::TestDigest",
         (
-            "kv.apply.machine:StateMachine.digest",
+            "kv.apply.machine:StateMachine._digest",
             "sorted((node, origin.boot, origin.last) for node, origin in self.origins.items()),",
             "",
         ),

@@ -41,6 +41,12 @@ PRESSURE = (
         ),
     ),
     scripted(
+        "a read runs while an entry is suspended",
+        "B4",
+        "replica/test_time_slices.py",
+        ("replica.executor:Executor.answer_reads", "self.is_usable and not self.is_busy", "self.is_usable"),
+    ),
+    scripted(
         "durable entries never leave the cache",
         "B2",
         "raft/test_log.py::test_the_cache_keeps_what_is_not_durable_whatever_its_size",

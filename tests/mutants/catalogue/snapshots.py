@@ -144,6 +144,6 @@ SNAPSHOTS = (
         "reads of cold keys are answered out of order",
         "P6",
         "replica/test_prefetch.py",
-        ("replica.executor:Executor.answer_reads", "request = due.popleft()", "request = due.pop()"),
+        ("replica.executor:Executor._answer_due", "request = due.popleft()", "request = due.pop()"),
     ),
 )

@@ -34,6 +34,7 @@ VIEW = SimpleNamespace(
     registry=REGISTRY,
     settings=Settings(),
     events=0,
+    level=3,
     status=lambda: SimpleNamespace(client_address="127.0.0.1:7001"),
 )
 
@@ -326,6 +327,12 @@ def test_a_random_key_is_drawn_by_chance_of_the_node(dispatcher):
     assert first[0] == b"RAFT.RANDOMKEY"
     assert len(first[1]) == 8
     assert first != second
+
+
+def test_scans_are_queued_from_level_4_on(dispatcher, monkeypatch):
+    monkeypatch.setattr(VIEW, "level", 4)
+    assert dispatch(dispatcher, "MULTI", "HSCAN h 0", "EXEC").writes == []
+    assert dispatch(dispatcher, "MULTI", "RANDOMKEY", "EXEC").writes == [argv("EXEC 1"), argv("RANDOMKEY")]
 
 
 def test_what_only_one_node_can_answer_is_refused_inside_multi(dispatcher):

@@ -65,6 +65,7 @@ class Writing:
             checkpoint_written=self._told,
             checkpoint_near=False,
             waits_for_checkpoints=False,
+            is_busy=False,
         )
         loop = asyncio.get_running_loop()
         self.faults: list[BaseException] = []

@@ -48,6 +48,7 @@ class Bench:
             checkpoint_written=self._checkpoint_written,
             checkpoint_near=False,
             waits_for_checkpoints=False,
+            is_busy=False,
         )
         wal = SimpleNamespace(first_within=lambda _: 1, collect_due=False)
         loop = asyncio.get_running_loop()

@@ -13,6 +13,7 @@ from balsadb.kv.commands.prefetch import Need
 from balsadb.raft.messages import Heartbeat
 from balsadb.raft.types import Configuration, Member
 from balsadb.replica.prefetch import Prefetch
+from balsadb.replica.time_slices import TimeSlices
 from balsadb.server.peers import admission
 from balsadb.server.peers.admission import Admission
 from balsadb.server.runtime import driver
@@ -43,6 +44,7 @@ class Failing:
 
     def __init__(self, error: Exception) -> None:
         self._error = error
+        self.slices = TimeSlices()
 
     def tell_time(self, now_ms: int, wall_ms: int) -> None:
         pass

@@ -14,7 +14,7 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.notifications import notify_misses
 from balsadb.kv.commands import acl, memory, scripting
 from balsadb.kv.commands.databases import select
-from balsadb.kv.commands.key_scans import keys
+from balsadb.kv.commands.key_scans import keys, logged_random_key
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, raise_level, say_ahead
 from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.commands.spec import Command, Handler, Kind
@@ -113,7 +113,11 @@ _TRANSACTED: Final = {**INSIDE, b"SELECT": (select, 2, 2), b"select": (select, 2
 for _name, _handler in {**scripting.IN_SCRIPTS, b"KEYS": keys}.items():
     _arity = COMMANDS[_name].arity
     _TRANSACTED[_name] = _TRANSACTED[_name.lower()] = _handler, abs(_arity), max(_arity, 2)
-# Only scripts reach the handlers added by this loop: a client's MULTI never puts these commands into the log.
+SCANS: Final = frozenset({b"SCAN", b"HSCAN", b"SSCAN", b"ZSCAN", b"KEYS", b"RANDOMKEY"})
+"""Commands that stay out of the log, except inside a transaction or script from feature level 4 on."""
+_WITH_SCANS: Final = dict(_TRANSACTED)
+for _name in SCANS:
+    _WITH_SCANS[_name] = _WITH_SCANS[_name.lower()] = READS.get(_name, (logged_random_key, 1, 1))
 
 for _name in INSIDE:
     if b"noscript" not in _flags(_name) and COMMANDS[_name.upper()].level != UNSHARED:
@@ -153,7 +157,9 @@ def run_batch(
             reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
         except Exception as error:
             reply = read_failed(space, argv, error)
-        space.read_bytes += len(reply) if type(reply) is bytes else reply_bytes(reply)
+        size = len(reply) if type(reply) is bytes else reply_bytes(reply)
+        space.read_bytes += size
+        space.meter.add_command(size)
         replies.append(reply)
         observed.reading = False
         if stopwatch is not None:
@@ -221,6 +227,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
     stopwatch, skipping = space.observed.stopwatch, len(space.skips) > 0
     while position < stop:
         argv, space.position = commands[position], position
+        spent = space.spent
         runner = LOGGED.get(argv[0]) if argv else None
         if skipping and _skips(space, position):
             reply, position = _skip(space, commands, position)
@@ -248,6 +255,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             # replies, on every replica (rule S5).
             space.spent += _size(space, reply)
         replies.append(reply)
+        space.meter.add_command(space.spent - spent)
         position += 1
         if stopwatch is not None:
             before, stopwatch.last = stopwatch.last, stopwatch.clock()
@@ -394,6 +402,7 @@ def _run_queued(
             space.spent += inner.spent
             return REPLY_TOO_LONG
         replies.append(reply)
+        space.meter.add_command(0)
         if stopwatch is not None:
             stopwatch.lap(commands[inner.position])
     space.spent += inner.spent
@@ -421,7 +430,7 @@ def _run_transaction_once(
 
 def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply:
     """Run one command of a transaction, script or ONCE; return `refusal` if it is not allowed there."""
-    runners = INSIDE if refusal is NOT_ONCE else _TRANSACTED
+    runners = INSIDE if refusal is NOT_ONCE else _WITH_SCANS if space.level >= ROBUST else _TRANSACTED
     if space.level < TYPES:
         # Older versions don't check the command inside a ONCE before logging it, so the log may hold a
         # command that they don't know. Every replica must then reject it as they do.
@@ -580,7 +589,11 @@ def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Re
     size, stopwatch = 0, space.observed.stopwatch
     for argv in commands:
         command = lookup(argv[0]) if argv else None
-        refused = command is not None and (command.unlogged or b"no_multi" in command.flags)
+        refused = (
+            command is not None
+            and command.name not in SCANS
+            and (command.unlogged or b"no_multi" in command.flags)
+        )
         try:
             reply = NOT_IN_TRANSACTION if refused else run_read(space, argv)
         except Exception as error:
@@ -591,6 +604,7 @@ def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Re
         if size > REPLY_BYTES_MAX:
             return REPLY_TOO_LONG
         replies.append(reply)
+        space.meter.add_command(0)
         if stopwatch is not None:
             stopwatch.lap(argv)
     return replies

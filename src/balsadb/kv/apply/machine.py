@@ -53,6 +53,7 @@ from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import LIST, SORTED_SET, Collection, Page
 from balsadb.kv.store.records import VALUE, Record
+from balsadb.kv.store.work_meter import WorkMeter
 
 _READS: Final = READS  # module-level aliases: mypyc looks up an imported name on every use
 _ROBUST: Final = ROBUST
@@ -157,6 +158,7 @@ class StateMachine:
             ExpiringKeys(self.store, self._space),
         )
         """Sessions and keys, in the order in which active expiry processes them."""
+        self.meter = self._space.meter
         self._space.inside = run_inside
         self._space.history = ChangeFeed()
         self.users = Users()
@@ -324,20 +326,21 @@ class StateMachine:
             if name.startswith(prefix):
                 yield name[len(prefix) :]
 
-    def _all_records(self) -> Iterator[tuple[bytes, Record]]:
+    def _all_records(self, meter: WorkMeter) -> Iterator[tuple[bytes, Record]]:
         for item in self.store.sorted_items():
             self._records_seen += 1
+            meter.add(1)
             yield item
 
     @property
     def progress(self) -> tuple[int, int, int]:
         """A value that changes with each command applied and each record read, so that a slow apply can be
         told from a stuck one."""
-        return self.applied_index, self._space.position, self._records_seen + self.store.base_reads
+        return self.applied_index, self.meter.commands, self._records_seen + self.store.base_reads
 
     def count_types(self) -> list[Share]:
         """Count keys, elements and bytes by database and type, with a full scan."""
-        return count_types(self._all_records(), self._space.databases)
+        return count_types(self._all_records(WorkMeter()), self._space.databases)
 
     # ----------------------------------------------------------------- entries
 
@@ -394,7 +397,6 @@ class StateMachine:
         """Mark the current entry as not applied, and return the exception to raise for it."""
         if isinstance(error, LocalFault):
             raise error
-        self.applied_index -= 1
         return EntryFailed(Fault(self.applied_index + 1, position, command, error))
 
     def _end(self, ran: bool) -> None:
@@ -410,9 +412,10 @@ class StateMachine:
                 self.checksum = checksum.extend(self.checksum, space.effects)
             space.effects.clear()
             if self._digests.wanted:
-                self._digests.fulfil(self.applied_index, self.digest())
+                self._digests.fulfil(space.index, self._digest(space.index, space.meter))
         except Exception as error:
             raise self._failed(error, ALL_COMMANDS, "the end of the entry") from error
+        self.applied_index = space.index
         if self._replayed_index:
             self._end_replay()
 
@@ -562,7 +565,7 @@ class StateMachine:
                 f"entry {index} of term {term} was to be applied after entry {self.applied_index} of term "
                 f"{self.applied_term}"
             )
-        self.applied_index, self._space.skips = index, skips
+        self._space.skips = skips
         expires = len(skips) == 0 or EXPIRY not in skips
         try:
             if expires and term > self.applied_term:
@@ -633,8 +636,11 @@ class StateMachine:
 
     def digest(self) -> bytes:
         """Return the hex digest of all replicated state."""
+        return self._digest(self.applied_index, WorkMeter())
+
+    def _digest(self, index: int, meter: WorkMeter) -> bytes:
         header: tuple[object, ...] = (
-            self.applied_index,
+            index,
             self.applied_term,
             self.log_time_ms,
             sorted(self.members),
@@ -655,5 +661,5 @@ class StateMachine:
             header = (*header, self.checksum, self.appliers, self._expiry_paused_ms)
         if self.events:
             header = (*header, self.events)
-        items = chain(_plain_records(self._all_records()), self.sessions.sorted_items())
+        items = chain(_plain_records(self._all_records(meter)), self.sessions.sorted_items())
         return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))))

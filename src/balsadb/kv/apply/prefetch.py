@@ -12,6 +12,7 @@ Many commands need only a key's header, which is its record without a long value
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import islice
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
@@ -27,10 +28,16 @@ from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.work_meter import WorkMeter
 
 Needs: TypeAlias = dict[bytes, Need]
 """For each storage key to prefetch, whether its value or only its header is needed; in the order of use."""
 
+EXAMINED_MAX: Final = 16_384
+"""Limit on the commands of a batch, and the keys of a command, that are examined; this can't be suspended.
+The rest read their keys on demand."""
+DRY_RUN_UNITS: Final = 4_096
+"""Work limit of a dry run, which can't be suspended. A longer command reads its remaining pages on demand."""
 _HEADER: Final = Need.HEADER
 _VALUE: Final = Need.VALUE
 
@@ -90,7 +97,7 @@ def cold_names(
     found: list[bytes] = []
     if space.store.table.complete:
         return found
-    for argv in commands:
+    for argv in islice(commands, EXAMINED_MAX):
         try:
             missing, need = _cold_names_of(space, argv, database)
         except LocalFault:
@@ -112,7 +119,7 @@ def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[l
     if argv and argv[0] == RUN_AS:
         chosen, argv = run_as_database(argv), unwrap_run_as(argv)
     space.select(chosen)
-    names = [space.name(key) for key in _keys(argv, space.is_plain)]
+    names = [space.name(key) for key in islice(_keys(argv, space.is_plain), EXAMINED_MAX)]
     missing = [name for name in names if not store.is_resident(name)]
     need = _need(argv) if missing else _VALUE
     if need is not _VALUE:
@@ -145,6 +152,14 @@ class _Missing(Exception):
         self.name = name
 
 
+class _TooLong(Exception):
+    """A dry run has used up `DRY_RUN_UNITS`."""
+
+
+def _give_up() -> None:
+    raise _TooLong
+
+
 class _Resident(OverlayStore):
     """A throwaway overlay that raises `_Missing` instead of reading from disk."""
 
@@ -171,11 +186,12 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
     if b"no_multi" in command.flags:
         return None  # a dry run of a command such as a nested ONCE would really change sessions (rule S4)
     inner = space.within(_Resident(space.store))
+    inner.meter = WorkMeter(_give_up, DRY_RUN_UNITS)
     if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)
         inner.scripts = space.scripts.for_trial()
     try:
         command.handler(inner, list(argv))
-    except CommandFailed:
+    except (CommandFailed, _TooLong):
         return None
     except _Missing as missing:
         return missing.name

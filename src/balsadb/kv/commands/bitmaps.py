@@ -47,16 +47,15 @@ def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
     if bit not in (0, 1):
         return _BAD_BIT
     former = space.string(argv[1])
-    value = bytearray(b"" if former is None else former[VALUE])
     place, mask = offset >> 3, 0x80 >> (offset & 7)
-    if place >= len(value):
-        value.extend(bytes(place + 1 - len(value)))
+    value = (b"" if former is None else former[VALUE]).ljust(place + 1, b"\0")
     old = int(value[place] & mask > 0)
     if former is not None and old == bit and len(value) == len(former[VALUE]):
         space.notify(events.STRING, b"setbit", argv[1])
         return old
-    value[place] = value[place] | mask if bit else value[place] & ~mask
-    refusal = update_string(space, argv[1], bytes(value), former, b"setbit")
+    byte, view = value[place] | mask if bit else value[place] & ~mask, memoryview(value)
+    value = b"".join((view[:place], bytes((byte,)), view[place + 1 :]))  # the only copy
+    refusal = update_string(space, argv[1], value, former, b"setbit")
     return old if refusal is None else refusal
 
 
@@ -89,7 +88,7 @@ def bitcount(space: Keyspace, argv: list[bytes]) -> Reply:
     start, end = (take_integer(argv[2]), take_integer(argv[3])) if len(argv) > 2 else (0, -1)
     unit = _unit(argv[4]) if len(argv) == 5 else 8
     value = space.value(argv[1]) or b""
-    space.looked += len(value) // LOOKED_BYTES
+    space.look(len(value) // LOOKED_BYTES)
     if start < 0 and end < 0 and start > end:
         return 0  # a reversed negative range is empty, even if both ends would be clamped to the first byte
     first, behind = _bounds(start, end, len(value) * 8 // unit)
@@ -118,7 +117,7 @@ def bitpos(space: Keyspace, argv: list[bytes]) -> Reply:
     value = space.value(argv[1])
     if value is None:
         return -1 if bit else 0
-    space.looked += len(value) // LOOKED_BYTES
+    space.look(len(value) // LOOKED_BYTES)
     first, behind = [place * unit for place in _bounds(start, end, len(value) * 8 // unit)]
     if first >= behind:
         return -1
@@ -154,7 +153,7 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
         first = (
             first & other if operation == b"AND" else first | other if operation == b"OR" else first ^ other
         )
-    space.looked += size * (len(argv) - 3) // LOOKED_BYTES
+    space.look(size * (len(argv) - 3) // LOOKED_BYTES)
     if operation == b"NOT":
         first ^= (1 << 8 * size) - 1
     if not size:
@@ -224,11 +223,15 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     )
     if size > VALUE_BYTES_MAX:
         return _BAD_OFFSET
-    value = value.ljust(size, b"\0")
+    changed: bytearray | None = None
     replies: list[Reply] = []
     for name, signed, width, offset, operand, overflow in steps:
         end = offset + width
-        bits = _bits(value.ljust((end + 7) >> 3, b"\0"), offset, end)
+        first, behind = offset >> 3, (end + 7) >> 3
+        piece = value[first:behind] if changed is None else bytes(changed[first:behind])
+        piece = piece.ljust(behind - first, b"\0")
+        bits = _bits(piece, offset & 7, end - 8 * first)
+        space.meter.add(1)
         old = bits - (1 << width) if signed and bits >> width - 1 else bits
         if name == b"GET":
             replies.append(old)
@@ -241,9 +244,12 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
             replies.append(None)
             continue
         change = (new & ((1 << width) - 1)) - bits
-        whole = int.from_bytes(value, "big") + (change << 8 * len(value) - end)
-        value = whole.to_bytes(len(value), "big")
+        if changed is None:
+            changed = bytearray(value.ljust(size, b"\0"))
+        whole = int.from_bytes(piece, "big") + (change << 8 * behind - end)
+        changed[first:behind] = whole.to_bytes(len(piece), "big")
         replies.append(old if name == b"SET" else new)
+    value = value.ljust(size, b"\0") if changed is None else bytes(changed)
     if size and (former is None or value != former[VALUE]):
         refusal = space.update(argv[1], value, former)
         if refusal is not None:

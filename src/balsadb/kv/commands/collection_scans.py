@@ -10,7 +10,13 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.protocol.errors import INVALID_CURSOR, PATTERN_TOO_LONG, SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.errors import (
+    INVALID_CURSOR,
+    PATTERN_TOO_LONG,
+    SYNTAX_ERROR,
+    CommandFailed,
+    check_items,
+)
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
@@ -20,6 +26,8 @@ from balsadb.kv.types.btree import Tree
 COUNT: Final = 10
 COUNT_MAX: Final = 1_024
 """The most items that one HSCAN, SSCAN or ZSCAN call visits, even with a higher COUNT."""
+MATCHED_BYTES: Final = 128
+"""Matching this many bytes against a pattern counts as reading one more item."""
 _CURSOR_DIGITS_MAX: Final = 20
 
 
@@ -77,10 +85,23 @@ def scan_tree(
         return b"0", []
     tree = Tree(space, collection)
     start, count = 0, len(tree)
+    if space.in_transaction:
+        # Cursors are local to a node, so all replicas return the whole collection (rule S4).
+        check_items(count, b"a scan in a script or transaction", b"it outside of them")
+        return b"0", _matching(space, tree.item_range(), options.glob)
     if collection.pages:
-        start = tree.rank(space.cursors.position(cursor)) if cursor else 0
+        start = tree.rank(space.cursors.resume(cursor)) if cursor else 0
         count = min(options.count, COUNT_MAX)
     items = tree.item_range(start, count, partly=True)
     end = start + len(items)
     then = b"%d" % space.cursors.cursor(tree.at(end)[0]) if end < len(tree) else b"0"
-    return then, [item for item in items if options.glob.matches(item[0])]
+    return then, _matching(space, items, options.glob)
+
+
+def _matching(space: Keyspace, items: list[tuple[bytes, Any]], glob: Glob) -> list[tuple[bytes, Any]]:
+    found: list[tuple[bytes, Any]] = []
+    for item in items:
+        space.meter.add(1 + len(item[0]) // MATCHED_BYTES)
+        if glob.matches(item[0]):
+            found.append(item)
+    return found

@@ -85,7 +85,7 @@ def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
             space.spent += _LARGE_FLOAT_BYTES
     if space.spent > CHANGE_BYTES_MAX:
         return OVER_BUDGET
-    space.looked += _SUM_ITEMS
+    space.look(_SUM_ITEMS)
     total = add_floats(value, amount)
     if isinstance(total, Infinite):
         return _INFINITE_SUM

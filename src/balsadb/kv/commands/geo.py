@@ -239,9 +239,10 @@ class _Search:
             start = self.ranking.below(float(first), False)
             count = self.ranking.below(float(behind), False) - start
             looked += count
-            space.looked += _DISTANCE_ITEMS * count
+            space.look(_DISTANCE_ITEMS * count)
             check_items(looked, self.name.upper(), b"a smaller area")
             for member, score in self.ranking.by_rank(start, count):
+                space.meter.add(_DISTANCE_ITEMS)
                 away = area.distance(place_of(score))
                 if away is not None:
                     found.append((away, member, score))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from balsadb.kv.commands.define import Family
@@ -11,7 +12,15 @@ from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE, StringRecord
-from balsadb.kv.types.hyperloglog import REGISTERS, add, estimate, is_sketch, registers_of, sketch_of
+from balsadb.kv.types.hyperloglog import (
+    REGISTERS,
+    add_all,
+    estimate,
+    is_sketch,
+    registers_of,
+    sketch_of,
+    union,
+)
 
 _hyperloglog = Family("hyperloglog")
 _NO_SKETCH: Final = ErrorReply(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
@@ -22,7 +31,7 @@ def _find(space: Keyspace, key: bytes) -> StringRecord | None:
     record = space.string(key)
     if record is not None and not is_sketch(record[VALUE]):
         raise CommandFailed(_NO_SKETCH)
-    space.looked += REGISTERS // 64
+    space.look(REGISTERS // 64)
     return record
 
 
@@ -34,13 +43,15 @@ def _registers(record: StringRecord | None) -> bytearray:
 
 
 def _union(space: Keyspace, keys: list[bytes]) -> bytearray:
-    union = _registers(None)
-    space.looked += REGISTERS // 4 * len(keys)
-    for key in keys:
-        record = _find(space, key)
-        if record is not None:
-            union = bytearray(map(max, union, _registers(record)))
-    return union
+    space.look(REGISTERS // 4 * len(keys))
+    records = (_find(space, key) for key in keys)
+    return union(_registers(record) for record in records if record is not None)
+
+
+def _metered(space: Keyspace, elements: list[bytes]) -> Iterator[bytes]:
+    for element in elements:
+        space.meter.add(1 + len(element) // 16)
+        yield element
 
 
 @_hyperloglog.command(
@@ -49,11 +60,11 @@ def _union(space: Keyspace, keys: list[bytes]) -> bytearray:
 def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add elements to a HyperLogLog; return 1 if the estimate may have changed."""
     former = _find(space, argv[1])
-    registers = _registers(former)
-    changed = [add(registers, element) for element in argv[2:]]
-    if former is not None and not any(changed):
-        return 0
-    return update_string(space, argv[1], sketch_of(registers), former, b"pfadd") or 1
+    old = None if former is None else former[VALUE]
+    new = add_all(old, _metered(space, argv[2:]))
+    if new is None:
+        return _CORRUPTED
+    return 0 if new is old else update_string(space, argv[1], new, former, b"pfadd") or 1
 
 
 @_hyperloglog.command("PFCOUNT", -2, "2.8.9", "readonly", "1..-1:RW access", "key [key ...]")

@@ -1,19 +1,21 @@
 """Iterating over the keyspace: SCAN, KEYS, RANDOMKEY.
 
-Their replies depend on the node's cursors or on randomness, so they are never in the log or in a transaction
-(rule S4). Each call visits a bounded number of keys.
+Outside of scripts and transactions, their replies depend on the node's cursors or on randomness, so they stay
+out of the log (rule S4). Inside, SCAN returns all matching keys at once, and RANDOMKEY draws from the entry's
+random generator.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.collection_scans import ScanOptions, parse_cursor, take_cursor
+from balsadb.kv.commands.arguments import check_reply
+from balsadb.kv.commands.collection_scans import MATCHED_BYTES, ScanOptions, parse_cursor, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
-from balsadb.kv.protocol.features import PLAIN
+from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, CommandFailed
+from balsadb.kv.protocol.features import PLAIN, ROBUST
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
@@ -25,8 +27,6 @@ _RANDOM_CHOICES: Final = 10
 """RANDOMKEY seeks to a random point in key order, and picks one of this many keys that follow it."""
 SCAN_KEYS_MAX: Final = 512
 """The most keys that one SCAN visits, even with a higher COUNT: about a millisecond of work."""
-KEYS_BYTES_MAX: Final = 1 << 20
-"""Limit on the total length of the keys that one KEYS command matches against its pattern."""
 RANDOM_ALL_MAX: Final = 64
 """In a database with up to this many keys, RANDOMKEY picks each key with the same probability."""
 RANDOM_SLICES_MAX: Final = 4
@@ -34,11 +34,18 @@ RANDOM_SLICES_MAX: Final = 4
 then as many from the first key."""
 SCAN_BYTES_MAX: Final = 64 * 1024
 """Limit on the total length of the keys that one SCAN call matches against its pattern."""
-KEYS_MAX: Final = 8_192
+VISITED_MAX: Final = 16_000_000
 """The most keys that KEYS visits. If the pattern has a literal prefix, it visits only keys with that
 prefix."""
+FOUND_MAX: Final = 262_143
+"""The most keys that KEYS returns: as many as one DEL takes."""
+_SLICE_KEYS: Final = 1_024
+PREFETCHED_KEYS: Final = 8_192
+LEGACY_KEYS_MAX: Final = 8_192
+LEGACY_BYTES_MAX: Final = 1 << 20
+"""The number and total length of the keys that a script's KEYS visits below feature level 4."""
 
-_TOO_MANY: Final = ErrorReply(b"ERR KEYS would have to look at more than %d keys; use SCAN" % KEYS_MAX)
+_TOO_MANY: Final = ErrorReply(b"ERR KEYS would return more than %d keys; use SCAN" % FOUND_MAX)
 _KEYS_LOOKS: Final = 512
 """In a script, KEYS counts towards the step limit like reading this many more collection items, because it
 also reads records past the last matching key."""
@@ -57,11 +64,13 @@ also reads records past the last matching key."""
 def scan(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the next keys of an iteration and the cursor to continue with; cursor 0 begins and ends it."""
     cursor, options = take_cursor(argv[1]), ScanOptions(argv[2:], types=True)
+    if space.in_transaction:
+        return [b"0", _all_matches(space, options.glob, options.type_name)]
     return _scan(space, cursor, min(options.count, SCAN_KEYS_MAX), options.glob, options.type_name)
 
 
 def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | None) -> Reply:
-    start = space.cursors.position(cursor) if cursor else b""
+    start = space.cursors.resume(cursor)
     keys, then, _ = space.slice(start, count)
     found: list[Reply] = []
     left = SCAN_BYTES_MAX
@@ -93,23 +102,59 @@ def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
     unlogged=True,
 )
 def keys(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return all keys that match a pattern, or an error if too many keys would have to be scanned."""
+    """Return all keys that match a pattern."""
     if len(argv[1]) > PATTERN_BYTES_MAX:
         return PATTERN_TOO_LONG
     glob = Glob(argv[1])
+    return (
+        _legacy_keys(space, glob) if space.scripting and space.level < ROBUST else _all_matches(space, glob)
+    )
+
+
+def _all_matches(space: Keyspace, glob: Glob, kind: bytes | None = None) -> list[Reply]:
+    """Return the keys that match a pattern and, if given, a type. Raises CommandFailed at a limit."""
+    found: list[Reply] = []
+    visited = size = looks = 0
+    position: bytes | None = glob.prefix
+    try:
+        while position is not None:
+            # Where a slice ends differs between replicas, so the limits are checked for each key (rule S4).
+            some, position, _ = space.slice(position, _SLICE_KEYS, glob.prefix)
+            for key in some:
+                visited, cost = visited + 1, 1 + len(key) // MATCHED_BYTES
+                looks += cost
+                space.meter.add(cost)
+                if visited > VISITED_MAX:
+                    raise CommandFailed(_too_long(VISITED_MAX))
+                if glob.matches(key) and (kind is None or _has_type(space, key, kind)):
+                    found.append(key)
+                    size += len(key)
+                    check_reply(size)
+                    if len(found) > FOUND_MAX:
+                        raise CommandFailed(_TOO_MANY)
+    finally:
+        space.tree_looked += _KEYS_LOOKS + looks
+    return found
+
+
+def _too_long(limit: int) -> ErrorReply:
+    return ErrorReply(b"ERR KEYS would have to look at more than %d keys; use SCAN" % limit)
+
+
+def _legacy_keys(space: Keyspace, glob: Glob) -> Reply:
     found: list[Reply] = []
     looked = size = 0
     position: bytes | None = glob.prefix
-    while position is not None and looked <= KEYS_MAX:
-        some, position, count = space.slice(position, KEYS_MAX + 1 - looked, glob.prefix)
+    while position is not None and looked <= LEGACY_KEYS_MAX:
+        some, position, count = space.slice(position, LEGACY_KEYS_MAX + 1 - looked, glob.prefix)
         size += sum(len(key) for key in some)
-        looked = looked + count if size <= KEYS_BYTES_MAX else KEYS_MAX + 1
-        if looked <= KEYS_MAX:
+        looked = looked + count if size <= LEGACY_BYTES_MAX else LEGACY_KEYS_MAX + 1
+        if looked <= LEGACY_KEYS_MAX:
             found += [key for key in some if glob.matches(key)]
     # This count, unlike the number of records read, is the same on all replicas (rule S4).
-    space.looked += looked
+    space.look(looked)
     space.tree_looked += _KEYS_LOOKS
-    return found if looked <= KEYS_MAX else _TOO_MANY
+    return found if looked <= LEGACY_KEYS_MAX else _too_long(LEGACY_KEYS_MAX)
 
 
 _generic.command(
@@ -153,6 +198,18 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
     return None
 
 
+def logged_random_key(space: Keyspace, argv: list[bytes]) -> Reply:
+    """RANDOMKEY in a script or transaction: return one of the first keys, the same on all replicas."""
+    first: list[bytes] = []
+    position: bytes | None = b""
+    while position is not None and len(first) < SCAN_KEYS_MAX:
+        some, position, _ = space.slice(position, SCAN_KEYS_MAX)
+        first += some
+    del first[SCAN_KEYS_MAX:]
+    space.tree_looked += _KEYS_LOOKS
+    return first[space.rng().below(len(first))] if first else None
+
+
 def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
     """Return the start and the length of the key range that a SCAN or KEYS reads; None for other commands."""
     database = 0
@@ -164,7 +221,7 @@ def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
         case b"SCAN" if (cursor := parse_cursor(argv[1])) is not None:
             start, count = space.cursors.position(cursor) if cursor else b"", SCAN_KEYS_MAX
         case b"KEYS" if len(argv) == 2 and len(argv[1]) <= PATTERN_BYTES_MAX:
-            start, count = Glob(argv[1]).prefix, KEYS_MAX
+            start, count = Glob(argv[1]).prefix, PREFETCHED_KEYS
         case _:
             return None
     space.select(database)

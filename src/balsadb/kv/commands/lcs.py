@@ -57,7 +57,7 @@ def lcs(space: Keyspace, argv: list[bytes]) -> Reply:
         return _BOTH
     if max(len(one), len(other)) > LENGTH_MAX:
         return _TOO_LONG
-    space.looked += len(one) * len(other) // LENGTH_MAX
+    space.look(len(one) * len(other) // LENGTH_MAX)
     rows = _rows(one, other)
     if b"LEN" in options:
         return len(other) - rows[-1].bit_count()

@@ -11,6 +11,7 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import ListEnd, Positions
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import ITEMS_MAX, ITEMS_PASSED_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -397,7 +398,7 @@ def _keep(space: Keyspace, key: bytes, tree: Tree, start: int, count: int) -> No
         for element in kept:
             tree.insert(len(tree), element)
     else:
-        check_items(size - count, b"LTRIM", b"smaller steps")
+        space.check_removal(size - count, b"LTRIM", b"smaller steps")
         tree = Tree(space, space.own(key, LIST))
         tree.remove(start + count, size - start - count)
         tree.remove(0, start)
@@ -443,9 +444,10 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return 0
-    _check_passed(len(tree), b"LREM", b"a shorter list")
+    if space.level < ROBUST:
+        _check_passed(len(tree), b"LREM", b"a shorter list")
     places = _places(tree, argv[3], abs(count) or len(tree), count < 0, len(tree))
-    check_items(len(places), b"LREM", b"a count")
+    space.check_removal(len(places), b"LREM", b"a count")
     if places:
         space.spend(len(argv[1]))
         collection = space.own(argv[1], LIST)

@@ -41,10 +41,11 @@ from balsadb.kv.protocol.reply import (
 )
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scripts import Scripts
+from balsadb.kv.store.work_meter import COMMAND_UNITS
 from balsadb.lua.execution import Program, ScriptError
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.host import Forms, Host
-from balsadb.lua.runtime.limits import STEPS_MAX
+from balsadb.lua.runtime.limits import SCRIPT_STEPS_MAX, STEPS_MAX
 
 _scripting = Family("scripting")
 
@@ -73,6 +74,9 @@ DIRECT: Final[dict[bytes, Command]] = {}
 Keyed by name, and filled by `kv.apply.execution`."""
 _TYPES: Final = TYPES
 _ROBUST: Final = ROBUST
+_COMMAND_UNITS: Final = COMMAND_UNITS
+_UNIT_STEPS: Final = 16
+"""Steps of a script that count as one unit of work (`WorkMeter`)."""
 
 
 class _Exhausted(Exception):
@@ -96,6 +100,7 @@ class _Commands(Host):
 
     def call(self, words: list[bytes]) -> Reply:
         inner, command = self._inner, self._find(words[0]) if self._is_direct else None
+        inner.meter.add(_COMMAND_UNITS)
         if command is None or command.handler is None or not command.check_arity(len(words)):
             reply = inner.inside(inner, words, _NOT_IN_SCRIPT)
         else:
@@ -135,6 +140,9 @@ class _Commands(Host):
         inner.looked = inner.tree_looked = inner.legacy_looked = 0
         return found
 
+    def worked(self, steps: int) -> None:
+        self._inner.meter.add(steps // _UNIT_STEPS)
+
     def seed(self) -> int:
         return self._space.rng().draw()
 
@@ -146,8 +154,8 @@ class _Commands(Host):
             self._space.scripts.log(level, text)
 
 
-_TRANSACTION_STEPS: Final = 4 * STEPS_MAX
-"""Limit on the Lua steps of all scripts in one transaction, since nothing else can run between them."""
+_TRANSACTION_SCRIPTS: Final = 4
+"""All scripts of a transaction together get this many step budgets, since nothing else runs between them."""
 _GARBAGE_STEPS: Final = 4_000
 """After a script with more steps than this, the garbage collector is run at once. Such a script may leave
 over 64 KB of cyclic garbage, and Python would collect only after 2,000 new objects."""
@@ -192,7 +200,8 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
     """Run a script with `number` keys in the open transaction `inner`, and commit unless the script fails."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
-    steps = min(STEPS_MAX, _TRANSACTION_STEPS - space.steps)
+    budget = SCRIPT_STEPS_MAX if space.level >= _ROBUST else STEPS_MAX
+    steps = min(budget, _TRANSACTION_SCRIPTS * budget - space.steps)
     try:
         reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
     except ScriptError as error:
@@ -231,7 +240,7 @@ IN_SCRIPTS: Final = {b"PING": _ping, b"ECHO": _echo, b"TIME": _time}
 def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     try:
         scripts = space.scripts
-        script = scripts.read(argv[1]) if reads_only else scripts.add(argv[1], loaded=False)
+        script = scripts.read(argv[1]) if reads_only else scripts.add(argv[1], False, space.level)
     except LuaSyntaxError as error:
         return ErrorReply(error.text)
     return run(space, script, argv, reads_only)
@@ -325,7 +334,7 @@ def script(space: Keyspace, argv: list[bytes]) -> Reply:
     match outside_of_scripts(space, subcommand_of(argv, SCRIPT)):
         case b"LOAD":
             try:
-                return space.scripts.add(argv[2], loaded=True).sha
+                return space.scripts.add(argv[2], True, space.level).sha
             except LuaSyntaxError as error:
                 return ErrorReply(error.text)
         case b"EXISTS":

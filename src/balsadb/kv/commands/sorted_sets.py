@@ -16,6 +16,7 @@ from balsadb.kv.commands.prefetch import Items, Members, Positions
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
@@ -430,11 +431,26 @@ def zlexcount(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
-    check_items(count, argv[0].upper(), b"smaller steps")
-    if count:
+    space.check_removal(count, argv[0].upper(), b"smaller steps")
+    if count and space.level >= ROBUST:
+        _remove_range(space, argv, start, count, by_name=False)
+    elif count:
         space.spend(sum(len(word) for word in argv))
         _cut_out(space, argv[1], start, count, argv[0].lower())
     return count
+
+
+def _remove_range(space: Keyspace, argv: list[bytes], start: int, count: int, by_name: bool) -> None:
+    """Remove any number of members without holding them in memory; all of them in constant time."""
+    space.spend(sum(len(word) for word in argv))
+    key = argv[1]
+    if count == len(find(space, key) or ()):
+        space.drop(key)
+        space.notify(events.SORTED_SET, argv[0].lower(), key)
+        space.notify(events.GENERIC, b"del", key)
+    else:
+        own(space, key)[0].remove_range(start, count, by_name)
+        space.notify(events.SORTED_SET, argv[0].lower(), key)
 
 
 def _cut_out(space: Keyspace, key: bytes, start: int, count: int, event: bytes) -> list[tuple[bytes, float]]:
@@ -475,8 +491,10 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
     if ranking is None:
         return 0
     start, count = name_bounds(ranking, argv[2], argv[3])
-    check_items(count, b"ZREMRANGEBYLEX", b"smaller steps")
-    if count:
+    space.check_removal(count, b"ZREMRANGEBYLEX", b"smaller steps")
+    if count and space.level >= ROBUST:
+        _remove_range(space, argv, start, count, by_name=True)
+    elif count:
         space.spend(sum(len(word) for word in argv))
         members = ranking.members.key_range(start, count)
         ranking, collection = own(space, argv[1])

@@ -175,7 +175,7 @@ def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
         return None
     id = _choose_id(space, FIRST if former is None else former.last, wanted)
     if former is not None and options.trims:
-        check_items(options.count(former, id), b"XADD", b"XTRIM in smaller steps")
+        space.check_removal(options.count(former, id), b"XADD", b"XTRIM in smaller steps")
     space.spend(sum(len(word) for word in argv))
     stream = own(space, argv[1])
     stream.add(id, fields)
@@ -227,7 +227,7 @@ def xtrim(space: Keyspace, argv: list[bytes]) -> Reply:
     stream = find(space, argv[1])
     count = 0 if stream is None else options.count(stream)
     if count:
-        check_items(count // 16, b"XTRIM", b"smaller steps")
+        space.check_removal(count // 16, b"XTRIM", b"smaller steps")
         space.spend(len(argv[1]))
         own(space, argv[1]).trim(count)
         space.notify(events.STREAM, b"xtrim", argv[1])

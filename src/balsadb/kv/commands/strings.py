@@ -132,6 +132,7 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
     values: list[Reply] = []
     size = 0
     for key in argv[1:]:
+        space.meter.add(1)
         try:
             value = space.value(key)
         except CommandFailed:

@@ -200,6 +200,11 @@ def skipped(index: int) -> ErrorReply:
     )
 
 
+def too_large(what: bytes, limit: int, unit: bytes) -> ErrorReply:
+    """Return the reply to a command that exceeds a limit of the protocol."""
+    return ErrorReply(b"ERR too large: %b may have at most %d %b; nothing was done" % (what, limit, unit))
+
+
 def check_items(count: int, command: bytes, instead: bytes) -> None:
     """Raise CommandFailed if a command would process more than `ITEMS_MAX` items.
 

@@ -13,7 +13,14 @@ from typing import TYPE_CHECKING, Final
 
 import google_crc32c
 
-from balsadb.kv.protocol.errors import KEY_TOO_LONG, OVER_BUDGET, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed
+from balsadb.kv.protocol.errors import (
+    KEY_TOO_LONG,
+    OVER_BUDGET,
+    VALUE_TOO_LONG,
+    WRONG_TYPE,
+    CommandFailed,
+    check_items,
+)
 from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSPACE, NEW
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, LONG_ROOT_BYTES, VALUE_BYTES_MAX
@@ -43,6 +50,10 @@ if TYPE_CHECKING:
 
 _NOTED_BYTES_MAX: Final = 4_096
 """A longer value enters the running checksum (`kv.state.checksum`) as its CRC, so that it is not copied."""
+_REWRITTEN_SHARE: Final = 256
+"""Rewriting a string within an entry is charged one byte for this many, which bounds the time for copying."""
+_COPIED_BYTES: Final = 4_096
+"""Rewriting this many bytes of a string counts towards a script's limit like reading one item."""
 
 
 def _noted(value: Value) -> object:
@@ -145,7 +156,7 @@ class Keyspace(RecordSpace):
     def within(self, changes: OverlayStore) -> Keyspace:
         """Return a copy of this keyspace whose writes are buffered in `changes`."""
         inner = Keyspace(changes, self.digests, self.sessions, self.cursors)
-        inner.inside, inner.users = self.inside, self.users
+        inner.inside, inner.users, inner.meter = self.inside, self.users, self.meter
         inner._follow(self)
         return inner
 
@@ -165,7 +176,7 @@ class Keyspace(RecordSpace):
         inner = self._inner
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
-        inner.records.merge()
+        inner.records.merge(self.meter)
         self.effects += inner.effects
         self.databases.take(inner.databases)
         self.observed.take(inner.observed)
@@ -200,6 +211,7 @@ class Keyspace(RecordSpace):
 
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key of any type; None if the key does not exist."""
+        self.meter.add(1)
         record = self.records.get(self.name(key))
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             record = None
@@ -209,6 +221,7 @@ class Keyspace(RecordSpace):
     def header(self, key: bytes) -> Record | None:
         """Like `get`, but return a header: a long value is replaced by a placeholder, even if the value is
         cached (`kv.store.headers`)."""
+        self.meter.add(1)
         cell = self.records.peek(self.name(key))
         if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
             cell = None
@@ -285,6 +298,7 @@ class Keyspace(RecordSpace):
 
     def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
         """Set a key's record, update the database's key and type counts, and free the old value's pages."""
+        self.meter.add(1)
         if not self._plain and not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
             if cell is None:
@@ -364,7 +378,18 @@ class Keyspace(RecordSpace):
     def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
         """Set a key to a string and keep its TTL; return the error reply if that fails."""
         deadline_ms = 0 if former is None else deadline_of(former)
-        return self.replace(key, value, deadline_ms, former) if deadline_ms else self.write(key, value)
+        reused = 0
+        if former is not None and self.level >= ROBUST:
+            self.look_in_tree(len(value) // _COPIED_BYTES)
+            if former[INDEX] == self.index and isinstance(former[VALUE], bytes):
+                # The new value takes the memory of one that this entry was already charged for (rule S5).
+                reused = min(len(value), len(former[VALUE]))
+                reused -= reused // _REWRITTEN_SHARE
+        self.spent -= reused
+        refusal = self.replace(key, value, deadline_ms, former) if deadline_ms else self.write(key, value)
+        if refusal is not None:
+            self.spent += reused
+        return refusal
 
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
         """Delete keys atomically, given their records or headers; return the error reply if that fails."""
@@ -388,6 +413,7 @@ class Keyspace(RecordSpace):
 
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
         """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
+        self.meter.add(1)
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
         self.observed.note(name, self.position)
@@ -413,6 +439,11 @@ class Keyspace(RecordSpace):
         """Return the write budget's charge for rewriting a record with the same value (rule S5)."""
         size = len(value)
         return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
+
+    def check_removal(self, count: int, command: bytes, instead: bytes) -> None:
+        """Below feature level 4, raise CommandFailed for a removal of more than `ITEMS_MAX` items."""
+        if self.level < ROBUST:
+            check_items(count, command, instead)
 
     def check_room(self, key: bytes, size: int) -> None:
         """Raise CommandFailed if `key` is too long or `size` bytes exceed the remaining write budget.
@@ -574,6 +605,7 @@ class Keyspace(RecordSpace):
         a whole scan does not, so a script's step count may depend on it.
         """
         found, then = self.records.slice(self.name(start), count)
+        self.meter.add(len(found))
         end = end_of(self.name(prefix)) if prefix else self._end
         found = [one for one in found if one[0] < end]
         keys = [self.key(name) for name, deadline in found if not self.is_due(deadline)]

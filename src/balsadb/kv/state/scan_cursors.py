@@ -8,6 +8,9 @@ Every node also keeps a bounded table of the cursors that it issued, with their 
 cursor (issued by another node, or evicted) the scan resumes at the 3-byte prefix, which never sorts after the
 position. So keys may be returned twice, as in Redis, but none is skipped.
 
+A cursor that its scan has moved past is evicted first. So a scan takes one place in the table however long it
+is, and other scans can't push its cursor out and make it start over.
+
 BalsaDB 0.1.0 issues a 24-bit prefix and a 39-bit hash without the leading 1. Its cursors are recognized by
 their magnitude, except for positions that start with a zero byte followed by a byte from 32 to 63.
 """
@@ -15,11 +18,14 @@ their magnitude, except for positions that start with a zero byte followed by a 
 from __future__ import annotations
 
 import hashlib
+from collections import OrderedDict
 from typing import Final
 
-CURSORS_MAX: Final = 1_024
-"""Number of cursors that a node remembers. The least recently used are evicted."""
-POSITIONS_BYTES_MAX: Final = 4 * 1024 * 1024
+CURSORS_MAX: Final = 65_536
+"""Number of cursors of unfinished scans that a node remembers. The oldest are evicted."""
+SPENT_MAX: Final = 1_024
+"""Number of used cursors that a node remembers, for clients that repeat a call."""
+POSITIONS_BYTES_MAX: Final = 16 * 1024 * 1024
 """Limit on the total size of the keys that a node remembers for its cursors."""
 CURSOR_MAX: Final = 2**64 - 1
 """The greatest cursor that a client may send."""
@@ -32,11 +38,15 @@ _FORMER_HASH_BITS: Final = 39
 class Cursors:
     """The cursors that a node has issued. Not replicated, because SCAN never goes through the log."""
 
-    __slots__ = ("_bytes", "_positions")
+    __slots__ = ("_bytes", "_open", "_positions", "_spent")
 
     def __init__(self) -> None:
         self._positions: dict[int, bytes] = {}
-        """For each cursor, the key at which its scan resumes; least recently used first."""
+        """For each cursor, the key at which its scan resumes."""
+        self._open: OrderedDict[int, int] = OrderedDict()
+        """For each cursor, the number of scans that have yet to continue from it; oldest first."""
+        self._spent: OrderedDict[int, None] = OrderedDict()
+        """The other cursors, oldest first."""
         self._bytes = 0
 
     def cursor(self, position: bytes) -> int:
@@ -50,18 +60,38 @@ class Cursors:
                 break
             # The cursor is taken by another key; sharing it would skip keys or make a scan loop forever.
             hashed += 1
-        if positions.pop(cursor, None) is None:
+        if cursor not in positions:
+            positions[cursor] = position
             self._bytes += len(position)
-        positions[cursor] = position
-        while len(positions) > CURSORS_MAX or self._bytes > POSITIONS_BYTES_MAX:
-            self._bytes -= len(positions.pop(next(iter(positions))))
+        self._spent.pop(cursor, None)
+        self._open[cursor] = self._open.pop(cursor, 0) + 1
+        while len(self._open) > CURSORS_MAX:
+            self._forget(self._open.popitem(last=False)[0])
+        while self._bytes > POSITIONS_BYTES_MAX:
+            self._forget(
+                self._spent.popitem(last=False)[0] if self._spent else self._open.popitem(last=False)[0]
+            )
         return cursor
+
+    def resume(self, cursor: int) -> bytes:
+        """Return the key at which a cursor resumes, and note that one scan has moved past the cursor."""
+        scans = self._open.get(cursor, 0)
+        if scans > 1:
+            self._open[cursor] = scans - 1
+        elif scans:
+            del self._open[cursor]
+            self._spent[cursor] = None
+            if len(self._spent) > SPENT_MAX:
+                self._forget(self._spent.popitem(last=False)[0])
+        return self.position(cursor) if cursor else b""
+
+    def _forget(self, cursor: int) -> None:
+        self._bytes -= len(self._positions.pop(cursor))
 
     def position(self, cursor: int) -> bytes:
         """Return the key at which a cursor resumes its scan."""
-        position = self._positions.pop(cursor, None)
+        position = self._positions.get(cursor)
         if position is not None:
-            self._positions[cursor] = position
             return position
         hash_bits = _HASH_BITS if _MARK <= cursor < 2 * _MARK else _FORMER_HASH_BITS
         prefix = (cursor >> hash_bits) % (1 << 8 * _PREFIX_BYTES)

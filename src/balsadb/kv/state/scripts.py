@@ -1,8 +1,8 @@
 """The scripts that the cluster knows by their SHA-1.
 
 Scripts are replicated state, so EVALSHA works on every node once a script was loaded or run through any node.
-FLUSHALL keeps the scripts. When the cache is full, scripts added by EVAL are evicted; those added by SCRIPT
-LOAD are not.
+FLUSHALL keeps the scripts. When the cache is full, the oldest script that EVAL added is evicted, or else the
+oldest that SCRIPT LOAD added.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from hashlib import sha1
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.features import NEWEST, ROBUST
 from balsadb.kv.protocol.limits import SCRIPTS_BYTES_MAX, SCRIPTS_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.lua.runtime.limits import STEPS_MAX
@@ -94,24 +95,29 @@ class Scripts:
             script = self._compiled[sha] = Script(self._sources[sha][0])
         return script
 
-    def add(self, source: bytes, loaded: bool) -> Script:
-        """Compile and cache a script. Raises LuaSyntaxError, or CommandFailed if the cache is full."""
+    def add(self, source: bytes, loaded: bool, level: int = NEWEST) -> Script:
+        """Compile and cache a script. Raises LuaSyntaxError.
+
+        Below feature level 4, loaded scripts are not evicted, and a full cache raises CommandFailed.
+        """
         script = self.read(source)
         sha = script.sha
         former = self._sources.get(sha)
         if former is None:
-            self._make_room(len(source), loaded)
+            self._make_room(len(source), level)
             self._size += len(source)
         if former is None or (loaded and not former[1]):
             self._sources[sha] = source, loaded
         self._compiled[sha] = script
         return script
 
-    def _make_room(self, size: int, loaded: bool) -> None:
+    def _make_room(self, size: int, level: int) -> None:
         while len(self._sources) >= SCRIPTS_MAX or self._size + size > SCRIPTS_BYTES_MAX:
             oldest = next((sha for sha, (_, stays) in self._sources.items() if not stays), None)
             if oldest is None:
-                raise CommandFailed(_FULL)
+                if level < ROBUST:
+                    raise CommandFailed(_FULL)
+                oldest = next(iter(self._sources))
             self._size -= len(self._sources.pop(oldest)[0])
             self._compiled.pop(oldest, None)
 

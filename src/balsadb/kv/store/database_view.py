@@ -13,6 +13,7 @@ from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import key_prefix, quoted, unquoted
 from balsadb.kv.store.pages import Page, Value
+from balsadb.kv.store.work_meter import WorkMeter
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -35,6 +36,7 @@ class RecordSpace:
         "level",
         "log_time_ms",
         "looked",
+        "meter",
         "now_ms",
         "position",
         "records",
@@ -70,6 +72,17 @@ class RecordSpace:
         items, and the number does not depend on the page layout."""
         self.legacy_looked = 0
         """Items and pages read that count towards a script's step limit only below `features.ROBUST`."""
+        self.meter = WorkMeter()
+
+    def look(self, items: int) -> None:
+        """Count items that a command reads, as work and towards a script's limit."""
+        self.looked += items
+        self.meter.add(items)
+
+    def look_in_tree(self, items: int) -> None:
+        """Like `look`, for items that count towards a script's limit only from `features.ROBUST` on."""
+        self.tree_looked += items
+        self.meter.add(items)
 
     def select(self, database: int) -> None:
         """Select the database that commands work on."""

@@ -10,6 +10,7 @@ from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.records import Record
+from balsadb.kv.store.work_meter import WorkMeter
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -132,12 +133,13 @@ class OverlayStore(Records):
         """Return the number of records, including pages."""
         return self._grown if self._cleared else len(self._base) + self._grown
 
-    def merge(self) -> None:
+    def merge(self, meter: WorkMeter) -> None:
         """Apply the buffered writes to the underlying store."""
         base = self._base
         if self._cleared:
             base.clear()
         for key, cell in self._changes.items():
+            meter.add(1)
             if cell is not None:
                 base.write(key, cell.value, cell.index, cell.position, cell.deadline_ms)
             elif base.peek(key) is not None:
@@ -146,6 +148,7 @@ class OverlayStore(Records):
             base.drop(ranges, count)
         if len(self._expiry_changes) > 0:
             for entry, present in self._expiry_changes.items():
+                meter.add(1)
                 base.set_expiry_entry(entry, present)
 
     def discard(self) -> None:

@@ -46,6 +46,8 @@ NODE_BYTES: Final = 8 * 1024
 """Maximum size of a node with more than one item."""
 _REMOVED_A_LOOK: Final = 16
 """Removing this many adjacent items counts as one item read towards a script's step limit."""
+_LEAF_UNITS: Final = 8
+"""Units of work (`WorkMeter`) for reading or removing the items of one leaf."""
 _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
 """In a script, a large item counts as this many extra item reads for every `_LARGE_BYTES` of its size."""
@@ -96,7 +98,7 @@ class Tree:
 
     def get(self, key: bytes) -> Any:
         """Return the value of a key; `ABSENT` if the key is missing. A set's members have the value None."""
-        self._space.tree_looked += looks_at(len(key))
+        self._space.look_in_tree(looks_at(len(key)))
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             node = self._page(self._child(node, bisect_right(node.firsts, key) - 1))
@@ -107,7 +109,7 @@ class Tree:
 
     def rank(self, key: bytes) -> int:
         """Return how many items sort before a key, whether or not the tree has that key."""
-        self._space.tree_looked += looks_at(len(key))
+        self._space.look_in_tree(looks_at(len(key)))
         node = self._collection.roots[self._which]
         before = 0
         while isinstance(node, Branch):
@@ -119,7 +121,7 @@ class Tree:
 
     def at(self, position: int) -> tuple[bytes, Any]:
         """Return key and value of the item at a valid position. A list's items have an empty key."""
-        self._space.tree_looked += 1
+        self._space.look_in_tree(1)
         leaf, at = self._find(position)
         return leaf.keys[at] if leaf.keys else b"", leaf.values[at] if leaf.values else None
 
@@ -135,12 +137,13 @@ class Tree:
             yield keys, values
             taken = len(keys) or len(values)
             self._space.legacy_looked += taken
+            self._space.meter.add(_LEAF_UNITS)
             start += taken
             count -= taken
 
     def count_looked(self, count: int) -> None:
         """Count item reads towards a script's step limit. `count` must not depend on the page layout."""
-        self._space.tree_looked += count
+        self._space.look_in_tree(count)
 
     def all_keys(self, start: int, count: int) -> list[bytes]:
         """Return the keys of up to `count` items from position `start` on, ignoring the reply limit."""
@@ -188,6 +191,7 @@ class Tree:
             keys += leaf.keys[at : at + left - taken]
             values += leaf.values[at : at + left - taken]
             taken = len(keys) or len(values)
+            self._space.meter.add(_LEAF_UNITS)
         self._space.legacy_looked += taken
         return keys, values
 
@@ -269,14 +273,14 @@ class Tree:
 
     def insert(self, position: int, value: Any) -> None:
         """Insert a list item before `position`, which may be the length of the list."""
-        self._space.tree_looked += 1
+        self._space.look_in_tree(1)
         path, name, _, at = self._path_at(position)
         self._space.effects.append((_INSERT, position, value))
         self._insert(path, name, at, None, value)
 
     def replace(self, position: int, value: Any) -> Any:
         """Set the value of the item at a position; return the old value."""
-        self._space.tree_looked += 1
+        self._space.look_in_tree(1)
         path, name, _, at = self._path_at(position)
         self._space.effects.append((_PUT, position, value))
         return self._replace(path, name, at, value)
@@ -285,7 +289,7 @@ class Tree:
         """Remove the item at a position; return its value."""
         path, name, leaf, at = self._path_at(position)
         value = leaf.values[at]
-        self._space.tree_looked += 1
+        self._space.look_in_tree(1)
         # Older versions charge a script for two descents: to read the item and to remove it.
         self._space.legacy_looked += 1 + len(path)
         self._space.effects.append((_REMOVE, position, 1))
@@ -301,11 +305,12 @@ class Tree:
             some = min(count, leaf.count - at)
             self._cut_out(path, name, at, some)
             count -= some
+            self._space.meter.add(_LEAF_UNITS)
 
     # ------------------------------------------------------------------- inside
 
     def _path_to(self, key: bytes) -> tuple[_Path, bytes, Leaf]:
-        self._space.tree_looked += looks_at(len(key))
+        self._space.look_in_tree(looks_at(len(key)))
         path: _Path = []
         name, node = ROOT, self._collection.roots[self._which]
         while isinstance(node, Branch):

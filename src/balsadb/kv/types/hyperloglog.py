@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Iterable
 from typing import Final
 
 from balsadb.kv.protocol.numbers import INTEGER_MAX
@@ -28,7 +29,11 @@ _NOT_COUNTED: Final = b"\x00" * 10 + b"\x80"
 """The header's bytes after the magic and encoding, with the cached cardinality flagged as invalid."""
 _DENSE_BYTES: Final = _HEADER_BYTES + REGISTERS * 6 // 8
 _SPARSE_BYTES_MAX: Final = 3_000
-_SPARSE_RANK_MAX: Final = 32
+_SPARSE_RANKS: Final = bytes(range(33))
+"""The register values that the sparse encoding can hold."""
+_SURELY_DENSE: Final = _HEADER_BYTES + 2 * _SPARSE_BYTES_MAX
+"""A register spans at most two bytes, so a dense sketch with more nonzero bytes has no sparse encoding."""
+_HIGH_BITS: Final = int.from_bytes(b"\x80" * REGISTERS, "little")
 _RUN: Final = re.compile(rb"\x00+|([^\x00])\1{0,3}", re.DOTALL)
 _RANKS: Final = 64 - 14
 _MASK: Final = 2**64 - 1
@@ -54,7 +59,7 @@ def registers_of(value: bytes | None) -> bytearray | None:
 
 def sketch_of(registers: bytearray) -> bytes:
     """Encode registers as a sketch, sparse if possible."""
-    if REGISTERS - registers.count(0) < _SPARSE_BYTES_MAX and max(registers) <= _SPARSE_RANK_MAX:
+    if REGISTERS - registers.count(0) < _SPARSE_BYTES_MAX and not registers.translate(None, _SPARSE_RANKS):
         runs = _compress(registers)
         if len(runs) + _HEADER_BYTES <= _SPARSE_BYTES_MAX:
             return _SPARSE + _NOT_COUNTED + runs
@@ -131,20 +136,59 @@ def _pack(registers: bytearray) -> bytes:
     return bytes(packed)
 
 
-def add(registers: bytearray, element: bytes) -> bool:
-    """Add an element to the registers; tell whether a register has changed."""
+def union(sketches: Iterable[bytearray]) -> bytearray:
+    """Return the maximum of each register. All are compared at once, as the bytes of one integer."""
+    most = 0
+    for registers in sketches:
+        other = int.from_bytes(registers, "little")
+        # Registers are below 64, so a byte keeps its high bit exactly where `most` is at least `other`.
+        stays = ((most | _HIGH_BITS) - other) & _HIGH_BITS
+        most = other ^ ((most ^ other) & (stays - (stays >> 7)))
+    return bytearray(most.to_bytes(REGISTERS, "little"))
+
+
+def add_all(value: bytes | None, elements: Iterable[bytes]) -> bytes | None:
+    """Return a sketch with elements added: `value` itself if no register changes, None if it is corrupt."""
+    ranks = map(_rank_of, elements)
+    if value is not None and value.startswith(_DENSE) and len(value) - value.count(0) > _SURELY_DENSE:
+        return _add_to_dense(value, ranks)
+    registers = registers_of(value)
+    if registers is None:
+        return None
+    changed = value is None
+    for place, rank in ranks:
+        if registers[place] < rank:
+            registers[place], changed = rank, True
+    return sketch_of(registers) if changed else value
+
+
+def _add_to_dense(value: bytes, ranks: Iterable[tuple[int, int]]) -> bytes:
+    packed, changed = bytearray(value[_HEADER_BYTES:] + b"\0"), False
+    for place, rank in ranks:
+        at, shift = divmod(6 * place, 8)
+        pair = packed[at] | packed[at + 1] << 8
+        if pair >> shift & 63 < rank:
+            pair = pair & ~(63 << shift) | rank << shift
+            packed[at], packed[at + 1], changed = pair & 255, pair >> 8, True
+    return _DENSE + _NOT_COUNTED + packed[:-1] if changed else value
+
+
+def _rank_of(element: bytes) -> tuple[int, int]:
+    """Return the register of an element, and the least value that the register gets."""
     hashed = _murmur(element)
-    place, rest = hashed % REGISTERS, hashed >> 14 | 1 << _RANKS
-    rank = (rest & -rest).bit_length()
-    if registers[place] >= rank:
-        return False
-    registers[place] = rank
-    return True
+    rest = hashed >> 14 | 1 << _RANKS
+    return hashed % REGISTERS, (rest & -rest).bit_length()
 
 
 def estimate(registers: bytearray) -> int:
     """Return the estimated number of distinct elements."""
-    counts = [registers.count(rank) for rank in range(64)]
+    used = registers.translate(None, b"\0")
+    counts = [REGISTERS - len(used)] + [0] * 63
+    for rank in range(1, 64):
+        if not used:
+            break
+        rest = used.translate(None, bytes((rank,)))  # high ranks are rare, so this soon gets short
+        counts[rank], used = len(used) - len(rest), rest
     total = REGISTERS * _tau((REGISTERS - counts[_RANKS + 1]) / REGISTERS)
     for rank in range(_RANKS, 0, -1):
         total = 0.5 * (total + counts[rank])

@@ -74,5 +74,5 @@ class _Sampler:
         if not isinstance(page, (Leaf, Branch)):
             raise InvariantError(f"page {name!r} of collection {self._collection_id} is missing")
         self._room -= page.size
-        self._space.tree_looked += _LOOKS_A_LEAF
+        self._space.look_in_tree(_LOOKS_A_LEAF)
         return page

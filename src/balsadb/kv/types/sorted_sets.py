@@ -20,9 +20,10 @@ TREES: Final = 2
 class SortedSet:
     """A view of one sorted set, which keeps its member tree and its rank tree consistent."""
 
-    __slots__ = ("members", "ranks")
+    __slots__ = ("_space", "members", "ranks")
 
     def __init__(self, space: RecordSpace, collection: Collection) -> None:
+        self._space = space
         self.members = Tree(space, collection, 0)
         self.ranks = Tree(space, collection, 1)
 
@@ -64,6 +65,19 @@ class SortedSet:
         self.ranks.remove(start, len(found))
         for member, _ in found:
             self.members.pop(member)
+
+    def remove_range(self, start: int, count: int, by_name: bool) -> None:
+        """Remove `count` members from position `start` on, in the order of their ranks or of their names."""
+        ordered, effects = self.members if by_name else self.ranks, self._space.effects
+        noted = len(effects)
+        for keys, scores in ordered.chunks(start, count):
+            for at, key in enumerate(keys):
+                if by_name:
+                    self.ranks.pop(score_prefix(scores[at]) + key)
+                else:
+                    self.members.pop(key[SCORE_BYTES:])
+            del effects[noted:]  # the checksum covers the range, which implies its members
+        ordered.remove(start, count)
 
     def names_by_rank(self, start: int, count: int) -> list[bytes]:
         """Return up to `count` members from rank `start` on."""

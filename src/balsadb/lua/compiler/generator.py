@@ -89,7 +89,7 @@ class FunctionWriter(ExpressionWriter):
         head = [
             f"def {name}(run{parameters}, *{rest}):",
             f"run.steps = steps = run.steps - {self.steps}",
-            "if steps < 0: run.exhaust()",
+            "if steps < 0: run.refill()",
         ]
         head += [f"{name} = {place}" for place, name in self.words.items()]
         if self.counts_depth:
@@ -332,7 +332,7 @@ class FunctionWriter(ExpressionWriter):
             site = self.lines[place - 1][2]
             self.lines[place:place] = [
                 (self.depth, f"run.steps = steps = run.steps - {self.steps}", site),
-                (self.depth, "if steps < 0: run.exhaust()", site),
+                (self.depth, "if steps < 0: run.refill()", site),
             ]
         elif len(self.lines) == place:
             self.put("pass")

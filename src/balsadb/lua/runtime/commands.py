@@ -19,8 +19,11 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, Value
 
 _FALSE: Final = FALSE  # a local alias saves a lookup per use, even under mypyc
-_CALL_STEPS: Final = 40
+_CALL_STEPS: Final = 4
 """The base cost of a command, in steps."""
+_CALL_ITEMS: Final = 2
+"""A command also counts as reading this many elements, since it takes time but no memory in Lua."""
+_LEGACY_CALL_STEPS: Final = 40
 
 
 def arguments_of(values: list[Value]) -> list[bytes]:
@@ -55,19 +58,19 @@ def _ask(run: Run, words: list[bytes]) -> Any:
         steps + ARGUMENT_STEPS * (len(words) - FREE_ARGUMENTS) if len(words) > FREE_ARGUMENTS else steps
     )
     reply = run.host.call(words)
-    run.look(run.host.looked())
+    run.look(_CALL_ITEMS + run.host.looked())
     return reply
 
 
 def call(run: Run, values: list[Value]) -> Value:
     """Implement `redis.call`, which raises an error reply as a Lua error."""
-    run.steps -= _CALL_STEPS
+    run.steps -= _LEGACY_CALL_STEPS if run.is_legacy else _CALL_STEPS
     return _result(run, _ask(run, arguments_of(values)))
 
 
 def call_as_statement(run: Run, values: list[Value]) -> None:
     """Implement `redis.call` for a call whose result is discarded. It costs the same steps as `call`."""
-    run.steps -= _CALL_STEPS
+    run.steps -= _LEGACY_CALL_STEPS if run.is_legacy else _CALL_STEPS
     reply = _ask(run, arguments_of(values))
     if type(reply) is not int and not run.host.is_ok(reply):
         _result(run, reply)
@@ -88,7 +91,7 @@ def _result(run: Run, reply: Any) -> Value:
 
 def pcall(run: Run, values: list[Value]) -> Value:
     """Implement `redis.pcall`, which returns an error reply as a table."""
-    run.spend(_CALL_STEPS)
+    run.spend(_LEGACY_CALL_STEPS if run.is_legacy else _CALL_STEPS)
     try:
         words = arguments_of(values)
     except LuaError as error:

@@ -56,6 +56,9 @@ class Host:
         """Return how many elements the script's commands have read since this method was last called."""
         return 0
 
+    def worked(self, steps: int) -> None:
+        """Note that the script has run `steps` more steps. The host may suspend the script here."""
+
     def seed(self) -> int:
         """Return the seed for the run's `math.random`."""
         return 0

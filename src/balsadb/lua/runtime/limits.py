@@ -12,8 +12,11 @@ LINE_STEPS: Final = 600
 """Steps charged per generated Python line when a script calls `load` or `loadstring`."""
 SOURCE_STEPS: Final = 200
 """Steps charged per source byte when a script calls `load` or `loadstring`."""
+SCRIPT_STEPS_MAX: Final = 20_000_000
+"""The step budget of a script or function. An operation costs a step or a few; allocating BYTES_A_STEP bytes
+costs one, so the budget also limits memory."""
 STEPS_MAX: Final = 4_000_000
-"""The step budget of one run. An operation costs a step or a few; allocating BYTES_A_STEP bytes costs one."""
+"""The step budget for loading a library, and of a script or function below feature level 4."""
 BYTES_A_STEP: Final = 16
 """Allocating this many bytes costs a script one step of its budget."""
 SHORT_BYTES_MAX: Final = 64

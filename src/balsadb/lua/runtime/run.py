@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
 """Python stack frames that a run may need: at most twelve per Lua call, plus a pattern match or a command."""
+PORTION_STEPS: Final = 4_096
+"""A run tells its host after about this many steps, so that the host can suspend a long script."""
 
 
 class LibraryState:
@@ -48,8 +50,11 @@ class Run:
     """The globals table. It is set only for scripts that access their environment dynamically."""
 
     def __init__(self, host: Host, steps: int = STEPS_MAX) -> None:
-        self.steps = self.steps_max = steps
-        """`steps` is the remaining step budget, and `steps_max` the initial one."""
+        self.steps_max = steps
+        self.steps = min(steps, PORTION_STEPS)
+        """The steps left until `refill` must be called; negative if that is overdue."""
+        self._reserve = steps - self.steps
+        """The rest of the step budget."""
         self.host = host
         self.depth = 0
         """The current call depth."""
@@ -73,13 +78,13 @@ class Run:
         """Charge steps to the budget. Raises LimitExceeded when it is used up."""
         self.steps -= steps
         if self.steps < 0:
-            self.exhaust()
+            self.refill()
 
     def spend_bytes(self, size: int) -> None:
         """Charge steps for allocating `size` bytes."""
         self.steps -= size // BYTES_A_STEP
         if self.steps < 0:
-            self.exhaust()
+            self.refill()
 
     def look(self, items: int) -> None:
         """Count elements that a command has read. Raises LimitExceeded if the script has read too many."""
@@ -94,11 +99,21 @@ class Run:
         if self.answered > REPLY_BYTES_MAX:
             raise LimitExceeded(b"ERR reply would exceed %d bytes; nothing was done" % REPLY_BYTES_MAX)
 
-    def exhaust(self) -> None:
-        """Abort the run because its step budget is used up."""
-        raise LimitExceeded(
-            b"ERR script ended because it took more than %d steps; nothing was done" % self.steps_max
-        )
+    def refill(self) -> None:
+        """Take the next portion of the step budget. Raises LimitExceeded if the budget is used up."""
+        portion = min(self._reserve, PORTION_STEPS - self.steps)
+        self._reserve -= portion
+        self.steps += portion
+        if self.steps < 0:
+            raise LimitExceeded(
+                b"ERR script ended because it took more than %d steps; nothing was done" % self.steps_max
+            )
+        self.host.worked(portion)
+
+    @property
+    def steps_used(self) -> int:
+        """The steps charged so far."""
+        return self.steps_max - self._reserve - self.steps
 
     def enter(self, levels: int = 1) -> None:
         """Increase the call depth, for a call or for other recursion such as nested JSON."""

@@ -23,7 +23,7 @@ _STEPS_A_SECOND: Final = 5_000_000
 
 def clock(run: Run, *_: Value) -> Value:
     """Implement `os.clock` from the steps used, so that it advances and is the same on every node."""
-    return (run.steps_max - run.steps) / _STEPS_A_SECOND
+    return run.steps_used / _STEPS_A_SECOND
 
 
 STRINGS: Final = FrozenTable(strings.FUNCTIONS)

@@ -88,6 +88,8 @@ class CheckpointWriter:
         """The earliest time at which `pause` may run the scheduled `_step` early."""
         self._working: asyncio.Future[int] | None = None
         """The worker thread's job for the oldest checkpoint."""
+        self._postponed: tuple[Callable[[int], None], asyncio.Future[int]] | None = None
+        """A job that finished while a command was suspended, and whose result must wait (rule B4)."""
         self._collecting = False
         self._changed_keys = 0
         """Number of keys in the delta at the last `_step`."""
@@ -147,6 +149,13 @@ class CheckpointWriter:
         self._next = None
         if self._stopped:
             return
+        if self._replica.is_busy:
+            self._next = self._loop.call_later(PATIENCE_SECONDS, self._step)
+            return
+        if self._postponed is not None:
+            (done, future), self._postponed = self._postponed, None
+            self._worked(done, future)
+            return
         store = self._replica.machine.store
         buffered = len(store.buffer.changes)
         changed, self._changed_keys = buffered - self._changed_keys, buffered
@@ -189,6 +198,10 @@ class CheckpointWriter:
         self._working.add_done_callback(partial(self._worked, done))
 
     def _worked(self, done: Callable[[int], None], future: asyncio.Future[int]) -> None:
+        if self._replica.is_busy and not self._stopped:
+            self._postponed = done, future
+            self._next = self._loop.call_later(PATIENCE_SECONDS, self._step)
+            return
         self._working = None
         try:
             result = future.result()

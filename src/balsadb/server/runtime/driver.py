@@ -35,6 +35,8 @@ from balsadb.storage.wal.log import WalWrite
 
 TICK_SECONDS: Final = 0.010
 """Length of one tick of Raft's timers."""
+SLICE_SECONDS: Final = 0.005
+"""Commands are suspended once a turn has taken this long (rule B4)."""
 END_TICKS: Final = 20
 """Interval, in ticks, at which the end of the WAL is recorded durably, so that a lost tail is detected."""
 FETCH_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -141,6 +143,8 @@ class Driver:
         self._loop = loop
         self._disk = disk(wal, loop, self._written)
         self._disk_idle = True
+        self._turn_began = 0.0
+        replica.slices.is_over = self._is_slice_over
         self._write_began = 0.0
         self._write_took = 0.0
         self._cold: Prefetch | None = None
@@ -254,7 +258,7 @@ class Driver:
         self._awake = False
         if self._stopped:
             return
-        began = self._clock.seconds()
+        began = self._turn_began = self._clock.seconds()
         self.turns += 1
         if self._deciding:
             self._deciding = False
@@ -265,6 +269,9 @@ class Driver:
             cold, self._cold = self._cold, None
             self._prefetch(cold)
         self.on_measure(began)  # last, so that measuring delays no other work
+
+    def _is_slice_over(self) -> bool:
+        return self._clock.seconds() - self._turn_began >= SLICE_SECONDS
 
     def _decide(self) -> None:
         """Run one turn of the replica, and perform the effects that it returns."""

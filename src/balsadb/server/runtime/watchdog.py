@@ -33,6 +33,8 @@ STOPPING_HANG_SECONDS: Final = 3.0
 """After SIGTERM the event loop may stall for this long."""
 STOP_SECONDS_MAX: Final = 25.0
 """Time limit for the whole shutdown after SIGTERM. Kubernetes kills the process after 30 s."""
+COMMAND_FACTOR: Final = 10
+"""A single command that keeps yielding to the event loop may take this many times as long as a stall."""
 _COMPUTING_SHARE: Final = 0.05
 _TIMER_LATER_SECONDS: Final = 2.0
 _STANDARD_ERROR: Final = 2
@@ -72,8 +74,8 @@ class Watchdog:
         self._beats += 1
 
     def _run(self) -> None:
-        seen: object = None
-        still = stopping = 0.0
+        beats, progress = 0, (0, 0, 0)
+        still = busy = stopping = 0.0
         while True:
             began, computed = time.monotonic(), _loop_cpu_seconds()
             time.sleep(LOOK_SECONDS)
@@ -89,8 +91,12 @@ class Watchdog:
                 passed = min(passed, computed)
             limit = STOPPING_HANG_SECONDS if self._stopping else self._seconds
             signal.setitimer(signal.ITIMER_VIRTUAL, self._seconds and self._seconds + _TIMER_LATER_SECONDS)
-            progress = self._beats, replica.machine.progress
-            seen, still = progress, still + passed if progress == seen else 0.0
+            before, progress = progress, replica.machine.progress
+            still = still + passed if progress == before and self._beats == beats else 0.0
+            busy = busy + passed if progress == before and replica.is_busy else 0.0
+            beats = self._beats
+            if self._seconds and busy >= COMMAND_FACTOR * self._seconds:
+                _end(f"one command has run for {busy:.0f} s", replica)
             if limit and still >= limit:
                 _end(f"the event loop has made no progress for {still:.0f} s", replica)
 

@@ -57,6 +57,8 @@ class ProcessLoop:
         self._ended = ended
         self._ready: deque[Handle] = deque()
         self._round_due = False
+        self._computing_us = 0
+        """Time that the current loop iteration has spent computing, which delays the next one."""
         self._paused = False
         self._closed = False
         self._jobs: dict[int, tuple[Callable[[], Any], Callable[[Any, Exception | None], None]]] = {}
@@ -101,6 +103,10 @@ class ProcessLoop:
         self._wake()
         for number in self._jobs:
             self._scheduler.after(self._draw_work_us(), self._work, number)
+
+    def compute(self, duration_us: int) -> None:
+        """Let the current loop iteration take this much longer."""
+        self._computing_us += duration_us
 
     def kill(self) -> list[Callable[[], Any]]:
         """Kill the process, and return the jobs that its threads had not completed."""
@@ -215,7 +221,8 @@ class ProcessLoop:
     def _wake(self) -> None:
         if not (self._round_due or self._paused or self._closed):
             self._round_due = True
-            self._scheduler.after(draw_below(self._rng, ROUND_US_MAX), self._run)
+            delay_us, self._computing_us = self._computing_us, 0
+            self._scheduler.after(delay_us + draw_below(self._rng, ROUND_US_MAX), self._run)
 
     def _run(self) -> None:
         self.enter(self._run_rounds)
@@ -229,7 +236,7 @@ class ProcessLoop:
                     handle.callback(*handle.arguments)
                 if not self._goes_on():
                     break
-            if self._rng.random() < PREEMPTED:
+            if self._computing_us or self._rng.random() < PREEMPTED:
                 break
         self._round_due = False
         if ready:

@@ -112,6 +112,7 @@ class FakeNode:
         self.killed: list[int] = []
         self.registry = FakeRegistry(self)
         self.events = 0
+        self.level = 4
 
     def becomes(self, **changes: Any) -> None:
         """Change facts of the node."""

@@ -48,6 +48,7 @@ class Server:
         self.settings = Settings()
         self.registry = FakeRegistry(self)
         self.events = 0
+        self.level = 4
         self.waiting = 0
         self.waited_keys = 0, 0
 

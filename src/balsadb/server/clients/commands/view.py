@@ -179,6 +179,11 @@ class NodeView(Protocol):
         ...
 
     @property
+    def level(self) -> int:
+        """The cluster's feature level (`kv.protocol.features`)."""
+        ...
+
+    @property
     def events(self) -> int:
         """The enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
         ...

@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.protocol import errors as refusals
 from balsadb.kv.protocol.reply import ErrorReply, Status
+from balsadb.resp import parser
 
 PONG: Final = Status(b"PONG")
 
@@ -29,8 +30,18 @@ def shown(text: bytes) -> bytes:
     return text[:SHOWN_BYTES_MAX].translate(_PRINTABLE)
 
 
+_TOO_LARGE: Final = {
+    parser.TOO_MANY_ARGUMENTS: refusals.too_large(b"a command", parser.ARGUMENTS_MAX, b"arguments"),
+    parser.ARGUMENT_TOO_LONG: refusals.too_large(b"an argument", parser.BULK_BYTES_MAX, b"bytes"),
+    parser.COMMAND_TOO_LONG: refusals.too_large(b"a command", parser.COMMAND_BYTES_MAX, b"bytes"),
+}
+"""The errors for the commands that the parser has discarded."""
+
+
 def unknown_command(argv: list[bytes]) -> ErrorReply:
     """Return Redis' error for an unknown command, with a hint at what to use instead."""
+    if argv and argv[0] in _TOO_LARGE:
+        return _TOO_LARGE[argv[0]]
     text = refusals.unknown_command(argv).text
     instead = _INSTEAD.get(word(argv[0]) if argv else b"", b"COMMAND LIST names those that it has")
     return ErrorReply(text + b"(BalsaDB has no such command; %b)" % instead)

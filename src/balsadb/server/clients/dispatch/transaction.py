@@ -6,11 +6,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from balsadb.kv.apply.execution import SCANS
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import COMMANDS, Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.wrappers import is_once, unwrap_once
 from balsadb.server.clients.commands import run
@@ -26,7 +28,7 @@ _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _MEMORY: Final = COMMANDS[b"MEMORY"]
 
-QUEUED_COMMANDS_MAX: Final = 65_536
+QUEUED_COMMANDS_MAX: Final = 262_144
 """Limit on the commands in one transaction. Exceeding it aborts the transaction."""
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 """Limit on the total size of the commands in one transaction. Exceeding it aborts the transaction."""
@@ -152,6 +154,8 @@ class Transactions:
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
             answer = partial(_same, OK)  # UNWATCH has nothing to do, since EXEC unwatches all keys
+        elif command.name in SCANS and self._view.level >= ROBUST:
+            transaction.writes |= command.handler is None  # RANDOMKEY draws from its log entry's generator
         elif (
             command.kind not in (_READ, _WRITE)
             or command.unlogged

@@ -19,7 +19,7 @@ class ClientInput:
     def __init__(self) -> None:
         self.deferred = InputBuffer()
         """Bytes that are not parsed yet."""
-        self.parser = CommandParser()
+        self.parser = CommandParser(discards=True)
         """Holds the unfinished command, if there is one."""
         self.backlog: list[list[bytes]] = []
         """Commands that were parsed but not dispatched."""
@@ -58,4 +58,4 @@ class ClientInput:
         """Discard all input and free its memory."""
         self.backlog.clear()
         self.deferred.clear()
-        self.parser = CommandParser()
+        self.parser = CommandParser(discards=True)

@@ -1,0 +1,42 @@
+"""Counts the work of commands, so that a node can interrupt a long one (rule B4)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+INTERVAL: Final = 128
+"""Units of work between two calls of `WorkMeter.on_interval`. A unit is about one B+-tree lookup."""
+COMMAND_UNITS: Final = 4
+"""The least work that a command counts as."""
+UNIT_BYTES: Final = 4_096
+"""Copying this many bytes counts as one unit of work."""
+
+
+class WorkMeter:
+    """Calls `on_interval` regularly while commands work. It is local to a node: no reply depends on it."""
+
+    __slots__ = ("_left", "commands", "interval", "on_interval")
+
+    def __init__(self, on_interval: Callable[[], None] | None = None, interval: int = INTERVAL) -> None:
+        self.on_interval = on_interval
+        self.interval: i64 = interval
+        self._left: i64 = interval
+        self.commands: i64 = 0
+        """Number of commands that have finished, by which the watchdog tells slow from stuck."""
+
+    def add_command(self, size: i64) -> None:
+        """Count a finished command that has written or returned `size` bytes."""
+        self.commands += 1
+        self.add(COMMAND_UNITS + size // UNIT_BYTES)
+
+    def add(self, units: i64) -> None:
+        """Count work. The command may be suspended here; the state is unchanged when it resumes."""
+        self._left -= units
+        if self._left < 0:
+            self._left = self.interval
+            if self.on_interval is not None:
+                self.on_interval()

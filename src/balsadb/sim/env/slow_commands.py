@@ -1,0 +1,39 @@
+"""Makes random commands of a simulated server take long, so that they are suspended (rule B4)."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from typing import Final
+
+from balsadb.replica import Replica
+from balsadb.server.runtime.driver import SLICE_SECONDS
+from balsadb.sim.env.loop import ProcessLoop
+
+SLICES: Final = (1, 1, 1, 1, 1, 1, 3, 3, 20, 150)
+"""Durations of a slow step, in time slices. The longest exceeds every election timeout."""
+
+
+class SlowCommands:
+    """Slows down each step of a command's work with the probability that `chance` returns."""
+
+    def __init__(
+        self, replica: Replica, loop: ProcessLoop, rng: random.Random, chance: Callable[[], float]
+    ) -> None:
+        self._loop = loop
+        self._rng = rng
+        self._chance = chance
+        meter = replica.machine.meter
+        assert meter.on_interval is not None
+        self._offer_yield = meter.on_interval
+        meter.interval, meter.on_interval = 0, self._step
+        replica.slices.is_over = self._use_up_slice
+
+    def _step(self) -> None:
+        if self._rng.random() < self._chance():
+            for _ in range(self._rng.choice(SLICES)):
+                self._offer_yield()
+
+    def _use_up_slice(self) -> bool:
+        self._loop.compute(int(SLICE_SECONDS * 1e6))
+        return True

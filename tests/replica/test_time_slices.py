@@ -1,0 +1,117 @@
+"""A long command is suspended while the replica goes on with Raft, and nothing sees half of it (rule B4)."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.replica import ConnectionOrder, Request, RequestKind
+from balsadb.replica.refusals import NOT_APPLIED
+from replica.rig import Rig
+
+KEYS = [b"key%d" % number for number in range(2_000)]
+
+
+@pytest.fixture
+def rig():
+    rig = Rig(1, (1,), request_timeout_ms=100)
+    rig.lead()
+    ask(rig, [RAISE_LEVEL, b"%d" % NEWEST])
+    rig.tick(3)
+    rig.replica.slices.is_over = lambda: True
+    yield rig
+    rig.replica.slices.abandon()
+
+
+def ask(rig: Rig, *commands: list[bytes], kind: RequestKind = RequestKind.WRITE) -> Request:
+    request = Request(ConnectionOrder(), kind, [*commands], [], len(commands), 1)
+    rig.replica.submit(request, rig.now_ms)
+    return request
+
+
+def step(rig: Rig):
+    """Run a tick and a single turn."""
+    rig.pass_time(10)
+    rig.replica.tick(rig.now_ms, rig.wall_ms)
+    effects = rig.replica.turn(rig.now_ms, rig.wall_ms, True)
+    if effects.write is not None:
+        rig.replica.persisted(effects.write.number)
+    return effects
+
+
+def begin(rig: Rig, *commands: list[bytes], kind: RequestKind = RequestKind.WRITE) -> Request:
+    request = ask(rig, *commands, kind=kind)
+    for _ in range(5):
+        step(rig)
+        if rig.replica.is_busy:
+            return request
+    raise AssertionError("the command was not suspended")
+
+
+def finish(rig: Rig) -> list:
+    """Return the effects of the turns up to the last one of the suspended command."""
+    turns = []
+    while rig.replica.is_busy:
+        turns.append(step(rig))
+    return turns
+
+
+def test_requests_wait_for_a_long_entry_beyond_their_timeout_and_see_all_of_it(rig):
+    long = begin(rig, *[[b"SET", key, b"v"] for key in KEYS])
+    applied = rig.machine.applied_index
+    stale = ask(rig, [b"EXISTS", KEYS[0], KEYS[-1]], kind=RequestKind.STALE_READ)
+    read, write = ask(rig, [b"DBSIZE"], kind=RequestKind.READ), ask(rig, [b"INCR", b"n"])
+    for _ in range(30):  # three timeouts
+        step(rig)
+    assert rig.replica.is_busy
+    assert (long.replies, stale.replies, read.replies, write.replies) == (None, None, None, None)
+    assert rig.machine.applied_index == applied < rig.node.commit_index - 1  # the next entry has committed
+    rig.turn()
+    assert (stale.replies, write.replies, len(long.replies)) == ([2], [1], len(KEYS))
+    assert read.replies[0] >= len(KEYS)
+
+
+def test_no_checkpoint_snapshot_or_message_shows_half_of_an_entry(rig):
+    begin(rig, [b"PUBLISH", b"channel", b"hello"], *[[b"SET", key, b"v"] for key in KEYS])
+    rig.replica.take_snapshot()
+    *during, last = finish(rig)
+    assert len(during) > 10
+    assert not [turn for turn in during if turn.checkpoints or turn.published]
+    assert [message.content for message in last.published] == [b"hello"]
+    assert [checkpoint.index for checkpoint in last.checkpoints] == [rig.machine.applied_index]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        [b"EVAL", b"for i = 1, 100000 do end", b"0"],
+        [b"DEL", *KEYS],
+        [b"MGET", *KEYS],
+        [b"SADD", b"set", *KEYS],
+        [b"PFADD", b"sketch", *KEYS],
+        [b"PFCOUNT", *KEYS[:100]],
+    ],
+    ids=lambda command: command[0].decode(),
+)
+def test_a_single_command_is_suspended_again_and_again(rig, command):
+    request = begin(rig, command)
+    assert len(finish(rig)) > 10
+    assert request.replies is not None
+
+
+def test_a_write_waits_for_a_long_read(rig):
+    ask(rig, [b"MSET", KEYS[0], b"old", KEYS[-1], b"old"])
+    rig.turn()
+    read = begin(rig, [b"MGET", *KEYS], kind=RequestKind.READ)
+    write = ask(rig, [b"DEL", KEYS[0], KEYS[-1]])
+    finish(rig)
+    rig.turn()
+    assert (read.replies[0][0], read.replies[0][-1], write.replies) == (b"old", b"old", [2])
+
+
+def test_a_node_that_stops_answers_a_suspended_read_once(rig):
+    read = begin(rig, [b"MGET", *KEYS], kind=RequestKind.READ)
+    assert rig.replica.stop() == [read]
+    assert not [turn for turn in finish(rig) if turn.finished]
+    assert read.replies == [NOT_APPLIED]
