@@ -34,7 +34,7 @@ REFUSED: dict[str, tuple[bytes, bytes]] = {
     "3: more elements than any client sends": (b"*3000000000\r\n", MULTIBULK),
     "3: more than 64 bits": (b"*99999999999999999999\r\n", MULTIBULK),
     "3: the claim that stalls hiredis": (b"*1000000000\r\n", MULTIBULK),
-    "3: one more than allowed": (b"*65537\r\n", MULTIBULK),
+    "3: one more than allowed": (b"*262145\r\n", MULTIBULK),
     "3: less than 64 bits": (b"*-99999999999999999999\r\n", MULTIBULK),
     "4: a million elements": (b"*1000000\r\n", MULTIBULK),
     "5: negative length": (b"*1\r\n$-10\r\n", BULK),

@@ -80,7 +80,7 @@ class RecordSpace:
         self.meter.add(items)
 
     def look_in_tree(self, items: int) -> None:
-        """Like `look`, for items that count towards a script's limit only from `features.ROBUST` on."""
+        """Count B+-tree items that a command reads: as work, and from level 4 on for a script's limit."""
         self.tree_looked += items
         self.meter.add(items)
 
