@@ -1,4 +1,4 @@
-"""Runs the steps of recipes for the asyncio `Clerk`."""
+"""Runs recipes (locks, queues, barriers), which do no I/O themselves, on the asyncio `Clerk`."""
 
 from __future__ import annotations
 

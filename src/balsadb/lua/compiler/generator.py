@@ -239,7 +239,7 @@ class FunctionWriter(ExpressionWriter):
         if isinstance(target, Name):
             place = [self.environment(), Constant(target.line, target.name)]
             if self.module.are_fixed:
-                # Assigning to a global is an error. Storing into any read-only table raises the right one.
+                # Assigning to a global must fail, so emit a store into a read-only table: same error.
                 place[0] = Constant(target.line, self.known.strings)
         table, key = place
         self.steps += ELEMENT_STEPS

@@ -135,7 +135,7 @@ class EndFile:
                 raise
 
     def note(self, end: LogEnd) -> None:
-        """Durably advance the bound to `end`, creating the file if needed. Raises StorageError."""
+        """Durably record that the WAL reaches at least `end`; may create the file. Raises StorageError."""
         with self._lock:
             if self._closed:
                 raise StorageError(f"{self._path}: the log was closed before its end was noted")
