@@ -105,10 +105,10 @@ HOT = (
 """The modules that every command or log entry passes through, relative to src/balsadb."""
 COLD = {
     "kv/apply": "notifications",
-    "kv/commands": "acl bitmaps changes cluster connection copy databases define describe dump floats "
-    "functions geo hyperloglog lcs memory raft sampling sentinel server sort "
+    "kv/commands": "acl bitmaps changes cluster config connection copy databases define describe dump "
+    "floats functions geo hyperloglog lcs memory raft sampling sentinel server sort "
     "sorted_set_algebra stream_info subcommands transactions value_copies wait",
-    "kv/protocol": "errors event_classes features hash_slots limits",
+    "kv/protocol": "errors event_classes features hash_slots limits setting_types",
     "kv/state": "libraries",
     "kv/store": "memory_backend merge",
     "kv/types": "geohash hyperloglog sphere",

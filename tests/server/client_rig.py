@@ -6,6 +6,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.types import Configuration
 from balsadb.replica.request import Request
 from balsadb.server.clients.context.settings import Settings
@@ -78,6 +79,7 @@ class Rig:
         self.wakes = 0
         self.settings = Settings()
         self.events = 0
+        self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
         self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)

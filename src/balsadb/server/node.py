@@ -17,6 +17,7 @@ from types import TracebackType
 from typing import Self
 
 from balsadb.errors import UsageError
+from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.auth import protection
@@ -481,6 +482,11 @@ class Node:
     def events(self) -> int:
         """The classes of keyspace notifications that are enabled."""
         return self.replica.machine.events
+
+    @property
+    def cluster_settings(self) -> ClusterSettings:
+        """The settings that CONFIG SET changes for the whole cluster."""
+        return self.replica.machine.settings
 
     @property
     def waited_keys(self) -> tuple[int, int]:

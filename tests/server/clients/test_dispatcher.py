@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Status
+from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.replica.request import ConnectionOrder, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
@@ -34,6 +35,7 @@ VIEW = SimpleNamespace(
     registry=REGISTRY,
     settings=Settings(),
     events=0,
+    cluster_settings=DEFAULT_SETTINGS,
     level=3,
     status=lambda: SimpleNamespace(client_address="127.0.0.1:7001"),
 )
@@ -199,6 +201,17 @@ def test_settings_of_the_node_can_be_asked_for_and_changed_inside_a_transaction(
     assert group.literals[-1][1].endswith(b"$2\r\nhz\r\n$2\r\n20\r\n")
     group = dispatch(dispatcher, "MULTI", "CONFIG SET notify-keyspace-events KEA")
     assert group.literals[-1][1] == b"-ERR Command not allowed inside a transaction\r\n"
+
+
+def test_settings_of_the_cluster_go_through_the_log_from_level_4_on(dispatcher, monkeypatch):
+    line = "CONFIG SET hz 9 Script-Max-Steps 200000 notify-keyspace-events KA"
+    assert b"it needs feature level 4" in dispatch(dispatcher, line).literals[-1][1]
+    monkeypatch.setattr(VIEW, "level", 4)
+    assert b"must be between" in dispatch(dispatcher, "CONFIG SET script-max-steps 1").literals[-1][1]
+    assert dispatch(dispatcher, line).writes == [
+        argv("CONFIG.SET script-max-steps 200000 notify-keyspace-events KA")
+    ]
+    assert dispatch(dispatcher, "CONFIG SET notify-keyspace-events K").writes == [argv("CONFIG.EVENTS K")]
 
 
 def test_caching_is_about_the_next_command_or_transaction(dispatcher):

@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.notifications import notify_misses
 from balsadb.kv.commands import acl, memory, scripting
+from balsadb.kv.commands.config import CONFIG_SET, set_for_cluster
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, raise_level, say_ahead
@@ -127,7 +128,8 @@ LOGGED.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in 
 READS.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.READS.items()})
 LOGGED[RAISE_LEVEL] = _of_nodes(raise_level), 2, 2
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
-# The internal ACL and RAFT commands added above are not in the command table, so no client can send them,
+LOGGED[CONFIG_SET] = set_for_cluster, 3, _ANY_COUNT
+# The internal commands added above are not in the command table, so no client can send them,
 # even in a transaction or a ONCE.
 
 

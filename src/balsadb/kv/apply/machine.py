@@ -36,6 +36,7 @@ from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state import checksum
 from balsadb.kv.state.change_feed import Change, ChangeFeed
+from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.digests import Digests, hash_state
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
 from balsadb.kv.state.keyspace import Keyspace
@@ -215,6 +216,7 @@ class StateMachine:
         self._space.level, self._space.ahead_ms = metadata.level, metadata.ahead_ms
         self._space.scripts.load(metadata.scripts)
         self._space.libraries = Libraries(metadata.libraries)
+        self._space.settings = ClusterSettings(metadata.settings)
         self._space.index, self._space.position = metadata.index, _END_OF_ENTRY
         self._space.history.begin(metadata.index)
         self._space.choose_events(metadata.events)
@@ -261,7 +263,13 @@ class StateMachine:
             checksum=self.checksum,
             appliers=self.appliers,
             expiry_paused_ms=self._expiry_paused_ms,
+            settings=self.settings.changed,
         )
+
+    @property
+    def settings(self) -> ClusterSettings:
+        """The settings that CONFIG SET changes for the whole cluster."""
+        return self._space.settings
 
     @property
     def programs(self) -> tuple[int, int, int]:
@@ -661,5 +669,6 @@ class StateMachine:
             header = (*header, self.checksum, self.appliers, self._expiry_paused_ms)
         if self.events:
             header = (*header, self.events)
+        header = (*header, *self.settings.changed)
         items = chain(_plain_records(self._all_records(meter)), self.sessions.sorted_items())
         return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))))

@@ -45,7 +45,7 @@ from balsadb.kv.store.work_meter import COMMAND_UNITS
 from balsadb.lua.execution import Program, ScriptError
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.host import Forms, Host
-from balsadb.lua.runtime.limits import SCRIPT_STEPS_MAX, STEPS_MAX
+from balsadb.lua.runtime.limits import STEPS_MAX
 
 _scripting = Family("scripting")
 
@@ -200,7 +200,7 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
     """Run a script with `number` keys in the open transaction `inner`, and commit unless the script fails."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
-    budget = SCRIPT_STEPS_MAX if space.level >= _ROBUST else STEPS_MAX
+    budget = space.settings.script_steps if space.level >= _ROBUST else STEPS_MAX
     steps = min(budget, _TRANSACTION_SCRIPTS * budget - space.steps)
     try:
         reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)

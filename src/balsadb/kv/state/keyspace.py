@@ -26,6 +26,7 @@ from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, LONG_ROOT_BYTES, VALUE_BYTES_MAX
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state.change_feed import ChangeFeed
+from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.rng import Rng
@@ -89,6 +90,7 @@ class Keyspace(RecordSpace):
         "scripting",
         "scripts",
         "sessions",
+        "settings",
         "skips",
         "spent",
         "steps",
@@ -112,6 +114,7 @@ class Keyspace(RecordSpace):
         self.observed = SideEffects()
         self.scripts = Scripts()
         self.libraries = Libraries()
+        self.settings = DEFAULT_SETTINGS
         self.scripting = 0
         """0 outside scripts, 1 while a read-only script runs, and 2 while any other script runs."""
         self.ahead_ms = 0
@@ -162,6 +165,7 @@ class Keyspace(RecordSpace):
 
     def _follow(self, outer: Keyspace) -> None:
         self.sessions, self.scripts, self.libraries = outer.sessions, outer.scripts, outer.libraries
+        self.settings = outer.settings
         self.databases.take(outer.databases)
         self.observed.follow(outer.observed)
         self.select(outer.database)

@@ -70,6 +70,8 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The encoded list of the processes that may apply entries (`replica.appliers`); initially empty."""
     expiry_paused_ms: int = 0
     """Log time until which active expiry is paused because it raised an exception (rule S9)."""
+    settings: tuple[tuple[bytes, bytes], ...] = ()
+    """(name, value) of each cluster-wide setting that was set (`kv.state.cluster_settings`)."""
 
 
 _DECODER: Final = Decoder(StateMetadata)

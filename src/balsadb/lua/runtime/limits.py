@@ -1,4 +1,4 @@
-"""Resource limits of scripts. All replicas must agree on them, so none is configurable (rule S4)."""
+"""Resource limits of scripts. All replicas must agree on them, so none is a node option (rule S4)."""
 
 from __future__ import annotations
 
@@ -12,9 +12,12 @@ LINE_STEPS: Final = 600
 """Steps charged per generated Python line when a script calls `load` or `loadstring`."""
 SOURCE_STEPS: Final = 200
 """Steps charged per source byte when a script calls `load` or `loadstring`."""
-SCRIPT_STEPS_MAX: Final = 20_000_000
-"""The step budget of a script or function. An operation costs a step or a few; allocating BYTES_A_STEP bytes
-costs one, so the budget also limits memory."""
+SCRIPT_STEPS: Final = 20_000_000
+"""The default step budget of a script or function. An operation costs a step or a few; allocating
+BYTES_A_STEP bytes costs one, so the budget also limits memory."""
+SCRIPT_STEPS_MIN: Final = 100_000
+SCRIPT_STEPS_MAX: Final = 1_000_000_000
+"""The range of the setting `script-max-steps`. A script that outlasts the watchdog would stop every node."""
 STEPS_MAX: Final = 4_000_000
 """The step budget for loading a library, and of a script or function below feature level 4."""
 BYTES_A_STEP: Final = 16

@@ -35,6 +35,7 @@ OUTCOMES: Final = frozenset(
 """The error codes that get their own label; all others are counted as `other`."""
 
 ASKED_AS: Final = {
+    b"CONFIG.SET": b"CONFIG",
     b"RAFT.DIGEST": b"RAFT",
     b"RAFT.DIGESTAT": b"RAFT",
     b"RAFT.RANDOMKEY": b"RANDOMKEY",

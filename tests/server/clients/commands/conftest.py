@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
+from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.clients.commands import ClientState, NodeStatus, run
 from balsadb.server.clients.commands.info import _TALLIES
@@ -112,6 +113,7 @@ class FakeNode:
         self.killed: list[int] = []
         self.registry = FakeRegistry(self)
         self.events = 0
+        self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
 
     def becomes(self, **changes: Any) -> None:

@@ -24,6 +24,7 @@ from redis.retry import Retry
 
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.types import Configuration, Member
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
@@ -48,6 +49,7 @@ class Server:
         self.settings = Settings()
         self.registry = FakeRegistry(self)
         self.events = 0
+        self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
         self.waiting = 0
         self.waited_keys = 0, 0

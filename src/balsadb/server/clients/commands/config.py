@@ -2,7 +2,7 @@
 
 The settings that control this server are fixed at startup. They can be read here, and "set" to their current
 value: `appendonly yes` succeeds, and `maxmemory 1gb` fails. Settings without any effect are stored by
-`server.clients.context.settings`.
+`server.clients.context.settings`, and those of the whole cluster by `kv.state.cluster_settings`.
 """
 
 from __future__ import annotations
@@ -10,10 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
+from balsadb.kv.commands.config import CONFIG_SET, EVENTS
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.event_classes import parse_classes, show_classes
+from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_classes
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
+from balsadb.kv.protocol.setting_types import BadSettingError, Number
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import split_address
@@ -26,8 +30,6 @@ from balsadb.server.clients.context.settings import (
     SLOWER_THAN_US,
     TRACKED_KEYS,
     WITHOUT_EFFECT,
-    BadSettingError,
-    Number,
 )
 
 GLOBS_MAX: Final = 8
@@ -81,8 +83,8 @@ _LIVE: Final[Mapping[bytes, _Live]] = {
         lambda view, value: view.registry.tracking.limit(value),
     ),
 }
-_EVENTS: Final = b"notify-keyspace-events"
-"""The name of the only cluster-wide setting. CONFIG SET replicates it through the log."""
+_REPLICATED: Final = frozenset({EVENTS, *CLUSTER_SETTINGS})
+"""The cluster-wide settings, which CONFIG SET replicates through the log."""
 _TOO_MANY: Final = ErrorReply(b"ERR too many patterns in one CONFIG GET, at most %d" % GLOBS_MAX)
 _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change it, or the flags, and restart")
 
@@ -92,7 +94,8 @@ def _parameters(view: NodeView) -> dict[bytes, bytes]:
     return {
         **_FIXED,
         **view.settings.shown(),
-        _EVENTS: show_classes(view.events),
+        **(view.cluster_settings.shown if view.level >= ROBUST else {}),
+        EVENTS: show_classes(view.events),
         **{name: b"%d" % live.get(view) for name, live in _LIVE.items()},
         b"maxclients": b"%d" % view.registry.clients_max,
         b"bind": host.encode("utf-8", "replace"),
@@ -125,6 +128,8 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     values: dict[bytes, bytes] = {}
     for written, value in zip(argv[2::2], argv[3::2], strict=True):
         name = written.lower() if len(written) <= WORD_BYTES_MAX else b""
+        if name in CLUSTER_SETTINGS and view.level < ROBUST:
+            return _failed(written, b"it needs feature level %d; upgrade all members" % ROBUST)
         if name not in parameters:
             return ErrorReply(
                 b"ERR Unknown option or number of arguments for CONFIG SET - '%b'" % shown(written)
@@ -132,19 +137,22 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         name = ALIASES.get(name, name)
         if name in values:
             return _failed(written, b"duplicate parameter")
-        if name in WITHOUT_EFFECT or name in _LIVE:
+        setting = (
+            _LIVE[name].values if name in _LIVE else CLUSTER_SETTINGS.get(name, WITHOUT_EFFECT.get(name))
+        )
+        if setting is not None:
             try:
-                setting = _LIVE[name].values if name in _LIVE else WITHOUT_EFFECT[name]
                 values[name] = setting.parse(value)
             except BadSettingError as error:
                 return _failed(written, error.args[0])
-        elif name == _EVENTS:
+        elif name == EVENTS:
             if parse_classes(value) is None:
                 return _failed(written, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
             values[name] = value
         elif value.lower() != parameters[name]:
             return _failed(written, b"can't set immutable config")
-    values.pop(_EVENTS, None)  # the dispatcher sends this setting through the log
+    for name in _REPLICATED:
+        values.pop(name, None)  # the dispatcher sends these through the log
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
     if b"maxmemory-policy" in values:
@@ -153,12 +161,17 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return OK
 
 
-def events_of(argv: list[bytes]) -> bytes | None:
-    """Return the value that a CONFIG SET gives to `notify-keyspace-events`; None if it gives none."""
+def logged_form(view: NodeView, argv: list[bytes]) -> list[bytes] | None:
+    """Return the write that replicates the cluster-wide settings of a CONFIG SET; None if it names none."""
     if argv[1].upper() != b"SET":
         return None
     pairs = zip(argv[2::2], argv[3::2], strict=False)
-    return next((value for name, value in pairs if name.lower() == _EVENTS), None)
+    values = {name.lower(): value for name, value in pairs if name.lower() in _REPLICATED}
+    if EVENTS in values and view.events & FOLLOWED:
+        values[EVENTS] += b"d"  # class `d` enables the change feed, which a CONFIG SET must not turn off
+    if values.keys() == {EVENTS}:
+        return [b"CONFIG.EVENTS", values[EVENTS]]  # nodes below feature level 4 know only this command
+    return [CONFIG_SET, *(word for pair in values.items() for word in pair)] if values else None
 
 
 def _failed(name: bytes, reason: bytes) -> ErrorReply:

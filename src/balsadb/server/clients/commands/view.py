@@ -16,6 +16,7 @@ from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Te
 from balsadb.server.clients.context.client_state import ClientState
 
 if TYPE_CHECKING:
+    from balsadb.kv.state.cluster_settings import ClusterSettings
     from balsadb.server.clients.context.settings import Settings
     from balsadb.server.clients.services.hotkeys import KeyFrequency
     from balsadb.server.clients.services.monitors import Monitors
@@ -186,6 +187,11 @@ class NodeView(Protocol):
     @property
     def events(self) -> int:
         """The enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
+        ...
+
+    @property
+    def cluster_settings(self) -> ClusterSettings:
+        """The settings that CONFIG SET changes for the whole cluster."""
         ...
 
     @property

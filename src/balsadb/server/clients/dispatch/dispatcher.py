@@ -17,14 +17,13 @@ from balsadb.kv.commands import memory
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup, wrong_arity
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
-from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
 from balsadb.raft.types import NO_NODE
 from balsadb.server.auth.passwords import DEFAULT
 from balsadb.server.clients.commands import acl, run
-from balsadb.server.clients.commands.config import events_of
+from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING
 from balsadb.server.clients.commands.view import NodeView
@@ -253,14 +252,12 @@ class Dispatcher:
                 # The state machine can't know that `default` needs no password: that is node configuration.
                 asked.append(b"nopass")
             group.add_read(asked)
-        elif command.name == b"CONFIG" and (events := events_of(argv)) is not None:
+        elif command.name == b"CONFIG" and (write := logged_form(self._view, argv)) is not None:
             reply = run(self._state, self._view, argv)
             if reply is not OK:
                 group.say(self._state, self._counts, reply)
                 return
-            # Class `d` enables the change feed, which a CONFIG SET must not turn off.
-            kept = b"d" if self._view.events & FOLLOWED else b""
-            group.add_write([b"CONFIG.EVENTS", events + kept])
+            group.add_write(write)
             group.then, group.ended = _unchanged, True  # a following CONFIG GET must see the change
         elif command is _OBJECT:
             group.take(command, argv)  # only the state machine knows whether the key exists

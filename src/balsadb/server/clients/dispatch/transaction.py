@@ -16,7 +16,7 @@ from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.wrappers import is_once, unwrap_once
 from balsadb.server.clients.commands import run
-from balsadb.server.clients.commands.config import events_of
+from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word
@@ -150,7 +150,9 @@ class Transactions:
         if command.name == b"SELECT" and not self._watched:
             transaction.writes = True  # only a logged transaction can switch databases midway
             transaction.select = argv
-        elif command.name in _LOCAL_IN_MULTI or (command.name == b"CONFIG" and events_of(argv) is None):
+        elif command.name in _LOCAL_IN_MULTI or (
+            command.name == b"CONFIG" and logged_form(self._view, argv) is None
+        ):
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
             answer = partial(_same, OK)  # UNWATCH has nothing to do, since EXEC unwatches all keys

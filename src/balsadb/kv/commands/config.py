@@ -1,0 +1,36 @@
+"""The internal command through which CONFIG SET changes the settings of the whole cluster."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
+from balsadb.kv.protocol.event_classes import parse_classes
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.kv.protocol.setting_types import BadSettingError
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS
+from balsadb.kv.state.keyspace import Keyspace
+
+CONFIG_SET: Final = b"CONFIG.SET"
+EVENTS: Final = b"notify-keyspace-events"
+
+
+def set_for_cluster(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `CONFIG.SET name value [name value ...]`, which changes all of the settings or none."""
+    if space.level < ROBUST:
+        return unknown_command(argv)
+    if len(argv) % 2 == 0:
+        return SYNTAX_ERROR
+    given = dict(zip(argv[1::2], argv[2::2], strict=True))
+    classes = parse_classes(given.pop(EVENTS)) if EVENTS in given else space.classes
+    if classes is None or not given.keys() <= CLUSTER_SETTINGS.keys():
+        return SYNTAX_ERROR
+    try:
+        values = {name: CLUSTER_SETTINGS[name].parse(value) for name, value in given.items()}
+    except BadSettingError:
+        return SYNTAX_ERROR
+    space.settings = space.settings.updated(values)
+    space.effects.append(space.settings.changed)
+    space.choose_events(classes)
+    return OK

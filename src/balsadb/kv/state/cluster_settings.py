@@ -1,0 +1,37 @@
+"""The settings that CONFIG SET changes for the whole cluster.
+
+They decide what commands do, so they are replicated state and change only through the log (rule S4). To add
+one, declare it in `CLUSTER_SETTINGS` and give `ClusterSettings` an attribute with its parsed value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from balsadb.kv.protocol.setting_types import Number, Setting, default_of
+from balsadb.lua.runtime.limits import SCRIPT_STEPS, SCRIPT_STEPS_MAX, SCRIPT_STEPS_MIN
+
+CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
+    b"script-max-steps": Number(SCRIPT_STEPS, SCRIPT_STEPS_MIN, SCRIPT_STEPS_MAX),
+}
+"""The settings by name. Changing a name, a default or a range needs a new feature level."""
+
+
+class ClusterSettings:
+    """An immutable set of values for `CLUSTER_SETTINGS`."""
+
+    def __init__(self, changed: tuple[tuple[bytes, bytes], ...] = ()) -> None:
+        self.changed = changed
+        """(name, value) of each setting that CONFIG SET has set, sorted by name. Checkpoints store this."""
+        self.shown = {name: default_of(setting) for name, setting in CLUSTER_SETTINGS.items()} | dict(changed)
+        """All values by name, as CONFIG GET shows them."""
+        self.script_steps = int(self.shown[b"script-max-steps"])
+        """The step budget of a script or function."""
+
+    def updated(self, values: Mapping[bytes, bytes]) -> ClusterSettings:
+        """Return a copy with new values, which their settings' `parse` has validated."""
+        return ClusterSettings(tuple(sorted({**dict(self.changed), **values}.items())))
+
+
+DEFAULT_SETTINGS: Final = ClusterSettings()
