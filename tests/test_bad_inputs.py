@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
+from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.payload import seal, write_length
 from kv.conftest import Fed
 
@@ -60,7 +60,7 @@ def restore(body: bytes) -> tuple[object, int]:
         tracemalloc.stop()
 
 
-@pytest.mark.parametrize("claimed", [1_000, CHANGE_BYTES_MAX + 1, 2**63])
+@pytest.mark.parametrize("claimed", [1_000, LEGACY.change_bytes + 1, 2**63])
 def test_a_compressed_string_is_not_unpacked_beyond_its_bound(claimed):
     """Bad input 45."""
     size = 1 + RUN_BYTES * 100
@@ -73,9 +73,9 @@ def test_a_compressed_string_is_not_unpacked_beyond_its_bound(claimed):
 
 def test_the_compressed_strings_of_a_payload_share_one_bound():
     """Bad input 45: a list whose second element is true to its word, and too much with the first."""
-    second = 1 + RUN_BYTES * (CHANGE_BYTES_MAX // RUN_BYTES - 1)
+    second = 1 + RUN_BYTES * (LEGACY.change_bytes // RUN_BYTES - 1)
     first = 1 + RUN_BYTES * 2
-    assert second <= CHANGE_BYTES_MAX < first + second
+    assert second <= LEGACY.change_bytes < first + second
     reply, memory = restore(b"\x01\x02" + compressed(first, first) + compressed(second, second))
     assert reply == "-ERR Bad data format"
     assert memory < second // 4

@@ -12,10 +12,10 @@ from contextlib import contextmanager
 import pytest
 
 from balsadb.kv.apply import execution
-from balsadb.kv.commands import strings
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.errors import REPLY_TOO_LONG, TOO_MUCH
+from balsadb.kv.protocol.errors import TOO_MUCH, reply_too_long
 from balsadb.kv.protocol.features import AGREED
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.replica import executor
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -190,11 +190,11 @@ def test_one_command_goes_through_more_values_than_there_is_room_for():
     assert read(rig, [b"GET", b"all"]) == [VALUE]
 
 
-def test_mget_ends_where_its_reply_is_too_long(monkeypatch):
-    monkeypatch.setattr(strings, "REPLY_BYTES_MAX", ROOM)
+def test_mget_ends_where_its_reply_is_too_long():
     rig = on_disk(b"SET", VALUE)
+    rig.machine._space.limits = Limits(reply_bytes=ROOM)
     with in_little_memory(rig, prefetched=False):
-        assert read(rig, [b"MGET", *KEYS]) == [REPLY_TOO_LONG]
+        assert read(rig, [b"MGET", *KEYS]) == [reply_too_long(ROOM)]
 
 
 @pytest.mark.parametrize("behind_a_write", [False, True])

@@ -12,7 +12,7 @@ from balsadb.cli.migration import copying
 from balsadb.cli.migration.files import scratch
 from balsadb.cli.migration.selection import Selection
 from balsadb.errors import DataError, UsageError
-from balsadb.kv.protocol.limits import ITEMS_MAX
+from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.payload import write_length, write_string
 from e2e.migration.made_files import (
     FAR_MS,
@@ -202,10 +202,10 @@ def test_keys_that_a_command_we_lack_has_changed_are_named(cluster, new, tmp_pat
 
 @pytest.mark.long
 def test_a_collection_beyond_the_limits_of_dump_and_restore_is_replayed(cluster, new, tmp_path):
-    elements = [write_string(b"%d" % number) for number in range(ITEMS_MAX + 1)]
+    elements = [write_string(b"%d" % number) for number in range(LEGACY.items + 1)]
     base = rdb(key("l", b"\x01" + write_length(len(elements)) + b"".join(elements)))
     assert import_bytes(cluster, tmp_path, base + aof("RPUSH l last"))
-    assert (new.llen("l"), new.lindex("l", -1)) == (ITEMS_MAX + 2, b"last")
+    assert (new.llen("l"), new.lindex("l", -1)) == (LEGACY.items + 2, b"last")
 
 
 def test_the_directory_of_an_import_that_runs_is_not_removed(tmp_path, monkeypatch):

@@ -13,7 +13,7 @@ from balsadb.cli.migration.target import Target
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.credentials import make_credentials
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.limits import ITEMS_MAX
+from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.payload import unseal
 from e2e.migration.made_files import (
     FAR_MS,
@@ -136,7 +136,7 @@ def test_two_exports_do_not_share_a_file(cluster, tmp_path):
 
 @pytest.mark.long
 def test_a_collection_that_dump_refuses_is_read_in_slices(cluster, new, tmp_path):
-    for start in range(0, ITEMS_MAX + 1, 10_000):
+    for start in range(0, LEGACY.items + 1, 10_000):
         new.rpush("l", *range(start, start + 10_000))
     assert export(cluster, tmp_path / "dump.rdb")
     new.flushall()

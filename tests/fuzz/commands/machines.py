@@ -13,7 +13,7 @@ from balsadb.kv.commands.prefetch import Need
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import TYPES
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
 from balsadb.kv.store.headers import is_header
@@ -59,6 +59,8 @@ class Machines:
         self.warm = StateMachine([1])
         self._base = MemoryBackend()
         self.cold = StateMachine([1], self._base, None, CACHE_BYTES)
+        self.warm.scale_limits(LEGACY)  # the current limits allow inputs that take seconds
+        self.cold.scale_limits(LEGACY)
         self._log: list[tuple[int, bytes, object]] = []
         """Time and payload of each entry, and all that the warm machine has shown of it."""
 
@@ -96,7 +98,9 @@ class Machines:
         else:
             self._follow(index)
         require(
-            self.warm.spent <= 2 * (CHANGE_BYTES_MAX + REPLY_BYTES_MAX), "bounded writes", self.warm.spent
+            self.warm.spent <= 2 * (LEGACY.change_bytes + LEGACY.reply_bytes),
+            "bounded writes",
+            self.warm.spent,
         )
         if replies and isinstance(replies[-1], Blocked):
             for machine in (self.warm, self.cold):
@@ -186,6 +190,7 @@ class Machines:
     def _restart(self) -> None:
         metadata = decode_metadata(self._base.data) if self._base.data else None
         self.cold = StateMachine([1], self._base, metadata, CACHE_BYTES)
+        self.cold.scale_limits(LEGACY)
         for index in range(self.cold.applied_index + 1, len(self._log) + 1):
             self._follow(index)
 
@@ -213,7 +218,7 @@ def _encoded(reply: Reply) -> bytes:
     if isinstance(reply, Blocked):
         return b"waits %d ms for %r, or: %b" % (reply.timeout_ms, reply.argv, _encoded(reply.otherwise))
     encoded = encode_reply(reply, True)
-    require(len(encoded) <= 2 * REPLY_BYTES_MAX, "bounded replies", len(encoded))
+    require(len(encoded) <= 2 * LEGACY.reply_bytes, "bounded replies", len(encoded))
     require(b"interpreter has failed" not in encoded, "no exception in a script", encoded)
     return encoded + encode_reply(reply, False)
 

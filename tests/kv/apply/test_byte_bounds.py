@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import AGREED, ROBUST
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX, LEGACY
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store import cached_store, expiry_index, headers
@@ -20,6 +20,7 @@ MIB = 1024 * 1024
 
 
 def at_level(fed, level: int) -> None:
+    fed.machine.scale_limits(LEGACY)
     fed.batch(*([RAISE_LEVEL, b"%d" % one] for one in AGREED if one <= level))
 
 

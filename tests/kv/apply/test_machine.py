@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import UnknownFormat, encode_batch
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, DIGESTS_KEPT, VALUE_BYTES_MAX
+from balsadb.kv.protocol.limits import DIGESTS_KEPT, LEGACY
 
-BIG = b"v" * VALUE_BYTES_MAX
+BIG = b"v" * LEGACY.value_bytes
 TRY_AGAIN = "-TRYAGAIN one log entry can change no more, and others came first; nothing was done"
-TOO_LARGE = f"-EXECABORT Transaction discarded because it would change more than {CHANGE_BYTES_MAX} bytes."
+TOO_LARGE = f"-EXECABORT Transaction discarded because it would change more than {LEGACY.change_bytes} bytes."
 NOT_INSIDE = "-ERR Command not allowed inside a transaction"
 
 
@@ -218,11 +218,11 @@ class TestBudget:
         fed.do([b"SET", b"a", BIG[:-100]])
         block = ["EXEC 10", *["APPEND a x"] * 10]
         assert fed.batch(*block, *block, "EXEC 1", "GET a") == [TOO_LARGE, TRY_AGAIN, TRY_AGAIN]
-        assert fed.read("STRLEN a") == VALUE_BYTES_MAX - 100
+        assert fed.read("STRLEN a") == LEGACY.value_bytes - 100
 
     def test_deletions_count_their_keys(self, fed):
         fill = [[b"SET", b"%d" % number, BIG] for number in range(7)]
-        rest = CHANGE_BYTES_MAX - 7 * (VALUE_BYTES_MAX + 1) - 2
+        rest = LEGACY.change_bytes - 7 * (LEGACY.value_bytes + 1) - 2
         fed.do("MSET long 1 x 1")
         filling = [b"SET", b"f", BIG[: rest - 3]]
         assert fed.batch(*fill, filling, "DEL x", "DEL x", "DEL long", "DEL x") == (
@@ -298,9 +298,11 @@ def test_replies_count_against_what_one_entry_may_do(fed):
     """Rule S5: a few bytes of log that ask for gigabytes would fill the memory of every replica."""
     fed.do("SETRANGE k 8388607 x")
     replies = fed.batch(*["GETRANGE k 1 -1"] * 12)
-    assert [len(reply) for reply in replies[:9]] == [VALUE_BYTES_MAX - 1] * 9, "64 MiB are passed by the last"
+    assert [len(reply) for reply in replies[:9]] == [LEGACY.value_bytes - 1] * 9, (
+        "64 MiB are passed by the last"
+    )
     assert replies[9:] == [TRY_AGAIN] * 3
-    assert len(fed.do("GETRANGE k 1 -1")) == VALUE_BYTES_MAX - 1
+    assert len(fed.do("GETRANGE k 1 -1")) == LEGACY.value_bytes - 1
 
 
 @pytest.mark.slow

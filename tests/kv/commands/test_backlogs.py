@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol import errors
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.errors import OVER_BUDGET
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state import scripts
 
@@ -51,9 +51,9 @@ def filled(level: int) -> Machine:
         ("XADD x MAXLEN 1 2000 f v", "XLEN x", 1),
     ],
 )
-def test_any_number_of_elements_is_removed(monkeypatch, command, question, left):
+def test_any_number_of_elements_is_removed(command, question, left):
     old, new = filled(3), filled(4)
-    monkeypatch.setattr(errors, "ITEMS_MAX", 50)
+    old.machine._space.limits = new.machine._space.limits = Limits(items=50)
     assert old.do(command).text.startswith(b"ERR %b would have to look at" % command.split()[0].encode())
     assert not isinstance(new.do(command), ErrorReply)
     assert new.do(question) == left
@@ -71,10 +71,6 @@ def test_rewriting_is_not_free():
     machine = Machine(4)
     machine.batch("SETRANGE big 255999 x", *["SETRANGE big 0 y"] * 10)
     assert machine.machine.spent == 256_000 + 10 * 1_000 + 11 * len("big")
-
-
-def test_many_large_strings_still_exceed_the_budget():
-    assert Machine(4).batch(*[f"SETRANGE big{number} 1000000 x" for number in range(100)])[-1] is OVER_BUDGET
 
 
 def test_loaded_scripts_make_room(monkeypatch):

@@ -11,7 +11,7 @@ import pytest
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import SCRIPTS_MAX, VALUE_BYTES_MAX
+from balsadb.kv.protocol.limits import LEGACY, SCRIPTS_MAX
 from balsadb.kv.rdb.payload import seal, write_string
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
@@ -120,8 +120,9 @@ def test_they_are_in_checkpoints_and_digests(fed):
 
 
 def test_a_transaction_that_is_refused_loads_nothing(fed):
+    fed.machine.scale_limits(LEGACY)
     source = b"#!lua name=mine\n" + SET
-    large = [b"SET", b"k", b"x" * VALUE_BYTES_MAX]
+    large = [b"SET", b"k", b"x" * LEGACY.value_bytes]
     commands: list[list[bytes]] = [[EXEC, b"10"], [b"FUNCTION", b"LOAD", source], *[large] * 9]
     assert fed.batch(*commands)[0].startswith("-EXECABORT")
     assert fed.do("FUNCTION LIST") == []
@@ -197,6 +198,7 @@ def test_a_real_redis_and_we_read_each_others_dumps(fed, redis_port):
 
 
 def test_a_script_that_no_entry_has_room_for_is_not_to_be_tried_again(fed):
+    fed.machine.scale_limits(LEGACY)
     fed.do("SET a 1")
     grow = b"redis.call('SET', 'a', 2) local s = ('x'):rep(8e6) for i = 1, %d do redis.call('SET', i, s) end"
     too_large = "-ERR script ended because it would change more than 67108864 bytes; nothing was done"

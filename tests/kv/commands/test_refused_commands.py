@@ -6,18 +6,19 @@ from collections.abc import Iterator
 from functools import cache
 
 import pytest
+from msgspec import structs
 
 from balsadb.cli.migration import slices
 from balsadb.errors import CommandError
 from balsadb.kv.apply.execution import run_inside
-from balsadb.kv.protocol.errors import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, REPLY_TOO_LONG
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, ITEMS_MAX, KEY_BYTES_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.errors import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, reply_too_long
+from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.types import btree
 from kv.commands.test_against_redis import Ours, Upgraded
 from kv.commands.test_types_against_redis import FIELD_EXPIRY, GRAMMAR, WAITING, Draw
 
 MIB = 1024 * 1024
+REPLY_TOO_LONG, SHORT_REPLIES = reply_too_long(LEGACY.reply_bytes), reply_too_long(100)
 LONG_KEY = b"k" * (KEY_BYTES_MAX + 1)
 MOVES = """
 LMOVE list key LEFT RIGHT
@@ -60,13 +61,13 @@ def with_pages() -> Upgraded:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cause", [KEY_TOO_LONG, OVER_BUDGET, REPLY_TOO_LONG], ids=["key", "entry", "reply"])
-def test_a_command_that_meets_a_limit_changes_nothing(monkeypatch, cause: ErrorReply) -> None:
-    if cause is REPLY_TOO_LONG:
-        monkeypatch.setattr(btree, "REPLY_BYTES_MAX", 100)
+@pytest.mark.parametrize("cause", [KEY_TOO_LONG, OVER_BUDGET, SHORT_REPLIES], ids=["key", "entry", "reply"])
+def test_a_command_that_meets_a_limit_changes_nothing(cause: ErrorReply) -> None:
+    limits = structs.replace(LEGACY, reply_bytes=100) if cause is SHORT_REPLIES else LEGACY
     draw, moves, met = Draw(0, GRAMMAR + FIELD_EXPIRY + WAITING), Draw(0, MOVES), 0
     for _ in range(40):
         ours = with_pages()
+        ours.machine.scale_limits(limits)
         for _ in range(40):
             argv = draw.random.choice([draw, moves]).command()
             if cause is KEY_TOO_LONG:
@@ -75,9 +76,9 @@ def test_a_command_that_meets_a_limit_changes_nothing(monkeypatch, cause: ErrorR
             rooms = [*range(24), *(3**power for power in range(3, 12))] if cause is OVER_BUDGET else [MIB]
             space, before = ours.machine._space, ours.machine.digest()
             for room in rooms:
-                space.spent, space.position = CHANGE_BYTES_MAX - room, space.position + 1
+                space.spent, space.position = space.spent_max - room, space.position + 1
                 reply = run_inside(space, argv, NOT_ONCE)
-                if reply is not cause:
+                if reply != cause:
                     break
                 met += 1
                 assert ours.machine.digest() == before, ([word[:20] for word in argv], room)
@@ -95,7 +96,8 @@ def test_a_list_of_one_element_that_is_rotated_keeps_its_deadline() -> None:
 @cache
 def giants() -> Upgraded:
     """Return collections with one element more than a command may look at."""
-    ours, members = Upgraded(), [b"%06d" % number for number in range(ITEMS_MAX + 1)]
+    ours, members = Upgraded(), [b"%06d" % number for number in range(LEGACY.items + 1)]
+    ours.machine.scale_limits(LEGACY)
     do(ours, "RPUSH", "list", *[b"x"] * len(members))
     do(ours, "SADD", "set", *members)
     do(ours, "SADD", "some", *members[:1_000])
@@ -127,7 +129,7 @@ def test_too_much_work_is_refused_with_what_to_use(command: str, instead: str) -
     reply = do(giants(), *command.split())
     assert isinstance(reply, ErrorReply)
     assert f"use {instead}" in reply.text.decode()
-    assert (do(giants(), "EXISTS", "to"), do(giants(), "LLEN", "list")) == (0, ITEMS_MAX + 1)
+    assert (do(giants(), "EXISTS", "to"), do(giants(), "LLEN", "list")) == (0, LEGACY.items + 1)
 
 
 @pytest.mark.slow
@@ -140,7 +142,8 @@ def test_a_field_is_drawn_from_a_giant_hash_in_which_fields_expire() -> None:
 def heavy() -> Upgraded:
     """Return collections of few elements that are too much for one reply together."""
     ours = Upgraded()
-    for number in range(REPLY_BYTES_MAX // MIB + 2):
+    ours.machine.scale_limits(LEGACY)
+    for number in range(LEGACY.reply_bytes // MIB + 2):
         element = b"%02d" % number + bytes(MIB)
         do(ours, "RPUSH", "list", element)
         do(ours, "SADD", "set", element)
@@ -178,7 +181,7 @@ def heavy() -> Upgraded:
     ids=lambda words: words.split()[0],
 )
 def test_too_long_a_reply_is_refused(command: str) -> None:
-    assert do(heavy(), *command.split()) is REPLY_TOO_LONG
+    assert do(heavy(), *command.split()) == REPLY_TOO_LONG
     assert (do(heavy(), "LLEN", "list"), do(heavy(), "ZCARD", "ranks")) == (66, 66)
 
 
@@ -222,7 +225,9 @@ def test_export_and_import_read_large_elements_in_smaller_slices(
 
 def test_replies_count_as_older_members_count_them_until_all_have_the_types() -> None:
     reads = [[b"EXEC", b"1"], [b"MGET", *[b"k"] * 5]]
-    for machine, reply in (Ours(), OK), (Upgraded(), OVER_BUDGET):
+    upgraded = Ours()
+    upgraded.ask([[b"RAFT.LEVEL", b"3"]], [])
+    for machine, reply in (Ours(), OK), (upgraded, OVER_BUDGET):
         machine.ask([[b"SET", b"k", bytes(7 * MIB)]], [])
         assert machine.ask([*reads, *reads, [b"SET", b"z", b"1"]], [])[-1] is reply
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX, REPLY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
 
 NOT_AN_INTEGER = "-ERR value is not an integer or out of range"
 OVERFLOW = "-ERR increment or decrement would overflow"
@@ -108,12 +108,12 @@ def test_keys_and_values_are_any_bytes(fed, value):
 
 
 def test_the_longest_key_and_value_and_one_byte_more(fed):
-    key, value = b"k" * KEY_BYTES_MAX, b"v" * VALUE_BYTES_MAX
+    key, value = b"k" * KEY_BYTES_MAX, b"v" * LEGACY.value_bytes
     too_long = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"
     key_too_long = f"-ERR key exceeds maximum allowed size of {KEY_BYTES_MAX} bytes"
     assert fed.do([b"SET", key, value]) == "+OK"
     assert fed.do([b"APPEND", key, b"x"]) == too_long
-    assert fed.read([b"STRLEN", key]) == VALUE_BYTES_MAX
+    assert fed.read([b"STRLEN", key]) == LEGACY.value_bytes
     assert fed.do([b"SET", key + b"k", b"v"]) == key_too_long
     assert fed.do([b"MSET", b"a", b"1", key + b"k", b"v"]) == key_too_long
     assert fed.do([b"MSET", b"a", b"1", b"b", value + b"v"]) == too_long
@@ -124,10 +124,10 @@ def test_the_longest_key_and_value_and_one_byte_more(fed):
 
 
 def test_a_short_command_can_not_ask_for_a_huge_reply(fed):
-    fed.do([b"SET", b"a", b"v" * VALUE_BYTES_MAX])
-    most = REPLY_BYTES_MAX // VALUE_BYTES_MAX
+    fed.do([b"SET", b"a", b"v" * LEGACY.value_bytes])
+    most = LEGACY.reply_bytes // LEGACY.value_bytes
     assert len(fed.read([b"MGET"] + [b"a"] * most)) == most
-    refused = f"-ERR reply would exceed {REPLY_BYTES_MAX} bytes; nothing was done"
+    refused = f"-ERR reply would exceed {LEGACY.reply_bytes} bytes; nothing was done"
     assert fed.read([b"MGET"] + [b"a"] * (most + 1)) == refused
     assert fed.machine.read_transaction([[b"GET", b"a"]] * (most + 1)).text == refused[1:].encode()
     block = [b"EXEC %d" % (most + 2), b"INCR n", *[b"GET a"] * (most + 1)]

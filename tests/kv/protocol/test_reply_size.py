@@ -6,9 +6,9 @@ from typing import get_args, get_origin
 
 import pytest
 
-from balsadb.kv.apply import execution
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import AGREED, ROBUST
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import (
     Blocked,
     ErrorReply,
@@ -23,6 +23,7 @@ from balsadb.kv.protocol.reply import (
     Reply,
     SetReply,
     Status,
+    Streamed,
     Verbatim,
 )
 from balsadb.kv.protocol.reply_size import held_bytes, reply_bytes, value_bytes
@@ -38,6 +39,7 @@ SIZES: list[tuple[Reply, int, int, int]] = [
     (None, 0, 16, 16),
     (NullArray(), 0, 16, 16),
     (Blocked(0, None, (1, 0)), 0, 16, 16),
+    (Streamed([], 1, iter([[LONG]])), 0, 16, 16),
     (Status(LONG), 0, 1_016, 1_016),
     (ErrorReply(LONG), 0, 1_016, 1_016),
     (Verbatim(LONG), 0, 1_016, 1_016),
@@ -69,11 +71,10 @@ def test_an_unread_reply_of_xread_counts_with_its_entries(fed):
     assert unread_bytes([request]) > len(LONG)
 
 
-@pytest.mark.patches
 @pytest.mark.parametrize("level", AGREED)
-def test_empty_items_count_in_a_transaction_from_level_4_on(fed, monkeypatch, level):
-    monkeypatch.setattr(execution, "REPLY_BYTES_MAX", 10_000)
+def test_empty_items_count_in_a_transaction_from_level_4_on(fed, level):
     fed.batch(*([RAISE_LEVEL, b"%d" % one] for one in AGREED if one <= level))
+    fed.machine._space.limits = Limits(reply_bytes=10_000)
     fed.do([b"RPUSH", b"l", *[b""] * 100])
     [reply] = fed.batch("EXEC 10", *["LRANGE l 0 -1"] * 10)
     assert isinstance(reply, str) == (level >= ROBUST)

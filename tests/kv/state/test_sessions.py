@@ -18,6 +18,7 @@ from balsadb.kv.protocol.limits import (
     SESSION_TTL_MS_MAX,
     SESSION_TTL_MS_MIN,
     SESSION_WINDOW,
+    Limits,
 )
 from balsadb.kv.state.sessions import round_up
 from balsadb.kv.store.memory_backend import MemoryBackend
@@ -247,9 +248,8 @@ class TestOnce:
         timed.do(f"ONCE {ids[0]} 2 2 INCR n")
         assert timed.do(f"ONCE {ids[-1]} 1 1 INCR n") == 2
 
-    def test_what_an_entry_has_no_room_for_leaves_its_number_free(self, timed, monkeypatch):
-        for module in ("state.keyspace", "apply.execution"):
-            monkeypatch.setattr(f"balsadb.kv.{module}.CHANGE_BYTES_MAX", 1_000)
+    def test_what_an_entry_has_no_room_for_leaves_its_number_free(self, timed):
+        timed.machine._space.limits = Limits(change_bytes=1_000)
         id = timed.open()
         first, second = timed.batch(
             [b"SET", b"k", b"v" * 900], [b"ONCE", id.encode(), b"1", b"1", b"APPEND", b"k", b"w" * 99]

@@ -12,7 +12,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import TYPES
-from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
+from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.store.cached_store import PATCHED_SHARE_BYTES, PATCHED_SHARE_MAX
 from balsadb.kv.store.key_encoding import is_page, is_patch
 from balsadb.kv.store.memory_backend import MemoryBackend
@@ -205,7 +205,7 @@ def test_keys_costs_a_script_the_same_whatever_checkpoints_have_left_on_the_disk
 def test_the_largest_elements_have_short_patches_and_come_through_a_backup(tmp_path) -> None:
     store = StateStore(str(tmp_path / "state"))
     try:
-        node, word = Node(store, 2**26), b"z" * VALUE_BYTES_MAX
+        node, word = Node(store, 2**26), b"z" * LEGACY.value_bytes
         apply(node.machine, [b"ZADD", b"alone", b"0", word], [b"HSET", b"key", b"a", b"", word, b""])
         node.write()
         apply(node.machine, *[[b"HSET", b"key", word, b"%d" % number] for number in range(3)])
@@ -221,6 +221,6 @@ def test_the_largest_elements_have_short_patches_and_come_through_a_backup(tmp_p
     finally:
         store.close()
     assert verify_backup(str(tmp_path / "backup")) == summary
-    longer = b"return redis.call('HSET', 'other', string.rep('z', %d), '')" % (VALUE_BYTES_MAX + 1)
+    longer = b"return redis.call('HSET', 'other', string.rep('z', %d), '')" % (LEGACY.value_bytes + 1)
     [refusal] = apply(Node(MemoryBackend(), 2**26).machine, [b"EVAL", longer, b"0"])
     assert b"exceeds maximum allowed size" in refusal.text

@@ -13,7 +13,7 @@ MACHINE = (
         "an entry has no write budget",
         "S5",
         "kv/apply/test_machine.py::TestBudget",
-        ("kv.state.keyspace:Keyspace.write", "if spent > CHANGE_BYTES_MAX:", "if False:"),
+        ("kv.state.keyspace:Keyspace.write", "if spent > self.spent_max:", "if False:"),
     ),
     scripted(
         "a digest does not cover the origins",

@@ -10,7 +10,7 @@ from google_crc32c import extend, value
 from state_kit import CLUSTER, RECORDS, make_state, metadata
 
 from balsadb.errors import DataError, StorageError
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
 from balsadb.kv.store.records import encode_record
 from balsadb.storage.backup import file as backup
 from balsadb.storage.backup.file import BackupReader, verify_backup, write_backup
@@ -89,10 +89,10 @@ def test_many_records_take_many_blocks_of_bounded_size(tmp_path, monkeypatch):
 
 def test_the_largest_record_behind_many_tiny_ones_fits_into_a_block(tmp_path):
     tiny = {b"%05d" % number: b"" for number in range(14_500)}
-    largest = {b"x" * KEY_BYTES_MAX: bytes(VALUE_BYTES_MAX)}
+    largest = {b"x" * KEY_BYTES_MAX: bytes(LEGACY.value_bytes)}
     pairs, summary = read(make_backup(tmp_path, tiny | largest).read_bytes())
     assert len(pairs) == summary.info.keys == 14_501
-    assert summary.length > VALUE_BYTES_MAX + KEY_BYTES_MAX + 14_500 * 18
+    assert summary.length > LEGACY.value_bytes + KEY_BYTES_MAX + 14_500 * 18
 
 
 def test_the_bytes_are_those_of_the_format(sound):

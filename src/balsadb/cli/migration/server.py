@@ -105,7 +105,7 @@ class Server:
                 self._drop(database)
                 if not str(error).startswith("a reply claims"):
                     raise SourceError(f"the source at {self.name} does not speak RESP: {error}") from None
-                return [CommandError(TOO_LONG) for _ in commands]
+                return [CommandError(f"{TOO_LONG}the size that a client accepts") for _ in commands]
             except (NoServer, OutcomeUnknown) as error:
                 self._drop(database)
                 problem = str(error)

@@ -10,7 +10,6 @@ from balsadb.cli.migration import stream_groups
 from balsadb.cli.migration.batches import Command, batches, size_of
 from balsadb.cli.migration.stream_groups import Ask
 from balsadb.errors import CommandError
-from balsadb.kv.protocol.errors import REPLY_TOO_LONG
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
 from balsadb.kv.store.pages import LIST, SET
@@ -20,8 +19,8 @@ SLICE: Final = 1_000
 """Maximum number of items in a slice."""
 SLICE_BYTES: Final = 1024 * 1024
 """Maximum size of a slice, unless it has a single item."""
-TOO_LONG: Final = REPLY_TOO_LONG.text.decode()
-"""The error for a reply that is too large to be sent or received."""
+TOO_LONG: Final = "ERR reply would exceed "
+"""The start of the error for a reply that is too large to be sent or received."""
 _FIRST_SLICE: Final = 8
 """Number of items in the first request for a value, when the size of its items is still unknown."""
 
@@ -75,7 +74,7 @@ def _items(reader: _Reader, ask: Ask, key: bytes) -> Iterator[Item]:
         try:
             found, position = reader(ask, key, position, count)
         except CommandError as error:
-            if count == 1 or str(error) != TOO_LONG:
+            if count == 1 or not str(error).startswith(TOO_LONG):
                 raise
             count = max(1, count // 8)
             continue
@@ -214,7 +213,7 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
             if not _has(kind, here, key, items, start):
                 return False
         except CommandError as error:
-            if str(error) != TOO_LONG:
+            if not str(error).startswith(TOO_LONG):
                 raise
             return False  # only the target's reply is too long, so the values differ
         start += len(items)

@@ -32,15 +32,15 @@ from balsadb.kv.protocol.errors import (
     OVER_BUDGET,
     READ_FAILED,
     READ_ONLY_SCRIPT,
-    REPLY_TOO_LONG,
     REPLY_WITHHELD,
     TOO_MUCH,
-    TRANSACTION_TOO_LARGE,
     UNKNOWN_IN_SCRIPT,
     USES_NOT_COUNTED,
     WRONG_ARITY_IN_SCRIPT,
     CommandFailed,
+    reply_too_long,
     skipped,
+    transaction_too_large,
     undone,
     unknown_command,
     wrong_arity,
@@ -48,7 +48,7 @@ from balsadb.kv.protocol.errors import (
 from balsadb.kv.protocol.event_classes import MISS
 from balsadb.kv.protocol.features import ROBUST, TYPES, UNSHARED
 from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, READS_BYTES_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
@@ -71,8 +71,6 @@ _ANY_COUNT: Final = 2**61
 """The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
 _HEADERS: Final = {EXEC: 2, ONCE_EXEC: 5}
 """The number of arguments in each kind of transaction header, not counting the watched keys."""
-_EXHAUSTED: Final = CHANGE_BYTES_MAX + 1
-"""The value of `Keyspace.spent` once a command has exceeded the log entry's write budget."""
 
 
 def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
@@ -146,6 +144,7 @@ def run_batch(
     transaction.
     """
     space.spent = space.read_bytes = 0
+    space.spent_max = space.limits.change_bytes
     replies: list[Reply] = []
     position = 0
     observed = space.observed
@@ -233,7 +232,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
         runner = LOGGED.get(argv[0]) if argv else None
         if skipping and _skips(space, position):
             reply, position = _skip(space, commands, position)
-        elif runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= CHANGE_BYTES_MAX:
+        elif runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= space.spent_max:
             try:
                 reply = runner[0](space, argv)
             except CommandFailed as refused:
@@ -241,14 +240,14 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             if reply is _OVER_BUDGET:
                 # This command exceeded the write budget. Later ones must not overtake it, so they are
                 # rejected too (rule S5).
-                space.spent = _EXHAUSTED
+                space.spent = space.spent_max + 1
         elif argv and argv[0] in _HEADERS:
             count = _count(argv, len(commands) - position - 1)
             run = _run_transaction if argv[0] == EXEC else _run_transaction_once
             reply = run(space, commands, position, count)
             position += len(commands) if count is None else count
             space.position = position  # a read that follows must come after the whole transaction
-        elif space.spent > CHANGE_BYTES_MAX:
+        elif space.spent > space.spent_max:
             reply = OVER_BUDGET
         else:
             reply = _run_oddly_written(space, argv)
@@ -275,7 +274,7 @@ def _run_oddly_written(space: Keyspace, argv: list[bytes]) -> Reply:
         return NOT_LOGGED
     reply = _call(command.handler, space, argv)
     if reply is OVER_BUDGET:
-        space.spent = _EXHAUSTED
+        space.spent = space.spent_max + 1
     return reply
 
 
@@ -375,7 +374,7 @@ def _run_transaction(
     """
     if count is None:
         return BAD_TRANSACTION  # the rest of the batch is skipped too, since the transaction's end is unknown
-    if space.spent > CHANGE_BYTES_MAX:
+    if space.spent > space.spent_max:
         return OVER_BUDGET
     watched = commands[position][_HEADERS[commands[position][0]] :]
     if any(space.version(key) != version for key, version in zip(watched[::2], watched[1::2], strict=True)):
@@ -397,18 +396,20 @@ def _run_queued(
         if isinstance(reply, Blocked):
             reply = reply.otherwise  # commands don't block inside a transaction
         if reply is OVER_BUDGET:
-            space.spent = _EXHAUSTED  # the discarded transaction still uses up the entry's write budget
-            return TRANSACTION_TOO_LARGE
+            space.spent = (
+                space.spent_max + 1
+            )  # the discarded transaction still uses up the entry's write budget
+            return transaction_too_large(space.limits.change_bytes)
         size += _size(space, reply)
-        if size > REPLY_BYTES_MAX:
+        if size > space.limits.reply_bytes:
             space.spent += inner.spent
-            return REPLY_TOO_LONG
+            return reply_too_long(space.limits.reply_bytes)
         replies.append(reply)
         space.meter.add_command(0)
         if stopwatch is not None:
             stopwatch.lap(commands[inner.position])
     space.spent += inner.spent
-    if space.spent > CHANGE_BYTES_MAX:
+    if space.spent > space.spent_max:
         return OVER_BUDGET
     space.commit()
     return replies
@@ -420,7 +421,7 @@ def _run_transaction_once(
     """Run the transaction whose header is at `position` exactly once in its session (rule S2)."""
     if count is None:
         return BAD_TRANSACTION
-    if space.spent > CHANGE_BYTES_MAX:
+    if space.spent > space.spent_max:
         return OVER_BUDGET
     words = commands[position + 1 : position + 1 + count]
     attempt = Attempt(CommandRecord(checksum_of(words)))
@@ -603,8 +604,8 @@ def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Re
         if isinstance(reply, Blocked):
             reply = reply.otherwise
         size += _size(space, reply)
-        if size > REPLY_BYTES_MAX:
-            return REPLY_TOO_LONG
+        if size > space.limits.reply_bytes:
+            return reply_too_long(space.limits.reply_bytes)
         replies.append(reply)
         space.meter.add_command(0)
         if stopwatch is not None:

@@ -32,7 +32,7 @@ from balsadb.kv.protocol.batch import decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import ROBUST, TYPES
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX, Limits
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state import checksum
 from balsadb.kv.state.change_feed import Change, ChangeFeed
@@ -213,7 +213,8 @@ class StateMachine:
         self.origins = {node: Origin(boot, last) for node, boot, last in metadata.origins}
         self._digests.load(metadata.digests)
         self._users.load(metadata.users)
-        self._space.level, self._space.ahead_ms = metadata.level, metadata.ahead_ms
+        self._space.set_level(metadata.level)
+        self._space.ahead_ms = metadata.ahead_ms
         self._space.scripts.load(metadata.scripts)
         self._space.libraries = Libraries(metadata.libraries)
         self._space.settings = ClusterSettings(metadata.settings)
@@ -227,6 +228,11 @@ class StateMachine:
         self._space.recover()
         self._expiring = (self.sessions, *self._expiring[1:])
         self._pass_time()
+
+    def scale_limits(self, limits: Limits) -> None:
+        """Replace the limits of the newest feature level, for tests. All replicas must use the same."""
+        self._space.newest_limits = limits
+        self._space.set_level(self.level)
 
     def freeze(self) -> Checkpoint:
         """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""

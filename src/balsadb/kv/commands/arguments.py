@@ -5,8 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_A_FLOAT, NOT_AN_INTEGER, REPLY_TOO_LONG, CommandFailed, wrong_arity
-from balsadb.kv.protocol.limits import LOOKUPS_MAX, REPLY_BYTES_MAX
+from balsadb.kv.protocol.errors import NOT_A_FLOAT, NOT_AN_INTEGER, CommandFailed, wrong_arity
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.scores import parse_score
@@ -58,19 +57,6 @@ def check_pairs(argv: list[bytes], before: int) -> None:
     """Raise the arity error unless the arguments from index `before` on come in pairs."""
     if (len(argv) - before) % 2:
         raise CommandFailed(wrong_arity(argv[0]))
-
-
-def check_lookups(count: int, command: bytes) -> None:
-    """Raise CommandFailed if a multi-key command needs more than `LOOKUPS_MAX` element lookups."""
-    if count > LOOKUPS_MAX:
-        text = b"ERR %b would have to look up more than %d elements; use fewer keys" % (command, LOOKUPS_MAX)
-        raise CommandFailed(ErrorReply(text))
-
-
-def check_reply(size: int) -> None:
-    """Raise CommandFailed if a reply of `size` bytes exceeds `REPLY_BYTES_MAX`."""
-    if size > REPLY_BYTES_MAX:
-        raise CommandFailed(REPLY_TOO_LONG)
 
 
 def slice_bounds(start: int, stop: int, count: int) -> tuple[int, int]:

@@ -11,7 +11,7 @@ from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.limits import LOOKED_BYTES, VALUE_BYTES_MAX
+from balsadb.kv.protocol.limits import LOOKED_BYTES
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE
@@ -29,13 +29,13 @@ _BAD_OVERFLOW: Final = ErrorReply(b"ERR Invalid OVERFLOW type specified")
 _READS_ONLY: Final = ErrorReply(b"ERR BITFIELD_RO only supports the GET subcommand")
 
 
-def take_offset(word: bytes, width: int = 0) -> int:
+def take_offset(space: Keyspace, word: bytes, width: int = 0) -> int:
     """Parse a bit offset. `#n` means n times `width` bits, as in BITFIELD."""
     times = 1
     if width and word[:1] == b"#":
         word, times = word[1:], width
     offset = take_integer(word, _BAD_OFFSET) * times
-    if not 0 <= offset < 8 * VALUE_BYTES_MAX:
+    if not 0 <= offset < 8 * space.limits.value_bytes:
         raise CommandFailed(_BAD_OFFSET)
     return offset
 
@@ -43,7 +43,7 @@ def take_offset(word: bytes, width: int = 0) -> int:
 @_bitmap.command("SETBIT", 4, "2.2.0", "write denyoom", "1:RW access update", "key offset value")
 def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set a bit and return its old value."""
-    offset, bit = take_offset(argv[2]), take_integer(argv[3], _BAD_BIT)
+    offset, bit = take_offset(space, argv[2]), take_integer(argv[3], _BAD_BIT)
     if bit not in (0, 1):
         return _BAD_BIT
     former = space.string(argv[1])
@@ -62,7 +62,7 @@ def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
 @_bitmap.command("GETBIT", 3, "2.2.0", "readonly fast", "1:RO access", "key offset")
 def getbit(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return a bit; bits past the end of the string are 0."""
-    offset = take_offset(argv[2])
+    offset = take_offset(space, argv[2])
     value = space.value(argv[1]) or b""
     return value[offset >> 3] >> (7 - (offset & 7)) & 1 if offset >> 3 < len(value) else 0
 
@@ -195,7 +195,7 @@ _Step = tuple[bytes, bool, int, int, int, bytes]
 """One BITFIELD operation: subcommand, signed, width, offset, operand, overflow policy."""
 
 
-def _steps(argv: list[bytes], reads_only: bool) -> list[_Step]:
+def _steps(space: Keyspace, argv: list[bytes], reads_only: bool) -> list[_Step]:
     steps: list[_Step] = []
     overflow = b"WRAP"
     for name, values in each_option(argv[2:], {b"OVERFLOW": 1, b"GET": 2, b"SET": 3, b"INCRBY": 3}):
@@ -205,7 +205,7 @@ def _steps(argv: list[bytes], reads_only: bool) -> list[_Step]:
                 raise CommandFailed(_BAD_OVERFLOW)
             continue
         signed, width = _take_type(values[0])
-        offset = take_offset(values[1], width)
+        offset = take_offset(space, values[1], width)
         operand = 0 if name == b"GET" else take_integer(values[2])
         if reads_only and name != b"GET":
             raise CommandFailed(_READS_ONLY)
@@ -214,14 +214,14 @@ def _steps(argv: list[bytes], reads_only: bool) -> list[_Step]:
 
 
 def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    steps = _steps(argv, reads_only)
+    steps = _steps(space, argv, reads_only)
     former = space.string(argv[1])
     value = b"" if former is None else former[VALUE]
     # Like Redis, grow the string for all writes first, even for those that then fail on overflow.
     size = max(
         [(offset + width + 7) >> 3 for name, _, width, offset, _, _ in steps if name != b"GET"], default=0
     )
-    if size > VALUE_BYTES_MAX:
+    if size > space.limits.value_bytes:
         return _BAD_OFFSET
     changed: bytearray | None = None
     replies: list[Reply] = []

@@ -15,7 +15,6 @@ from balsadb.kv.protocol.errors import (
     PATTERN_TOO_LONG,
     SYNTAX_ERROR,
     CommandFailed,
-    check_items,
 )
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.state.keyspace import Keyspace
@@ -87,7 +86,7 @@ def scan_tree(
     start, count = 0, len(tree)
     if space.in_transaction:
         # Cursors are local to a node, so all replicas return the whole collection (rule S4).
-        check_items(count, b"a scan in a script or transaction", b"it outside of them")
+        space.check_items(count, b"a scan in a script or transaction", b"it outside of them")
         return b"0", _matching(space, tree.item_range(), options.glob)
     if collection.pages:
         start = tree.rank(space.cursors.resume(cursor)) if cursor else 0

@@ -10,7 +10,6 @@ from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse
 from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
 from balsadb.kv.protocol.features import PLAIN
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -83,7 +82,7 @@ def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
     for operand in (value, amount):
         if operand.numerator.bit_length() + operand.denominator.bit_length() > _SIMPLE_BITS:
             space.spent += _LARGE_FLOAT_BYTES
-    if space.spent > CHANGE_BYTES_MAX:
+    if space.spent > space.spent_max:
         return OVER_BUDGET
     space.look(_SUM_ITEMS)
     total = add_floats(value, amount)

@@ -9,7 +9,7 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items, invalid_expire_time
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, invalid_expire_time
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
@@ -50,7 +50,7 @@ def _content(space: Keyspace, value: Value) -> Content:
     if isinstance(value, bytes):
         return value
     assert isinstance(value, Collection)
-    check_items(value.count, b"DUMP", b"the commands of its type")
+    space.check_items(value.count, b"DUMP", b"the commands of its type")
     tree = Tree(space, value)
     if value.kind == LIST:
         return Elements(LIST, tree.value_range())
@@ -68,7 +68,7 @@ def _content(space: Keyspace, value: Value) -> Content:
 
 def _few_items(tree: Tree) -> list[tuple[bytes, Any]]:
     # Only a group's pending list can be too long here: the caller has checked the stream's length.
-    check_items(len(tree), b"DUMP", b"XACK first")
+    tree.space.check_items(len(tree), b"DUMP", b"XACK first")
     return tree.item_range()
 
 

@@ -12,7 +12,7 @@ from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX
+from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX, Limits
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply, Status
 from balsadb.kv.rdb.payload import seal, unseal, write_string
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
@@ -118,7 +118,7 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
     policy = argv[3].upper() if len(argv) == 4 else b"APPEND"
     if policy not in (b"FLUSH", b"APPEND", b"REPLACE"):
         return _BAD_POLICY
-    reader = Reader(unseal(argv[2], space.level), LIBRARIES_BYTES_MAX)
+    reader = Reader(unseal(argv[2], space.level), Limits(change_bytes=LIBRARIES_BYTES_MAX))
     found: list[Library] = []
     size = 0
     while not reader.at_end:

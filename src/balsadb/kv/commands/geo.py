@@ -9,7 +9,7 @@ from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sorted_sets import find, store, zadd
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items, shown
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.geohash import (
@@ -240,7 +240,7 @@ class _Search:
             count = self.ranking.below(float(behind), False) - start
             looked += count
             space.look(_DISTANCE_ITEMS * count)
-            check_items(looked, self.name.upper(), b"a smaller area")
+            space.check_items(looked, self.name.upper(), b"a smaller area")
             for member, score in self.ranking.by_rank(start, count):
                 space.meter.add(_DISTANCE_ITEMS)
                 away = area.distance(place_of(score))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_pairs, check_reply, take_integer
+from balsadb.kv.commands.arguments import check_pairs, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.expiry import suits
@@ -14,7 +14,7 @@ from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, check_items, invalid_expire_time
+from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, invalid_expire_time
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
@@ -117,7 +117,7 @@ def hmget(space: Keyspace, argv: list[bytes]) -> Reply:
         value = None if found is None else found.get(field)
         values.append(value)
         size += len(value or b"")
-        check_reply(size)
+        space.check_reply(size)
     return values
 
 
@@ -166,7 +166,7 @@ def hexists(space: Keyspace, argv: list[bytes]) -> Reply:
 def _all(found: Hash | None, argv: list[bytes]) -> list[tuple[bytes, bytes]]:
     if found is None:
         return []
-    check_items(len(found.tree), argv[0].upper(), b"HSCAN")
+    found.tree.space.check_items(len(found.tree), argv[0].upper(), b"HSCAN")
     return found.items()
 
 
@@ -182,10 +182,10 @@ def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     found = find(space, argv[1])
     if found is None or len(found) < len(found.tree):  # some fields have expired but are still stored
         return [field for field, _ in _all(found, argv)]
-    check_items(len(found), b"HKEYS", b"HSCAN")
+    space.check_items(len(found), b"HKEYS", b"HSCAN")
     # `all_keys` skips the values, whose size may exceed the reply limit.
     fields = found.tree.all_keys(0, len(found))
-    check_reply(sum(len(field) for field in fields))
+    space.check_reply(sum(len(field) for field in fields))
     return list(fields)
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_reply
 from balsadb.kv.commands.collection_scans import MATCHED_BYTES, ScanOptions, parse_cursor, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
@@ -129,7 +128,7 @@ def _all_matches(space: Keyspace, glob: Glob, kind: bytes | None = None) -> list
                 if glob.matches(key) and (kind is None or _has_type(space, key, kind)):
                     found.append(key)
                     size += len(key)
-                    check_reply(size)
+                    space.check_reply(size)
                     if len(found) > FOUND_MAX:
                         raise CommandFailed(_TOO_MANY)
     finally:

@@ -10,9 +10,8 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import ListEnd, Positions
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import ROBUST
-from balsadb.kv.protocol.limits import ITEMS_MAX, ITEMS_PASSED_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST
@@ -149,8 +148,8 @@ def _pop(space: Keyspace, argv: list[bytes], left: bool) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return None if len(argv) == 2 else NullArray()
-    if count > ITEMS_MAX:
-        check_items(min(count, len(tree)), argv[0].upper(), b"a smaller count")
+    if count > space.limits.items:
+        space.check_items(min(count, len(tree)), argv[0].upper(), b"a smaller count")
     if not count:
         return []
     found = pop(space, argv[1], count, left)
@@ -218,7 +217,7 @@ def move(space: Keyspace, source: bytes, destination: bytes, from_left: bool, to
 )
 def lmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Pop elements from the first non-empty list, and return the list's key and the elements."""
-    keys, left, count = take_mpop(argv, 1)
+    keys, left, count = take_mpop(space, argv, 1)
     for key in keys:
         if find(space, key) is not None:
             return [key, list(pop(space, key, count, left))]
@@ -226,7 +225,7 @@ def lmpop(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def take_mpop(
-    argv: list[bytes], at: int, ends: tuple[bytes, bytes] = (b"LEFT", b"RIGHT")
+    space: Keyspace, argv: list[bytes], at: int, ends: tuple[bytes, bytes] = (b"LEFT", b"RIGHT")
 ) -> tuple[list[bytes], bool, int]:
     """Parse LMPOP or ZMPOP; return the keys, whether `ends[0]` (LEFT or MIN) was given, and the count."""
     number = take_integer(argv[at], _BAD_NUMKEYS)
@@ -247,7 +246,7 @@ def take_mpop(
         raise CommandFailed(_BAD_COUNT)
     if len(rest) > 3:
         raise CommandFailed(SYNTAX_ERROR)
-    return argv[at + 1 : at + 1 + number], left, min(count, ITEMS_MAX)
+    return argv[at + 1 : at + 1 + number], left, min(count, space.limits.items)
 
 
 # ---------------------------------------------------------- blocking commands
@@ -365,7 +364,7 @@ def lrange(space: Keyspace, argv: list[bytes]) -> Reply:
     if tree is None:
         return []
     start, count = slice_bounds(start, stop, len(tree))
-    check_items(count, b"LRANGE", b"smaller ranges")
+    space.check_items(count, b"LRANGE", b"smaller ranges")
     return list(tree.value_range(start, count))
 
 
@@ -407,7 +406,7 @@ def _keep(space: Keyspace, key: bytes, tree: Tree, start: int, count: int) -> No
 def _few(tree: Tree, start: int, count: int) -> list[bytes]:
     """Return a range of elements, or an empty list if the range is too large for one command to rewrite."""
     try:
-        return tree.value_range(start, count) if count <= ITEMS_MAX else []
+        return tree.value_range(start, count) if count <= tree.space.limits.items else []
     except CommandFailed:
         return []
 
@@ -432,9 +431,9 @@ def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int)
     return found[::-1][:most] if backwards else found[:most]
 
 
-def _check_passed(count: int, command: bytes, instead: bytes) -> None:
-    if count > ITEMS_PASSED_MAX:
-        check_items(count, command, instead)
+def _check_passed(space: Keyspace, count: int, command: bytes, instead: bytes) -> None:
+    if count > space.limits.compared_items:
+        space.check_items(count, command, instead)
 
 
 @_list.command("LREM", 4, "1.0.0", "write", "1:RW delete", "key count element")
@@ -445,7 +444,7 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
     if tree is None:
         return 0
     if space.level < ROBUST:
-        _check_passed(len(tree), b"LREM", b"a shorter list")
+        _check_passed(space, len(tree), b"LREM", b"a shorter list")
     places = _places(tree, argv[3], abs(count) or len(tree), count < 0, len(tree))
     space.check_removal(len(places), b"LREM", b"a count")
     if places:
@@ -468,7 +467,7 @@ def linsert(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return 0
-    _check_passed(len(tree), b"LINSERT", b"a shorter list")
+    _check_passed(space, len(tree), b"LINSERT", b"a shorter list")
     places = _places(tree, argv[3], 1, False, len(tree))
     if not places:
         return -1
@@ -503,7 +502,7 @@ def lpos(space: Keyspace, argv: list[bytes]) -> Reply:
     found: list[int] = []
     if tree is not None:
         passed = min(passed or len(tree), len(tree))
-        _check_passed(passed, b"LPOS", b"a small MAXLEN")
+        _check_passed(space, passed, b"LPOS", b"a small MAXLEN")
         most = abs(rank) - 1 + (1 if count < 0 else count or len(tree))
         found = _places(tree, argv[2], most, rank < 0, passed)[abs(rank) - 1 :]
     if count < 0:

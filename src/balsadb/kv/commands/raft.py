@@ -81,7 +81,8 @@ RAISE_LEVEL: Final = b"RAFT.LEVEL"
 
 def raise_level(space: Keyspace, argv: list[bytes]) -> Reply:
     """RAFT.LEVEL level: raise the feature level (`kv.protocol.features`). Only the leader proposes it."""
-    former, space.level = space.level, max(space.level, integer(argv[1]) or 0)
+    former = space.level
+    space.set_level(max(former, integer(argv[1]) or 0))
     if former < TYPES <= space.level:
         space.sessions.follow_users({user.name: user.born for user in space.users})
     return OK

@@ -5,16 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from balsadb.kv.commands.arguments import check_reply, take_negatable
+from balsadb.kv.commands.arguments import take_negatable
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 
 _COUNT_MAX: Final = 2**62 - 1
 _OUT_OF_RANGE: Final = ErrorReply(b"ERR value is out of range")
-_TOO_MANY: Final = ErrorReply(b"ERR no more than %d elements are drawn at a time" % ITEMS_MAX)
 
 
 def take_drawing(argv: list[bytes], option: bytes) -> tuple[int | None, bool]:
@@ -38,7 +36,7 @@ def draw(
     for place in _places(space, size, count):
         found.append(item_at(place))
         total += len(found[-1][0]) + weight(found[-1][1])
-        check_reply(total)
+        space.check_reply(total)
     return found
 
 
@@ -48,8 +46,10 @@ def _places(space: Keyspace, size: int, count: int | None) -> list[int]:
     chance = space.rng()
     if count is None:
         return [chance.below(size)]
-    if min(abs(count), size if count > 0 else abs(count)) > ITEMS_MAX:
-        raise CommandFailed(_TOO_MANY)
+    if min(abs(count), size if count > 0 else abs(count)) > space.limits.items:
+        raise CommandFailed(
+            ErrorReply(b"ERR no more than %d elements are drawn at a time" % space.limits.items)
+        )
     if count > 0:
         return chance.some(size, count)
     return [chance.below(size) for _ in range(-count)]

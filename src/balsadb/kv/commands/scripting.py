@@ -18,12 +18,11 @@ from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import (
     NOT_IN_SCRIPT,
     OVER_BUDGET,
-    SCRIPT_TOO_LARGE,
     CommandFailed,
+    script_too_large,
     wrong_arity,
 )
 from balsadb.kv.protocol.features import ROBUST, TYPES
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import (
     OK,
@@ -208,8 +207,8 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
         space.spent += inner.spent  # a failed script's discarded writes still count towards the write budget
         return ErrorReply(error.text)
     except _Exhausted:
-        space.spent = CHANGE_BYTES_MAX + 1  # the discarded script still uses up the entry's write budget
-        return SCRIPT_TOO_LARGE
+        space.spent = space.spent_max + 1  # the discarded script still uses up the entry's write budget
+        return script_too_large(space.limits.change_bytes)
     finally:
         if space.in_transaction:
             space.steps += min(steps, program.steps)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_lookups, check_reply, take_count, take_integer
+from balsadb.kv.commands.arguments import take_count, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_stored
@@ -13,8 +13,7 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
-from balsadb.kv.protocol.limits import LOOKUPS_MAX
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET
@@ -106,7 +105,7 @@ def smembers(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return SetReply([])
-    check_items(len(tree), b"SMEMBERS", b"SSCAN")
+    space.check_items(len(tree), b"SMEMBERS", b"SSCAN")
     return _members(tree.key_range())
 
 
@@ -213,7 +212,7 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
     if len(present) < len(keys):
         return []
     smallest, *others = sorted(present, key=lambda one: one.count)
-    check_items(smallest.count, command, b"smaller sets")
+    space.check_items(smallest.count, command, b"smaller sets")
     found: list[bytes] = []
     lookups = size = passed = 0
     before = space.tree_looked
@@ -221,20 +220,20 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         members = chunk
         for other in others:
             lookups += len(members)
-            check_lookups(lookups, command)
             tree = other.tree()
+            tree.space.check_lookups(lookups, command)
             members = [member for member in members if tree.get(member) is not ABSENT]
             if not members:
                 break
         found += members
         size += sum(len(member) for member in members)
-        check_reply(size)
+        space.check_reply(size)
         # Count only up to the last match, since a script's step count must not depend on where a B+-tree leaf
         # ends.
         if len(found) >= most:
             needed = chunk[: chunk.index(found[most - 1]) + 1]
             passed += sum(looks_at(len(member)) for member in needed) + min(smallest.count, _PASSED_BEYOND)
-            space.tree_looked = before + min(passed * len(present), LOOKUPS_MAX)
+            space.tree_looked = before + min(passed * len(present), space.limits.lookups)
             return found[:most]
         passed += sum(looks_at(len(member)) for member in chunk)
     space.tree_looked += passed
@@ -243,14 +242,14 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
 
 def _union(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
     present = _present(space, keys)
-    check_items(sum([one.count for one in present]), command, b"SSCAN of each set")
+    space.check_items(sum([one.count for one in present]), command, b"SSCAN of each set")
     found: set[bytes] = set()
     size = 0
     for one in present:
         new = [member for member in one.tree().key_range() if member not in found]
         found.update(new)
         size += sum(len(member) for member in new)
-        check_reply(size)
+        space.check_reply(size)
     return sorted(found)
 
 
@@ -258,7 +257,7 @@ def _diff(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
     first, *others = find_operands(space, keys, (SET,))
     if first is None:
         return []
-    check_items(first.count, command, b"smaller sets")
+    space.check_items(first.count, command, b"smaller sets")
     return without(first.tree().key_range(), others, command)
 
 
@@ -268,8 +267,8 @@ def without(members: list[bytes], others: list[Operand | None], command: bytes) 
     for other in others:
         if other is not None:
             lookups += len(members)
-            check_lookups(lookups, command)
             tree = other.tree()
+            tree.space.check_lookups(lookups, command)
             members = [member for member in members if tree.get(member) is ABSENT]
     return members
 

@@ -6,12 +6,12 @@ import math
 from functools import partial
 from typing import Final, TypeAlias
 
-from balsadb.kv.commands.arguments import check_lookups, check_reply, take_integer
+from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed, check_items
+from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
@@ -35,7 +35,7 @@ def _elements(space: Keyspace, key: bytes, command: bytes) -> list[bytes]:
     if not isinstance(collection, Collection) or collection.kind not in (LIST, SET, SORTED_SET):
         raise CommandFailed(WRONG_TYPE)
     tree = Tree(space, collection)
-    check_items(len(tree), command, b"smaller collections")
+    space.check_items(len(tree), command, b"smaller collections")
     if collection.kind == LIST:
         return tree.value_range()
     if collection.kind == SET:
@@ -64,14 +64,14 @@ def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
 
 def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
     """Resolve every BY or GET pattern for every element."""
-    check_lookups(len(elements) * len(patterns), b"SORT")
+    space.check_lookups(len(elements) * len(patterns), b"SORT")
     found: list[bytes | None] = []
     size = 0
     for element in elements:
         for pattern in patterns:
             found.append(_look_up(space, pattern, element))
             size += len(found[-1] or b"")
-            check_reply(size)
+            space.check_reply(size)
     return found
 
 

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeAlias
 
-from balsadb.kv.commands.arguments import check_lookups, check_reply, take_integer, take_score
+from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.operands import Operand, find_operands
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sets import take_limit, without
 from balsadb.kv.commands.sorted_sets import reply_scored, store
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import score_prefix
 from balsadb.kv.state.keyspace import Keyspace
@@ -73,23 +73,23 @@ def _inputs(space: Keyspace, keys: list[bytes]) -> list[_Input]:
     return [_Input(operand) for operand in find_operands(space, keys, (SET, SORTED_SET))]
 
 
-def _union(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
+def _union(space: Keyspace, inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
     found: dict[bytes, float] = {}
     size = 0
     for one in inputs:
         for member, score in one.scored_members():
             size += 0 if member in found else len(member)
             found[member] = aggregate(found[member], score) if member in found else score
-        check_reply(size)
+        space.check_reply(size)
     return list(found.items())
 
 
-def _inter(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
+def _inter(space: Keyspace, inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
     smallest = min(inputs, key=len)
     found: _Scored = []
     lookups = 0
     for member, _ in smallest.scored_members():
-        check_lookups(lookups, b"ZINTER")
+        space.check_lookups(lookups, b"ZINTER")
         total: float | None = None
         for one in inputs:
             lookups += 1
@@ -103,7 +103,7 @@ def _inter(inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
     return found
 
 
-def _diff(inputs: list[_Input], _: _Aggregate) -> _Scored:
+def _diff(space: Keyspace, inputs: list[_Input], _: _Aggregate) -> _Scored:
     scores = dict(inputs[0].scored_members())
     left = without(list(scores), [one.operand for one in inputs[1:]], b"ZDIFF")
     return [(member, scores[member]) for member in left]
@@ -147,8 +147,8 @@ def _combine(
         else:
             raise CommandFailed(SYNTAX_ERROR)
     looked = sum(map(len, inputs)) if command == b"ZUNION" else min(map(len, inputs))
-    check_items(len(inputs[0]) if command == b"ZDIFF" else looked, name.upper(), b"smaller sets")
-    members = _HOW[command](inputs, aggregate)
+    space.check_items(len(inputs[0]) if command == b"ZDIFF" else looked, name.upper(), b"smaller sets")
+    members = _HOW[command](space, inputs, aggregate)
     return sorted(members, key=lambda item: score_prefix(item[1]) + item[0]), with_scores
 
 
@@ -196,8 +196,8 @@ def zintercard(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the size of the intersection of sorted sets, counting up to an optional limit."""
     inputs = _inputs(space, _take_keys(argv, 1, b"zintercard"))
     limit = take_limit(argv, 2 + len(inputs))
-    check_items(min(map(len, inputs)), b"ZINTERCARD", b"smaller sets")
-    found = len(_inter(inputs, _add))
+    space.check_items(min(map(len, inputs)), b"ZINTERCARD", b"smaller sets")
+    found = len(_inter(space, inputs, _add))
     return min(found, limit) if limit else found
 
 

@@ -15,7 +15,7 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import Items, Members, Positions
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, check_items
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import parse_score
@@ -337,7 +337,7 @@ class _Range:
             return 0, 0
         left = count - self.offset if self.count < 0 else min(self.count, count - self.offset)
         start = start + count - self.offset - left if self.backwards else start + self.offset
-        check_items(left, command, b"LIMIT or smaller ranges")
+        ranking.members.space.check_items(left, command, b"LIMIT or smaller ranges")
         return start, left
 
 
@@ -521,7 +521,7 @@ def _pop(lowest: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     count = take_count(argv[2]) if len(argv) == 3 else 1
     if find(space, argv[1]) is None or not count:
         return []
-    check_items(min(count, len(find(space, argv[1]) or ())), argv[0].upper(), b"a smaller count")
+    space.check_items(min(count, len(find(space, argv[1]) or ())), argv[0].upper(), b"a smaller count")
     found = pop(space, argv[1], count, lowest)
     return [found[0][0], found[0][1]] if len(argv) == 2 else Pairs(list(found))
 
@@ -549,7 +549,7 @@ for _name, _lowest in (("ZPOPMIN", True), ("ZPOPMAX", False)):
 )
 def zmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Pop members from the first non-empty sorted set, and return the set's key and the members."""
-    keys, lowest, count = take_mpop(argv, 1, (b"MIN", b"MAX"))
+    keys, lowest, count = take_mpop(space, argv, 1, (b"MIN", b"MAX"))
     for key in keys:
         if find(space, key) is not None:
             return [key, [[member, score] for member, score in pop(space, key, count, lowest)]]

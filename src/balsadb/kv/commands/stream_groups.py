@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.arguments import check_reply, take_count, take_integer
+from balsadb.kv.commands.arguments import take_count, take_integer
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
@@ -13,7 +13,6 @@ from balsadb.kv.commands.streams import find, own, take_id, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, shown
-from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
@@ -201,11 +200,11 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
         return []
     replies: list[Reply] = []
     if len(words) > 3:
-        ids = group.of_consumer(words[3], *bounds, ITEMS_MAX)
+        ids = group.of_consumer(words[3], *bounds, space.limits.items)
     else:
         start, behind = pending.rank(bounds[0]), next_id(bounds[1])
         end = len(pending) if behind is None else pending.rank(behind)
-        ids = pending.all_keys(start, min(ITEMS_MAX, max(0, end - start)))
+        ids = pending.all_keys(start, min(space.limits.items, max(0, end - start)))
     for id in ids:
         if len(replies) == count:
             break
@@ -293,7 +292,7 @@ def _check_claimed(space: Keyspace, key: bytes, ids: list[bytes]) -> None:
     if stream is not None:
         for id in ids:
             size += weight(stream.entries.get(id))
-            check_reply(size)
+            space.check_reply(size)
 
 
 @_stream.command(
@@ -315,7 +314,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             just_id = True
         else:
             count = take_integer(values[0], _BAD_COUNT)
-            if not 0 < count <= ITEMS_MAX:
+            if not 0 < count <= space.limits.items:
                 return _BAD_COUNT
     space.spend(sum(len(word) for word in argv))
     found = _own_group(space, argv[1], argv[2])
@@ -343,7 +342,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             deleted.append(show_id(id))
             continue
         size += 0 if just_id else weight(fields)
-        if size > REPLY_BYTES_MAX and claimed:
+        if size > space.limits.reply_bytes and claimed:
             then = id
             break
         group.deliver(id, argv[3], now_ms, times + (not just_id))

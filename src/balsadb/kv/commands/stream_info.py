@@ -10,7 +10,6 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.streams import find, show_entries
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
-from balsadb.kv.protocol.limits import ITEMS_MAX
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.streams import (
@@ -65,7 +64,9 @@ def xinfo(space: Keyspace, argv: list[bytes]) -> Reply:
     if len(argv) == 6 and argv[4].upper() != b"COUNT":
         return SYNTAX_ERROR
     count = take_integer(argv[5]) if len(argv) == 6 else _SHOWN
-    return _describe_fully(space, stream, _SHOWN if count < 0 else min(count, ITEMS_MAX) or ITEMS_MAX)
+    return _describe_fully(
+        space, stream, _SHOWN if count < 0 else min(count, space.limits.items) or space.limits.items
+    )
 
 
 def _sorted_consumers(group: Group) -> list[Consumer]:

@@ -9,7 +9,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.limits import ITEMS_MAX, REPLY_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
@@ -71,16 +70,16 @@ class _Reading:
     __slots__ = ("block_ms", "consumer", "count", "group", "ids", "keys", "no_ack", "room")
 
     def __init__(self, space: Keyspace, argv: list[bytes], grouped: bool) -> None:
-        self.count, self.block_ms, self.no_ack = ITEMS_MAX, -1, False
+        self.count, self.block_ms, self.no_ack = space.limits.items, -1, False
         self.group: bytes | None = None
         self.consumer = b""
-        self.room = REPLY_BYTES_MAX
-        """Bytes that the reply may still grow before `REPLY_BYTES_MAX`, over all streams of the command."""
+        self.room = space.limits.reply_bytes
+        """Bytes that the reply may still grow before it is too long, over all streams of the command."""
         self.keys: list[bytes] = []
         self.ids: list[bytes] = []
         at = 1
         while not self.keys:
-            at = self._take_option(argv, at, grouped)
+            at = self._take_option(space, argv, at, grouped)
         self._check(space, argv[0], grouped)
 
     def next_entries(self, stream: Stream, start: bytes) -> list[Entry]:
@@ -100,7 +99,7 @@ class _Reading:
             text = b"ERR %b command is not allowed with BLOCK option from scripts"
             raise CommandFailed(ErrorReply(text % name))
 
-    def _take_option(self, argv: list[bytes], at: int, grouped: bool) -> int:
+    def _take_option(self, space: Keyspace, argv: list[bytes], at: int, grouped: bool) -> int:
         """Parse the option at `argv[at]`; return the index of the next. STREAMS takes all the rest."""
         option, more = argv[at].upper() if at < len(argv) else b"", len(argv) - at - 1
         if option in (b"GROUP", b"NOACK") and not grouped:
@@ -120,7 +119,7 @@ class _Reading:
                 raise CommandFailed(_unbalanced(grouped))
             self.keys, self.ids = argv[at + 1 : at + 1 + more // 2], argv[at + 1 + more // 2 :]
         elif option == b"COUNT" and more:
-            self.count = min(ITEMS_MAX, max(0, take_integer(argv[at + 1])) or ITEMS_MAX)
+            self.count = min(space.limits.items, max(0, take_integer(argv[at + 1])) or space.limits.items)
         elif option == b"BLOCK" and more:
             self.block_ms = take_timeout_ms(argv[at + 1])
         else:

@@ -8,8 +8,7 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, check_items, wrong_arity
-from balsadb.kv.protocol.limits import ITEMS_MAX
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, wrong_arity
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import STREAM, Collection
@@ -272,7 +271,7 @@ def take_interval(first: bytes, last: bytes) -> tuple[bytes, bytes] | None:
 
 def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwards: bool) -> Reply:
     bounds = take_interval(first, last)
-    count = ITEMS_MAX + 1
+    count = space.limits.items + 1
     for _, values in each_option(argv[4:], {b"COUNT": 1}):
         count = max(0, take_integer(values[0]))
     stream = find(space, argv[1])
@@ -282,8 +281,8 @@ def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwa
         return NullArray()
     if bounds is None:
         return []
-    found = stream.between(*bounds, min(count, ITEMS_MAX + 1), backwards)
-    check_items(len(found), argv[0].upper(), b"COUNT")
+    found = stream.between(*bounds, min(count, space.limits.items + 1), backwards)
+    space.check_items(len(found), argv[0].upper(), b"COUNT")
     return show_entries(found)
 
 

@@ -8,7 +8,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, VALUE_TOO_LONG
 from balsadb.kv.protocol.features import PLAIN
-from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -60,7 +59,7 @@ def setrange(space: Keyspace, argv: list[bytes]) -> Reply:
     piece = argv[3]
     if not piece:
         return len(value)
-    if offset + len(piece) > VALUE_BYTES_MAX:  # checked before the padding is allocated
+    if offset + len(piece) > space.limits.value_bytes:  # checked before the padding is allocated
         return VALUE_TOO_LONG
     value = value[:offset].ljust(offset, b"\0") + piece + value[offset + len(piece) :]
     return update_string(space, argv[1], value, former, b"setrange") or len(value)

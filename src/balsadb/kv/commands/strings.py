@@ -9,9 +9,8 @@ from balsadb.kv.commands.notifications import notify_expiry, update_string
 from balsadb.kv.commands.prefetch import Headers, Need, Overwrite, Prefetch
 from balsadb.kv.commands.set_options import parse_options
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import REPLY_TOO_LONG, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
+from balsadb.kv.protocol.errors import VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
 from balsadb.kv.protocol.features import PLAIN
-from balsadb.kv.protocol.limits import REPLY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
@@ -109,7 +108,7 @@ def get(space: Keyspace, argv: list[bytes]) -> Reply:
 def append(space: Keyspace, argv: list[bytes]) -> Reply:
     """Append to a key's value, creating the key if needed, and return the new length."""
     former = space.string(argv[1])
-    if former is not None and len(former[VALUE]) + len(argv[2]) > VALUE_BYTES_MAX:
+    if former is not None and len(former[VALUE]) + len(argv[2]) > space.limits.value_bytes:
         # Checked before concatenating, since a failed APPEND is not charged to the write budget for that
         # work.
         return VALUE_TOO_LONG
@@ -140,8 +139,7 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
         values.append(value)
         if value is not None:
             size += len(value)
-            if size > REPLY_BYTES_MAX:
-                return REPLY_TOO_LONG  # checked after each key, since a short MGET can ask for gigabytes
+            space.check_reply(size)  # checked after each key, since a short MGET can ask for gigabytes
     return values
 
 

@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import Branch, Collection, Node, Value
 from balsadb.kv.store.records import VALUE, deadline_of
-
-TOO_LARGE: Final = ErrorReply(
-    b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"
-    % CHANGE_BYTES_MAX
-)
 
 
 def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: bool) -> bool:
@@ -68,8 +60,11 @@ def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
         node = record[VALUE]
         assert not isinstance(node, bytes | Collection)
         size += len(node)
-        if size > CHANGE_BYTES_MAX:
-            raise CommandFailed(TOO_LARGE)
+        if size > space.limits.change_bytes:
+            text = (
+                b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"
+            )
+            raise CommandFailed(ErrorReply(text % space.limits.change_bytes))
         found.append((number, node))  # type: ignore[arg-type]
         if isinstance(node, Branch):
             left += node.numbers

@@ -6,10 +6,7 @@ from typing import Final
 
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
 from balsadb.kv.protocol.limits import (
-    CHANGE_BYTES_MAX,
-    ITEMS_MAX,
     KEY_BYTES_MAX,
-    REPLY_BYTES_MAX,
     SESSION_NONCE_BYTES_MAX,
     SESSION_TTL_MS_MAX,
     SESSION_TTL_MS_MIN,
@@ -42,20 +39,11 @@ DECREMENT_OVERFLOW: Final = ErrorReply(b"ERR decrement would overflow")
 VALUE_TOO_LONG: Final = ErrorReply(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)")
 KEY_TOO_LONG: Final = ErrorReply(b"ERR key exceeds maximum allowed size of %d bytes" % KEY_BYTES_MAX)
 TOO_MUCH: Final = ErrorReply(b"TRYAGAIN what was asked before it fills this node's memory; nothing was done")
-REPLY_TOO_LONG: Final = ErrorReply(b"ERR reply would exceed %d bytes; nothing was done" % REPLY_BYTES_MAX)
 OVER_BUDGET: Final = ErrorReply(
     b"TRYAGAIN one log entry can change no more, and others came first; nothing was done"
 )
-"""The reply to a command, and to all later ones in its entry, once the entry's write budget is used up (rule
-S5)."""
-SCRIPT_TOO_LARGE: Final = ErrorReply(
-    b"ERR script ended because it would change more than %d bytes; nothing was done" % CHANGE_BYTES_MAX
-)
-"""The reply to a script that alone exceeds a log entry's write budget, so that a retry can't succeed."""
-TRANSACTION_TOO_LARGE: Final = ErrorReply(
-    b"EXECABORT Transaction discarded because it would change more than %d bytes." % CHANGE_BYTES_MAX
-)
-"""The reply to a transaction that alone exceeds a log entry's write budget, so that a retry can't succeed."""
+"""A handler's result if its command exceeds the write budget (rule S5). Clients get it only below feature
+level 4, where all commands of an entry share that budget."""
 NOT_IN_TRANSACTION: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
 USES_NOT_COUNTED: Final = ErrorReply(
     b"ERR An LFU maxmemory policy is not selected, access frequency not tracked. BalsaDB evicts no keys"
@@ -205,14 +193,30 @@ def too_large(what: bytes, limit: int, unit: bytes) -> ErrorReply:
     return ErrorReply(b"ERR too large: %b may have at most %d %b; nothing was done" % (what, limit, unit))
 
 
-def check_items(count: int, command: bytes, instead: bytes) -> None:
-    """Raise CommandFailed if a command would process more than `ITEMS_MAX` items.
+def too_many_items(command: bytes, limit: int, instead: bytes) -> ErrorReply:
+    """Return the reply to a command that would process too many items; it suggests using `instead`."""
+    return ErrorReply(
+        b"ERR %b would have to look at more than %d elements; use %b" % (command, limit, instead)
+    )
 
-    The error tells the client to use `instead`.
-    """
-    if count > ITEMS_MAX:
-        raise CommandFailed(
-            ErrorReply(
-                b"ERR %b would have to look at more than %d elements; use %b" % (command, ITEMS_MAX, instead)
-            )
-        )
+
+def reply_too_long(limit: int) -> ErrorReply:
+    """Return the reply to a command whose result has more than `limit` bytes."""
+    return ErrorReply(b"ERR reply would exceed %d bytes; nothing was done" % limit)
+
+
+def command_too_large(limit: int) -> ErrorReply:
+    """Return the reply to a command that exceeds its write budget."""
+    return ErrorReply(b"ERR command would change more than %d bytes; nothing was done" % limit)
+
+
+def script_too_large(limit: int) -> ErrorReply:
+    """Return the reply to a script that exceeds its write budget."""
+    return ErrorReply(
+        b"ERR script ended because it would change more than %d bytes; nothing was done" % limit
+    )
+
+
+def transaction_too_large(limit: int) -> ErrorReply:
+    """Return the reply to a transaction that exceeds its write budget."""
+    return ErrorReply(b"EXECABORT Transaction discarded because it would change more than %d bytes." % limit)

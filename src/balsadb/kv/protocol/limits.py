@@ -8,18 +8,15 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 KEY_BYTES_MAX: Final = 64 * 1024
 """Maximum length of a key. A longer key can't be written, and reads as missing."""
-VALUE_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Maximum length of a value, including the result of APPEND and similar commands."""
-CHANGE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The write budget: bytes of keys and values that one log entry may write. Commands beyond it get TRYAGAIN
-(rule S5)."""
+VALUE_BYTES_MAX: Final = 128 * 1024 * 1024
+"""Maximum length of a value or an element, including the result of APPEND and similar commands."""
 LONG_ROOT_BYTES: Final = 32 * 1024
 """A collection's root record above this size holds a long element. Any change to such a collection charges
 the whole record to the write budget, because the record stays in memory until a checkpoint has written it."""
-REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Maximum size of the values in the reply to one command or transaction. Above it the command fails."""
 READS_BYTES_MAX: Final = 256 * 1024 * 1024
 """Limit on the total size of the replies to one batch of reads; later reads in the batch get TRYAGAIN.
 
@@ -32,14 +29,6 @@ SHOWN_BYTES_MAX: Final = 128
 """How many bytes of a client's arguments an error reply quotes, as in Redis."""
 NAME_BYTES_MAX: Final = 32
 """Upper bound on the length of a command name, so longer arguments need not be converted to upper case."""
-ITEMS_MAX: Final = 131_072
-"""The most collection items that one command may read or change, so that it delays other commands by tens of
-milliseconds at most."""
-ITEMS_PASSED_MAX: Final = 1_048_576
-"""The higher item limit of LREM, LINSERT and LPOS, which are fast per item because they only compare."""
-LOOKUPS_MAX: Final = 4 * ITEMS_MAX
-"""Limit on the number of items times the number of keys, for a command such as SINTER that looks up each item
-in several keys."""
 LOOKED_BYTES: Final = 512
 """In a script, scanning this many bytes of a string counts towards the step limit like reading one item."""
 EXPIRED_PER_ENTRY_MAX: Final = 1_000
@@ -87,3 +76,37 @@ USER_PATTERNS_MAX: Final = 64
 """Maximum number of key patterns per user."""
 USERS_BYTES_MAX: Final = 256 * 1024
 """Maximum encoded size of all users. Every checkpoint writes them all."""
+
+
+class Limits(msgspec.Struct, frozen=True, gc=False):
+    """The limits that depend on the feature level. The simulator scales down those of the newest level."""
+
+    value_bytes: int = VALUE_BYTES_MAX
+    items: int = 10_000_000
+    """The most elements that one command may read, store or sort, and the most keys that KEYS returns."""
+    compared_items: int = 100_000_000
+    """The higher limit of LREM, LINSERT and LPOS, which only compare the elements."""
+    lookups: int = 100_000_000
+    """Limit on the elements times the keys of a command such as SINTER, which looks up each in every key."""
+    change_bytes: int = 1024 * 1024 * 1024
+    """The write budget of one command, transaction or script. Below level 4, a whole log entry shares it."""
+    reply_bytes: int = 1024 * 1024 * 1024
+    """Maximum size of the values in a reply that is built in memory."""
+    entry_bytes: int = 64 * 1024 * 1024
+    entry_work: int = 262_144
+    """An entry ends early once its commands have been charged `entry_bytes`, or have read this many items.
+    The origin proposes the remaining commands again (rule S5)."""
+    digest_records: int = 16_384
+    """RAFT DIGEST of a state with more records than this is computed in the background (rule S8)."""
+
+
+CURRENT: Final = Limits()
+LEGACY: Final = Limits(
+    value_bytes=8 * 1024 * 1024,
+    items=131_072,
+    compared_items=1_048_576,
+    lookups=524_288,
+    change_bytes=64 * 1024 * 1024,
+    reply_bytes=64 * 1024 * 1024,
+)
+"""The limits below feature level 4, which nodes of older releases apply too."""

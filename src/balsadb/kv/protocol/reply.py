@@ -7,6 +7,7 @@ themselves; this module defines the other types.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -107,6 +108,17 @@ class Verbatim(msgspec.Struct, frozen=True, gc=False):
     text: bytes
 
 
+class Streamed(msgspec.Struct, frozen=True):
+    """A long reply that is read from a read view while it is being sent (rule R6). Never nested or stored."""
+
+    shape: list[Reply] | SetReply | MapReply | Pairs
+    """An empty reply of the type that the whole reply has."""
+    count: int
+    """Number of elements or pairs in all chunks together."""
+    chunks: Iterator[Reply]
+    """Consecutive parts of the reply, of the type of `shape`. Each takes little time to produce."""
+
+
 Reply: TypeAlias = (
     bytes
     | int
@@ -123,6 +135,7 @@ Reply: TypeAlias = (
     | Pairs
     | KeyedReply
     | Verbatim
+    | Streamed
     | NullArray
     | list["Reply"]
     | None

@@ -17,6 +17,7 @@ from balsadb.kv.protocol.reply import (
     Reply,
     SetReply,
     Status,
+    Streamed,
     Verbatim,
 )
 
@@ -74,6 +75,6 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None) -> int:
         # The reply is only a number, but it keeps the message in memory until it is sent.
         if seen is not None:
             size += _walk([reply.message.channel, reply.message.content], 0, seen)
-    elif not isinstance(reply, (NullArray, Blocked)):  # a `Blocked` is never stored as a reply
+    elif not isinstance(reply, (NullArray, Blocked, Streamed)):  # these hold no content
         assert_never(reply)
     return size

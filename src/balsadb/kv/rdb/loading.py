@@ -6,8 +6,9 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.protocol.errors import check_items
+from balsadb.kv.protocol.errors import CommandFailed, too_many_items
 from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.modules import KEY_METADATA, skip_key_metadata
@@ -49,7 +50,7 @@ def load_payload(payload: bytes, level: int) -> Content:
 
 def load_whole(payload: bytes) -> Content:
     """Decode a DUMP payload without any size limit. Raises CommandFailed or BadPayloadError."""
-    return read(Reader(unseal(payload), UNLIMITED, UNLIMITED))
+    return read(Reader(unseal(payload), Limits(items=UNLIMITED, change_bytes=UNLIMITED)))
 
 
 def load(body: bytes) -> Content:
@@ -85,7 +86,7 @@ def _count(reader: Reader) -> int:
 
 def _check(reader: Reader, count: int) -> None:
     if count > reader.items_max:
-        check_items(count, b"RESTORE", b"the commands of its type")
+        raise CommandFailed(too_many_items(b"RESTORE", reader.items_max, b"the commands of its type"))
 
 
 def _listpack(reader: Reader) -> list[bytes]:

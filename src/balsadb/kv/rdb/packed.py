@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol.features import NEWEST, ROBUST
-from balsadb.kv.protocol.limits import ITEMS_MAX
+from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
-_ELEMENTS_MAX: Final = 3 * ITEMS_MAX
+_ELEMENTS_MAX: Final = 3 * LEGACY.items
 """Maximum number of elements in one listpack, ziplist or zipmap. A hash field takes up to three."""
 _LISTPACK_HEADER: Final = 6
 _ZIPLIST_HEADER: Final = 10

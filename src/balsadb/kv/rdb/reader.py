@@ -9,7 +9,7 @@ import struct
 from typing import Final
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, ITEMS_MAX
+from balsadb.kv.protocol.limits import LEGACY, Limits
 
 UNLIMITED: Final = 2**62
 """Disables a limit of `Reader`. The limits protect a node in RESTORE; import and export need none."""
@@ -29,14 +29,12 @@ class Reader:
 
     __slots__ = ("_at", "_data", "_room", "items_max", "level")
 
-    def __init__(
-        self, data: bytes, room: int = CHANGE_BYTES_MAX, items_max: int = ITEMS_MAX, level: int = NEWEST
-    ) -> None:
+    def __init__(self, data: bytes, limits: Limits = LEGACY, level: int = NEWEST) -> None:
         self._data = data
         self._at = 0
-        self._room = room
+        self._room = limits.change_bytes
         """Remaining budget for decompressed strings, in bytes."""
-        self.items_max = items_max
+        self.items_max = limits.items
         """How many elements a value may have."""
         self.level = level
         """The feature level. At a lower level, payloads that older versions refuse must be refused here too,

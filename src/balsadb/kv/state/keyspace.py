@@ -19,11 +19,10 @@ from balsadb.kv.protocol.errors import (
     VALUE_TOO_LONG,
     WRONG_TYPE,
     CommandFailed,
-    check_items,
 )
 from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSPACE, NEW
 from balsadb.kv.protocol.features import ROBUST, TYPES
-from balsadb.kv.protocol.limits import CHANGE_BYTES_MAX, KEY_BYTES_MAX, LONG_ROOT_BYTES, VALUE_BYTES_MAX
+from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
@@ -93,6 +92,7 @@ class Keyspace(RecordSpace):
         "settings",
         "skips",
         "spent",
+        "spent_max",
         "steps",
         "users",
     )
@@ -138,6 +138,8 @@ class Keyspace(RecordSpace):
         """Positions of the commands in the current entry that a verdict says to skip (rule S9)."""
         self.spent = 0
         """Bytes of writes and replies that the current entry has charged to its write budget (rule S5)."""
+        self.spent_max = self.limits.change_bytes
+        """The value of `spent` at which the running command has used up its write budget."""
         self.read_bytes = 0
         """Total size of the replies to the reads that are served with the current entry. Not replicated."""
         self.steps: i64 = 0
@@ -171,6 +173,7 @@ class Keyspace(RecordSpace):
         self.select(outer.database)
         self.index, self.position, self.caller = outer.index, outer.position, outer.caller
         self.level, self.ahead_ms, self.events = outer.level, outer.ahead_ms, outer.events
+        self.limits, self.spent_max = outer.limits, outer.limits.change_bytes
         self.scripting = self.looked = self.tree_looked = self.legacy_looked = self.spent = 0
         self.steps = 0
         self.pass_time(outer.log_time_ms, outer._overdue)
@@ -260,10 +263,10 @@ class Keyspace(RecordSpace):
         """Set a key to a string without a TTL; return the error reply if that fails."""
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
-        if len(value) > VALUE_BYTES_MAX:
+        if len(value) > self.limits.value_bytes:
             return VALUE_TOO_LONG
         spent = self.spent + len(key) + len(value)
-        if spent > CHANGE_BYTES_MAX:
+        if spent > self.spent_max:
             return OVER_BUDGET
         self.spent = spent
         direct = self._direct
@@ -290,10 +293,10 @@ class Keyspace(RecordSpace):
         for key, value in values.items():
             if len(key) > KEY_BYTES_MAX:
                 return KEY_TOO_LONG
-            if len(value) > VALUE_BYTES_MAX:
+            if len(value) > self.limits.value_bytes:
                 return VALUE_TOO_LONG
             spent += len(key) + len(value)
-        if spent > CHANGE_BYTES_MAX:
+        if spent > self.spent_max:
             return OVER_BUDGET
         self.spent = spent
         for key, value in values.items():
@@ -343,12 +346,12 @@ class Keyspace(RecordSpace):
         size = 0
         if isinstance(value, bytes):
             size = len(value)
-            if size > VALUE_BYTES_MAX:
+            if size > self.limits.value_bytes:
                 return VALUE_TOO_LONG
         elif former is None or value is not former[VALUE] or former[INDEX] != self.index:
             size = self.rewritten_bytes(value)
         spent = self.spent + (2 if deadline_ms else 1) * len(key) + size
-        if spent > CHANGE_BYTES_MAX:
+        if spent > self.spent_max:
             return OVER_BUDGET
         self.spent = spent
         name = self.name(key)
@@ -398,7 +401,7 @@ class Keyspace(RecordSpace):
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
         """Delete keys atomically, given their records or headers; return the error reply if that fails."""
         spent = self.spent + sum(len(key) for key in former)
-        if spent > CHANGE_BYTES_MAX:
+        if spent > self.spent_max:
             return OVER_BUDGET
         self.spent = spent
         for key, record in former.items():
@@ -408,7 +411,7 @@ class Keyspace(RecordSpace):
     def rename(self, key: bytes, to: bytes, record: Record) -> ErrorReply | None:
         """Rename a key, keeping its TTL and overwriting the target; return the error reply if that fails."""
         size = self.rewritten_bytes(record[VALUE])
-        if self.spent + len(key) + len(to) * 2 + size > CHANGE_BYTES_MAX:
+        if self.spent + len(key) + len(to) * 2 + size > self.spent_max:
             return OVER_BUDGET  # the write budget is checked up front, because two writes follow
         refusal = self.replace(to, record[VALUE], deadline_of(record), self.header(to))
         if refusal is None:
@@ -435,7 +438,7 @@ class Keyspace(RecordSpace):
     def spend(self, size: int) -> None:
         """Charge `size` bytes to the entry's write budget, or raise CommandFailed if they don't fit (rule
         S5)."""
-        if self.spent + size > CHANGE_BYTES_MAX:
+        if self.spent + size > self.spent_max:
             raise CommandFailed(OVER_BUDGET)
         self.spent += size
 
@@ -445,9 +448,9 @@ class Keyspace(RecordSpace):
         return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
 
     def check_removal(self, count: int, command: bytes, instead: bytes) -> None:
-        """Below feature level 4, raise CommandFailed for a removal of more than `ITEMS_MAX` items."""
+        """Below feature level 4, raise CommandFailed for a removal of too many items."""
         if self.level < ROBUST:
-            check_items(count, command, instead)
+            self.check_items(count, command, instead)
 
     def check_room(self, key: bytes, size: int) -> None:
         """Raise CommandFailed if `key` is too long or `size` bytes exceed the remaining write budget.
@@ -456,7 +459,7 @@ class Keyspace(RecordSpace):
         """
         if len(key) > KEY_BYTES_MAX:
             raise CommandFailed(KEY_TOO_LONG)
-        if self.spent + size > CHANGE_BYTES_MAX:
+        if self.spent + size > self.spent_max:
             raise CommandFailed(OVER_BUDGET)
 
     def collection(self, key: bytes, kind: int) -> Collection | None:

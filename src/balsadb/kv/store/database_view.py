@@ -8,6 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from balsadb.errors import InvariantError
+from balsadb.kv.protocol.errors import CommandFailed, reply_too_long, too_many_items
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.limits import CURRENT, LEGACY
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
@@ -34,12 +38,15 @@ class RecordSpace:
         "index",
         "legacy_looked",
         "level",
+        "limits",
         "log_time_ms",
         "looked",
         "meter",
+        "newest_limits",
         "now_ms",
         "position",
         "records",
+        "streams",
         "tree_looked",
     )
 
@@ -65,6 +72,11 @@ class RecordSpace:
         """Position of the running command in its batch. During a read, no change has a later position."""
         self.level = 0
         """The cluster's agreed feature level (`kv.protocol.features`)."""
+        self.limits = LEGACY
+        """The limits at `level`."""
+        self.newest_limits = CURRENT
+        self.streams = False
+        """True if a command may return a `Streamed` reply, because the records never change."""
         self.looked = 0
         """Items read by commands that count towards a script's step limit at every feature level."""
         self.tree_looked = 0
@@ -73,6 +85,26 @@ class RecordSpace:
         self.legacy_looked = 0
         """Items and pages read that count towards a script's step limit only below `features.ROBUST`."""
         self.meter = WorkMeter()
+
+    def set_level(self, level: int) -> None:
+        """Set the feature level, and with it the limits."""
+        self.level, self.limits = level, self.newest_limits if level >= ROBUST else LEGACY
+
+    def check_items(self, count: int, command: bytes, instead: bytes) -> None:
+        """Raise CommandFailed if a command would process too many items. The error suggests `instead`."""
+        if count > self.limits.items:
+            raise CommandFailed(too_many_items(command, self.limits.items, instead))
+
+    def check_lookups(self, count: int, command: bytes) -> None:
+        """Raise CommandFailed if a multi-key command needs too many element lookups."""
+        if count > self.limits.lookups:
+            text = b"ERR %b would have to look up more than %d elements; use fewer keys"
+            raise CommandFailed(ErrorReply(text % (command, self.limits.lookups)))
+
+    def check_reply(self, size: int) -> None:
+        """Raise CommandFailed if a reply of `size` bytes is too long."""
+        if size > self.limits.reply_bytes:
+            raise CommandFailed(reply_too_long(self.limits.reply_bytes))
 
     def look(self, items: int) -> None:
         """Count items that a command reads, as work and towards a script's limit."""

@@ -19,12 +19,15 @@ UNIT_BYTES: Final = 4_096
 class WorkMeter:
     """Calls `on_interval` regularly while commands work. It is local to a node: no reply depends on it."""
 
-    __slots__ = ("_left", "commands", "interval", "on_interval")
+    __slots__ = ("commands", "interval", "left", "on_interval", "units")
 
     def __init__(self, on_interval: Callable[[], None] | None = None, interval: int = INTERVAL) -> None:
         self.on_interval = on_interval
         self.interval: i64 = interval
-        self._left: i64 = interval
+        self.left: i64 = interval
+        """Units until the next call of `end_interval`. The loops over commands update it directly."""
+        self.units: i64 = 0
+        """All work up to the end of the last interval."""
         self.commands: i64 = 0
         """Number of commands that have finished, by which the watchdog tells slow from stuck."""
 
@@ -35,8 +38,13 @@ class WorkMeter:
 
     def add(self, units: i64) -> None:
         """Count work. The command may be suspended here; the state is unchanged when it resumes."""
-        self._left -= units
-        if self._left < 0:
-            self._left = self.interval
-            if self.on_interval is not None:
-                self.on_interval()
+        self.left -= units
+        if self.left < 0:
+            self.end_interval()
+
+    def end_interval(self) -> None:
+        """Start the next interval. Call this when `left` has become negative."""
+        self.units += self.interval - self.left
+        self.left = self.interval
+        if self.on_interval is not None:
+            self.on_interval()

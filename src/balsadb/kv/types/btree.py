@@ -17,9 +17,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.errors import REPLY_TOO_LONG, CommandFailed
 from balsadb.kv.protocol.features import ROBUST
-from balsadb.kv.protocol.limits import REPLY_BYTES_MAX
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import (
@@ -83,10 +81,10 @@ def looks_at(size: int) -> int:
 class Tree:
     """One B+-tree of a collection. To modify the tree, the collection must come from `Keyspace.own`."""
 
-    __slots__ = ("_collection", "_space", "_which")
+    __slots__ = ("_collection", "_which", "space")
 
     def __init__(self, space: RecordSpace, collection: Collection, which: int = 0) -> None:
-        self._space = space
+        self.space = space
         self._collection = collection
         self._which = which
 
@@ -98,7 +96,7 @@ class Tree:
 
     def get(self, key: bytes) -> Any:
         """Return the value of a key; `ABSENT` if the key is missing. A set's members have the value None."""
-        self._space.look_in_tree(looks_at(len(key)))
+        self.space.look_in_tree(looks_at(len(key)))
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             node = self._page(self._child(node, bisect_right(node.firsts, key) - 1))
@@ -109,7 +107,7 @@ class Tree:
 
     def rank(self, key: bytes) -> int:
         """Return how many items sort before a key, whether or not the tree has that key."""
-        self._space.look_in_tree(looks_at(len(key)))
+        self.space.look_in_tree(looks_at(len(key)))
         node = self._collection.roots[self._which]
         before = 0
         while isinstance(node, Branch):
@@ -121,7 +119,7 @@ class Tree:
 
     def at(self, position: int) -> tuple[bytes, Any]:
         """Return key and value of the item at a valid position. A list's items have an empty key."""
-        self._space.look_in_tree(1)
+        self.space.look_in_tree(1)
         leaf, at = self._find(position)
         return leaf.keys[at] if leaf.keys else b"", leaf.values[at] if leaf.values else None
 
@@ -136,14 +134,14 @@ class Tree:
             keys, values = leaf.keys[at : at + count], leaf.values[at : at + count]
             yield keys, values
             taken = len(keys) or len(values)
-            self._space.legacy_looked += taken
-            self._space.meter.add(_LEAF_UNITS)
+            self.space.legacy_looked += taken
+            self.space.meter.add(_LEAF_UNITS)
             start += taken
             count -= taken
 
     def count_looked(self, count: int) -> None:
         """Count item reads towards a script's step limit. `count` must not depend on the page layout."""
-        self._space.look_in_tree(count)
+        self.space.look_in_tree(count)
 
     def all_keys(self, start: int, count: int) -> list[bytes]:
         """Return the keys of up to `count` items from position `start` on, ignoring the reply limit."""
@@ -181,18 +179,18 @@ class Tree:
         while taken < left:
             leaf, at = self._find(start + taken)
             size += leaf.content_bytes
-            if size > REPLY_BYTES_MAX and taken:
+            if size > self.space.limits.reply_bytes and taken:
                 if partly:
                     break
-                raise CommandFailed(REPLY_TOO_LONG)  # fail before the whole range is loaded into memory
+                self.space.check_reply(size)  # fail before the whole range is loaded into memory
             if leaf.size > _LARGE_BYTES:
                 parts = leaf.keys[at : at + left - taken] + leaf.values[at : at + left - taken]
                 self.count_looked(sum(looks_at(weight(part)) - 1 for part in parts))
             keys += leaf.keys[at : at + left - taken]
             values += leaf.values[at : at + left - taken]
             taken = len(keys) or len(values)
-            self._space.meter.add(_LEAF_UNITS)
-        self._space.legacy_looked += taken
+            self.space.meter.add(_LEAF_UNITS)
+        self.space.legacy_looked += taken
         return keys, values
 
     def _find(self, position: int) -> tuple[Leaf, int]:
@@ -212,7 +210,7 @@ class Tree:
         node = self._collection.roots[self._which]
         while isinstance(node, Branch):
             name = self._child(node, bisect_right(node.firsts, key) - 1)
-            page = self._space.store.known(name)
+            page = self.space.store.known(name)
             if not isinstance(page, (Leaf, Branch)):
                 return name
             node = page
@@ -227,7 +225,7 @@ class Tree:
                 position -= node.counts[place]
                 place += 1
             name = self._child(node, place)
-            page = self._space.store.known(name)
+            page = self.space.store.known(name)
             if not isinstance(page, (Leaf, Branch)):
                 return name, 0
             node = page
@@ -240,7 +238,7 @@ class Tree:
 
         Setting a sorted set member to its current score writes nothing.
         """
-        self._space.effects.append((_PUT, key, value))
+        self.space.effects.append((_PUT, key, value))
         path, name, leaf = self._path_to(key)
         at = bisect_left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
@@ -256,7 +254,7 @@ class Tree:
         at = bisect_left(leaf.keys, key)
         if at < len(leaf.keys) and leaf.keys[at] == key:
             return False
-        self._space.effects.append((_PUT, key, None))
+        self.space.effects.append((_PUT, key, None))
         self._insert(path, name, at, key, None)
         return True
 
@@ -267,50 +265,50 @@ class Tree:
         if at == len(leaf.keys) or leaf.keys[at] != key:
             return ABSENT
         value = leaf.values[at] if leaf.values else None
-        self._space.effects.append((_REMOVE, key, 1))
+        self.space.effects.append((_REMOVE, key, 1))
         self._cut_out(path, name, at, 1)
         return value
 
     def insert(self, position: int, value: Any) -> None:
         """Insert a list item before `position`, which may be the length of the list."""
-        self._space.look_in_tree(1)
+        self.space.look_in_tree(1)
         path, name, _, at = self._path_at(position)
-        self._space.effects.append((_INSERT, position, value))
+        self.space.effects.append((_INSERT, position, value))
         self._insert(path, name, at, None, value)
 
     def replace(self, position: int, value: Any) -> Any:
         """Set the value of the item at a position; return the old value."""
-        self._space.look_in_tree(1)
+        self.space.look_in_tree(1)
         path, name, _, at = self._path_at(position)
-        self._space.effects.append((_PUT, position, value))
+        self.space.effects.append((_PUT, position, value))
         return self._replace(path, name, at, value)
 
     def take(self, position: int) -> Any:
         """Remove the item at a position; return its value."""
         path, name, leaf, at = self._path_at(position)
         value = leaf.values[at]
-        self._space.look_in_tree(1)
+        self.space.look_in_tree(1)
         # Older versions charge a script for two descents: to read the item and to remove it.
-        self._space.legacy_looked += 1 + len(path)
-        self._space.effects.append((_REMOVE, position, 1))
+        self.space.legacy_looked += 1 + len(path)
+        self.space.effects.append((_REMOVE, position, 1))
         self._cut_out(path, name, at, 1)
         return value
 
     def remove(self, position: int, count: int = 1) -> None:
         """Remove `count` items, starting at a position."""
         self.count_looked(max(0, count) // _REMOVED_A_LOOK)
-        self._space.effects.append((_REMOVE, position, count))
+        self.space.effects.append((_REMOVE, position, count))
         while count > 0:
             path, name, leaf, at = self._path_at(position)
             some = min(count, leaf.count - at)
             self._cut_out(path, name, at, some)
             count -= some
-            self._space.meter.add(_LEAF_UNITS)
+            self.space.meter.add(_LEAF_UNITS)
 
     # ------------------------------------------------------------------- inside
 
     def _path_to(self, key: bytes) -> tuple[_Path, bytes, Leaf]:
-        self._space.look_in_tree(looks_at(len(key)))
+        self.space.look_in_tree(looks_at(len(key)))
         path: _Path = []
         name, node = ROOT, self._collection.roots[self._which]
         while isinstance(node, Branch):
@@ -409,7 +407,7 @@ class Tree:
                 firsts = [b"", first] if first is not None else []
                 self._set_root(make_branch(numbers, firsts, [left.count, right.count]))
                 return
-            self._space.write_page(name, left)
+            self.space.write_page(name, left)
             name, place = path.pop()
             branch = self._own_branch(name)
             branch.patchable = False
@@ -426,11 +424,11 @@ class Tree:
     # -------------------------------------------------------------------- pages
 
     def _name(self, number: int) -> bytes:
-        return page_name(self._space.generation, self._collection.collection_id, number)
+        return page_name(self.space.generation, self._collection.collection_id, number)
 
     def _child(self, branch: Branch, place: int) -> bytes:
         """Return a child's storage key, cached in the branch since a new bytes object must be hashed."""
-        generation, collection_id = self._space.generation, self._collection.collection_id
+        generation, collection_id = self.space.generation, self._collection.collection_id
         if not branch.names or branch.generation != generation or branch.collection_id != collection_id:
             branch.names, branch.generation, branch.collection_id = (
                 [b""] * len(branch.numbers),
@@ -443,8 +441,8 @@ class Tree:
         return name
 
     def _page(self, name: bytes) -> Node:
-        self._space.legacy_looked += 1
-        page = self._space.page(name)
+        self.space.legacy_looked += 1
+        page = self.space.page(name)
         # A tuple of types, because mypyc would rebuild `Leaf | Branch` on each call.
         if isinstance(page, (Leaf, Branch)):
             return page
@@ -454,7 +452,7 @@ class Tree:
         """Return the node with a storage key, for in-place modification."""
         if not name:
             return self._collection.roots[self._which]
-        node = self._space.own_page(name)
+        node = self.space.own_page(name)
         assert isinstance(node, (Leaf, Branch))
         return node
 
@@ -475,7 +473,7 @@ class Tree:
         if not name:
             self._collection.size += leaf.size - size
         elif patchable and not leaf.patchable:
-            self._space.count_whole(leaf)
+            self.space.count_whole(leaf)
 
     def _grow(self, name: bytes, node: Page, size: int) -> None:
         node.size += size
@@ -491,19 +489,19 @@ class Tree:
         """Store a node as a new page; return its page number."""
         collection = self._collection
         if not collection.collection_id:
-            collection.collection_id = self._space.allocate_id()
-        if not collection.pages and self._space.level >= ROBUST:
+            collection.collection_id = self.space.allocate_id()
+        if not collection.pages and self.space.level >= ROBUST:
             collection.item_bytes = sum(root.size - PAGE_BYTES for root in collection.roots)
         number = collection.next_number
         collection.next_number += 1
         collection.pages += 1
-        self._space.write_page(self._name(number), node)
-        self._space.count_pages(1)
+        self.space.write_page(self._name(number), node)
+        self.space.count_pages(1)
         return number
 
     def _drop(self, name: bytes) -> None:
-        self._space.records.remove(name)
-        self._space.count_pages(-1)
+        self.space.records.remove(name)
+        self.space.count_pages(-1)
         self._collection.pages -= 1
         if not self._collection.pages:
             self._collection.item_bytes = UNKNOWN

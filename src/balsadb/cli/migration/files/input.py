@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import IO, Final
 
 from balsadb.errors import DataError, StorageError
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
 
@@ -42,7 +43,7 @@ class Input(Reader):
 
     def __init__(self, name: str, file: IO[bytes], advance: Callable[[int], object] = int) -> None:
         """Read `file` from its start. `advance` is told how many more bytes of the file each read took."""
-        super().__init__(b"", UNLIMITED, UNLIMITED)
+        super().__init__(b"", Limits(change_bytes=UNLIMITED, items=UNLIMITED))
         self.name = name
         self._file = file
         self._advance = advance
