@@ -25,12 +25,14 @@ _NOTHING: Final = b"(?!)"
 class Glob:
     """A compiled glob pattern."""
 
-    __slots__ = ("_all", "_exact", "_first", "_last", "_middle", "prefix")
+    __slots__ = ("_all", "_exact", "_first", "_last", "_middle", "is_prefix", "prefix")
 
     def __init__(self, pattern: bytes) -> None:
         pieces, self.prefix = _pieces(pattern)
         """`prefix` is the literal prefix of every matching key."""
         self._all = pattern == b"*"
+        self.is_prefix = pattern == self.prefix + b"*"
+        """True if every key that starts with `prefix` matches."""
         # A piece is the part of the pattern between two stars. Its regular expression has no repetition, so
         # it never backtracks.
         compiled = [re.compile(piece, re.DOTALL) for piece in pieces]

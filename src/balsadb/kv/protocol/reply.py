@@ -116,7 +116,8 @@ class Streamed(msgspec.Struct, frozen=True):
     count: int
     """Number of elements or pairs in all chunks together."""
     chunks: Iterator[Reply]
-    """Consecutive parts of the reply, of the type of `shape`. Each takes little time to produce."""
+    """Consecutive parts of the reply, of the type of `shape`. Each takes little time to produce, and
+    counts no work. One is empty if it covers only expired hash fields."""
 
 
 Reply: TypeAlias = (
