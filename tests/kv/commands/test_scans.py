@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands import key_scans
 from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store.key_encoding import key_prefix
@@ -202,7 +203,7 @@ def test_the_table_of_cursors_is_bounded_and_a_long_scan_evicts_no_other(monkeyp
 
 
 def test_keys_answers_all_or_refuses(timed, monkeypatch):
-    monkeypatch.setattr(key_scans, "FOUND_MAX", 50)
+    timed.machine._space.limits = Limits(items=50)
     keys = fill(timed, 50)
     assert timed.read("KEYS *") == keys
     assert timed.read("KEYS key:0000?") == keys[:10]

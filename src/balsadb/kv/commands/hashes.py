@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import check_pairs, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
@@ -11,6 +11,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.expiry import suits
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
 from balsadb.kv.commands.prefetch import Items
+from balsadb.kv.commands.range_replies import Wrap, array, check_range, range_reply
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
 from balsadb.kv.protocol import event_classes as events
@@ -20,6 +21,7 @@ from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, Collection
+from balsadb.kv.types.btree import SLICE_ITEMS, Show
 from balsadb.kv.types.hashes import Hash, field_deadline, field_value
 
 _hash = Family("hash")
@@ -163,36 +165,44 @@ def hexists(space: Keyspace, argv: list[bytes]) -> Reply:
     return int(found is not None and found.get(argv[2]) is not None)
 
 
-def _all(found: Hash | None, argv: list[bytes]) -> list[tuple[bytes, bytes]]:
-    if found is None:
-        return []
-    found.tree.space.check_items(len(found.tree), argv[0].upper(), b"HSCAN")
-    return found.items()
+def _all(found: Hash, argv: list[bytes], show: Show, wrap: Wrap) -> Reply:
+    tree = found.tree
+    check_range(tree.space, len(tree), argv[0], b"HSCAN")
+    expired = len(tree) - len(found) if tree.space.streams else 0
+    return range_reply(tree, 0, len(tree), show, wrap, hidden=expired)
 
 
 @_hash.command("HGETALL", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
 def hgetall(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all fields with their values."""
-    return MapReply(list(_all(find(space, argv[1]), argv)))
+    found = find(space, argv[1])
+    return MapReply([]) if found is None else _all(found, argv, found.show_items, MapReply)
 
 
 @_hash.command("HKEYS", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
 def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all fields."""
     found = find(space, argv[1])
-    if found is None or len(found) < len(found.tree):  # some fields have expired but are still stored
-        return [field for field, _ in _all(found, argv)]
-    space.check_items(len(found), b"HKEYS", b"HSCAN")
+    if found is None:
+        return []
+    if space.streams or len(found) < len(found.tree):  # some fields have expired but are still stored
+        return _all(found, argv, found.show_fields, array)
+    check_range(space, len(found), b"HKEYS", b"HSCAN")
     # `all_keys` skips the values, whose size may exceed the reply limit.
-    fields = found.tree.all_keys(0, len(found))
-    space.check_reply(sum(len(field) for field in fields))
-    return list(fields)
+    fields: list[Any] = found.tree.all_keys(0, len(found))
+    size = 0
+    for start in range(0, len(fields), SLICE_ITEMS):
+        size += sum(len(field) for field in fields[start : start + SLICE_ITEMS])
+        space.meter.add(8)
+    space.check_reply(size)
+    return fields
 
 
 @_hash.command("HVALS", 2, "2.0.0", "readonly", "1:RO access", "key", tips="nondeterministic_output_order")
 def hvals(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return all values."""
-    return [value for _, value in _all(find(space, argv[1]), argv)]
+    found = find(space, argv[1])
+    return [] if found is None else _all(found, argv, found.show_values, array)
 
 
 @_hash.command(
@@ -271,7 +281,8 @@ def hrandfield(space: Keyspace, argv: list[bytes]) -> Reply:
     found = find(space, argv[1])
     pairs: list[tuple[Reply, Reply]] = []
     if found is not None and len(found) < len(found.tree):  # some fields have expired but are still stored
-        items = _all(found, argv)
+        space.check_items(len(found.tree), b"HRANDFIELD", b"HSCAN")
+        items = found.items()
         pairs += draw(space, items.__getitem__, len(items), count)
     elif found is not None:
         tree = found.tree

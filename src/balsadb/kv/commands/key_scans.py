@@ -7,7 +7,10 @@ random generator.
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Any, Final
+
+import msgspec
 
 from balsadb.kv.commands.collection_scans import MATCHED_BYTES, ScanOptions, parse_cursor, take_cursor
 from balsadb.kv.commands.define import Family
@@ -16,9 +19,10 @@ from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, CommandFailed
 from balsadb.kv.protocol.features import PLAIN, ROBUST
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.types.btree import SLICE_BYTES
 
 _generic = Family("generic", level=PLAIN)
 
@@ -34,17 +38,16 @@ then as many from the first key."""
 SCAN_BYTES_MAX: Final = 64 * 1024
 """Limit on the total length of the keys that one SCAN call matches against its pattern."""
 VISITED_MAX: Final = 16_000_000
-"""The most keys that KEYS visits. If the pattern has a literal prefix, it visits only keys with that
-prefix."""
-FOUND_MAX: Final = 262_143
-"""The most keys that KEYS returns: as many as one DEL takes."""
+"""The most keys that KEYS visits, except on a read view. If the pattern has a literal prefix, it visits only
+keys with that prefix."""
 _SLICE_KEYS: Final = 1_024
 PREFETCHED_KEYS: Final = 8_192
 LEGACY_KEYS_MAX: Final = 8_192
 LEGACY_BYTES_MAX: Final = 1 << 20
 """The number and total length of the keys that a script's KEYS visits below feature level 4."""
 
-_TOO_MANY: Final = ErrorReply(b"ERR KEYS would return more than %d keys; use SCAN" % FOUND_MAX)
+_PACK: Final = msgspec.msgpack.Encoder().encode
+_UNPACK: Final = msgspec.msgpack.Decoder().decode
 _KEYS_LOOKS: Final = 512
 """In a script, KEYS counts towards the step limit like reading this many more collection items, because it
 also reads records past the last matching key."""
@@ -105,35 +108,77 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
     if len(argv[1]) > PATTERN_BYTES_MAX:
         return PATTERN_TOO_LONG
     glob = Glob(argv[1])
-    return (
-        _legacy_keys(space, glob) if space.scripting and space.level < ROBUST else _all_matches(space, glob)
-    )
+    if space.scripting and space.level < ROBUST:
+        return _legacy_keys(space, glob)
+    if space.streams:
+        return _streamed_matches(space, glob)
+    if not glob.prefix and not space.in_transaction:
+        # Count the work in advance, so that a long read moves to a read view at once (rule R6).
+        space.meter.add(max(0, space.databases.size(space.database, space.store.key_count.estimate)))
+    return _all_matches(space, glob)
 
 
 def _all_matches(space: Keyspace, glob: Glob, kind: bytes | None = None) -> list[Reply]:
-    """Return the keys that match a pattern and, if given, a type. Raises CommandFailed at a limit."""
     found: list[Reply] = []
-    visited = size = looks = 0
-    position: bytes | None = glob.prefix
-    try:
-        while position is not None:
-            # Where a slice ends differs between replicas, so the limits are checked for each key (rule S4).
-            some, position, _ = space.slice(position, _SLICE_KEYS, glob.prefix)
-            for key in some:
-                visited, cost = visited + 1, 1 + len(key) // MATCHED_BYTES
-                looks += cost
-                space.meter.add(cost)
-                if visited > VISITED_MAX:
-                    raise CommandFailed(_too_long(VISITED_MAX))
-                if glob.matches(key) and (kind is None or _has_type(space, key, kind)):
-                    found.append(key)
-                    size += len(key)
-                    space.check_reply(size)
-                    if len(found) > FOUND_MAX:
-                        raise CommandFailed(_TOO_MANY)
-    finally:
-        space.tree_looked += _KEYS_LOOKS + looks
+    for some in _matches(space, glob, kind):
+        found += some
     return found
+
+
+def _streamed_matches(space: Keyspace, glob: Glob) -> Streamed:
+    """Collect the matches, since a reply starts with their number. Packing them saves memory."""
+    packed: list[bytes] = []
+    waiting: list[bytes] = []
+    count = size = 0
+    for some in _matches(space, glob, None):
+        waiting += some
+        count += len(some)
+        size += sum(len(key) for key in some)
+        if len(waiting) >= _SLICE_KEYS or size >= SLICE_BYTES:
+            packed.append(_PACK(waiting))
+            waiting, size = [], 0
+    if waiting:
+        packed.append(_PACK(waiting))
+    return Streamed([], count, _unpacked(packed))
+
+
+def _unpacked(packed: list[bytes]) -> Iterator[Reply]:
+    packed.reverse()
+    while packed:
+        yield _UNPACK(packed.pop())
+
+
+def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[Any]]:
+    """Yield groups of the keys that match a pattern and an optional type. Raises CommandFailed at a limit."""
+    limits = space.limits
+    visited = count = size = 0
+    space.tree_looked += _KEYS_LOOKS
+    position: bytes | None = glob.prefix
+    while position is not None:
+        keys, position, _ = space.slice(position, _SLICE_KEYS, glob.prefix)
+        length = sum(len(key) for key in keys)
+        # Where a slice ends differs between replicas, so near a limit each key is checked (rule S4).
+        together = (
+            length <= SLICE_BYTES
+            and (visited + len(keys) <= VISITED_MAX or space.streams)
+            and count + len(keys) <= limits.items
+            and size + length <= limits.reply_bytes
+        )
+        for some in [keys] if together else [[key] for key in keys]:
+            visited += len(some)
+            space.look_in_tree(sum(1 + len(key) // MATCHED_BYTES for key in some))
+            if visited > VISITED_MAX and not space.streams:
+                raise CommandFailed(_too_long(VISITED_MAX))
+            found = some if glob.is_prefix else [key for key in some if glob.matches(key)]
+            if kind is not None:
+                found = [key for key in found if _has_type(space, key, kind)]
+            count += len(found)
+            size += sum(len(key) for key in found)
+            space.check_reply(size)
+            if count > limits.items:
+                text = b"ERR KEYS would return more than %d keys; use SCAN"
+                raise CommandFailed(ErrorReply(text % limits.items))
+            yield found
 
 
 def _too_long(limit: int) -> ErrorReply:

@@ -9,13 +9,14 @@ from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import ListEnd, Positions
+from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST
-from balsadb.kv.types.btree import Tree, looks_at
+from balsadb.kv.types.btree import Tree, looks_at, show_values
 
 _list = Family("list")
 
@@ -364,8 +365,8 @@ def lrange(space: Keyspace, argv: list[bytes]) -> Reply:
     if tree is None:
         return []
     start, count = slice_bounds(start, stop, len(tree))
-    space.check_items(count, b"LRANGE", b"smaller ranges")
-    return list(tree.value_range(start, count))
+    check_range(space, count, b"LRANGE", b"smaller ranges")
+    return range_reply(tree, start, count, show_values, array)
 
 
 @_list.command("LTRIM", 4, "1.0.0", "write", "1:RW delete", "key start stop")

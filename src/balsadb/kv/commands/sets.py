@@ -11,13 +11,14 @@ from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.operands import Operand, find_operands
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import Items
+from balsadb.kv.commands.range_replies import check_range, range_reply
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET
-from balsadb.kv.types.btree import ABSENT, Tree, looks_at
+from balsadb.kv.types.btree import ABSENT, Tree, looks_at, show_keys
 
 _set = Family("set")
 
@@ -105,8 +106,8 @@ def smembers(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return SetReply([])
-    space.check_items(len(tree), b"SMEMBERS", b"SSCAN")
-    return _members(tree.key_range())
+    check_range(space, len(tree), b"SMEMBERS", b"SSCAN")
+    return range_reply(tree, 0, len(tree), show_keys, SetReply)
 
 
 @_set.command(

@@ -13,6 +13,7 @@ from balsadb.kv.commands.lists import take_mpop
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import Items, Members, Positions
+from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
@@ -21,7 +22,8 @@ from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SORTED_SET, Collection
-from balsadb.kv.types.sorted_sets import TREES, SortedSet
+from balsadb.kv.types.btree import show_keys
+from balsadb.kv.types.sorted_sets import TREES, SortedSet, show_names, show_scored
 from balsadb.util.doubles import shortest
 
 _zset = Family("sorted-set")
@@ -317,12 +319,12 @@ class _Range:
 
     def reply(self, ranking: SortedSet, command: bytes) -> Reply:
         """Run the query and return its reply."""
-        if self.with_scores:
-            return Pairs(list(self.find(ranking, command)))
         start, count = self._bounds(ranking, command)
-        by_name = self.by == b"BYLEX"
-        found = ranking.members.key_range(start, count) if by_name else ranking.names_by_rank(start, count)
-        return list(found[::-1] if self.backwards else found)
+        if self.by == b"BYLEX":
+            return range_reply(ranking.members, start, count, show_keys, array, self.backwards)
+        if self.with_scores:
+            return range_reply(ranking.ranks, start, count, show_scored, Pairs, self.backwards)
+        return range_reply(ranking.ranks, start, count, show_names, array, self.backwards)
 
     def _bounds(self, ranking: SortedSet, command: bytes) -> _Bounds:
         if self.by == b"BYSCORE":
@@ -337,7 +339,7 @@ class _Range:
             return 0, 0
         left = count - self.offset if self.count < 0 else min(self.count, count - self.offset)
         start = start + count - self.offset - left if self.backwards else start + self.offset
-        ranking.members.space.check_items(left, command, b"LIMIT or smaller ranges")
+        check_range(ranking.members.space, left, command, b"LIMIT or smaller ranges")
         return start, left
 
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
+from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, wrong_arity
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import STREAM, Collection
@@ -83,6 +85,11 @@ def take_id(word: bytes, missing: int = 0) -> bytes:
 def show_entries(found: list[Entry]) -> list[Reply]:
     """Format entries for a reply."""
     return [[show_id(id), list(fields)] for id, fields in found]
+
+
+def show_stored(ids: list[bytes], fields: list[Any]) -> list[Reply]:
+    """The `Show` of a stream's entries."""
+    return [[show_id(id), list(fields[at])] for at, id in enumerate(ids)]
 
 
 class _Options:
@@ -271,7 +278,7 @@ def take_interval(first: bytes, last: bytes) -> tuple[bytes, bytes] | None:
 
 def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwards: bool) -> Reply:
     bounds = take_interval(first, last)
-    count = space.limits.items + 1
+    count = -1
     for _, values in each_option(argv[4:], {b"COUNT": 1}):
         count = max(0, take_integer(values[0]))
     stream = find(space, argv[1])
@@ -281,9 +288,15 @@ def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwa
         return NullArray()
     if bounds is None:
         return []
-    found = stream.between(*bounds, min(count, space.limits.items + 1), backwards)
-    space.check_items(len(found), argv[0].upper(), b"COUNT")
-    return show_entries(found)
+    start, size = stream.positions(*bounds)
+    count = size if count < 0 else min(count, size)
+    if count > space.limits.items and space.level < ROBUST and space.in_transaction:
+        # Older versions read one entry too many before they refuse, which counts towards a script's limit.
+        count = space.limits.items + 1
+        stream.entries.key_range(start + size - count if backwards else start, count)
+    check_range(space, count, argv[0], b"COUNT")
+    start += size - count if backwards else 0
+    return range_reply(stream.entries, start, count, show_stored, array, backwards)
 
 
 @_stream.command("XRANGE", -4, "5.0.0", "readonly", "1:RO access", "key start end [COUNT count]")

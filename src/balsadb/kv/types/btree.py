@@ -13,8 +13,8 @@ and deletes: why free-at-empty is better than merge-at-half").
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from typing import Any, Final, TypeAlias
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.features import ROBUST
@@ -34,6 +34,7 @@ from balsadb.kv.store.pages import (
     make_leaf,
     weight,
 )
+from balsadb.kv.store.work_meter import UNIT_BYTES
 from balsadb.util.compiled import mypyc_attr
 
 LEAF_ITEMS: Final = 64
@@ -46,6 +47,10 @@ _REMOVED_A_LOOK: Final = 16
 """Removing this many adjacent items counts as one item read towards a script's step limit."""
 _LEAF_UNITS: Final = 8
 """Units of work (`WorkMeter`) for reading or removing the items of one leaf."""
+SLICE_ITEMS: Final = 1_024
+SLICE_BYTES: Final = 128 * 1024
+"""A long range is processed in slices. A slice ends with the leaf that takes it to `SLICE_ITEMS` items or to
+this size."""
 _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
 """In a script, a large item counts as this many extra item reads for every `_LARGE_BYTES` of its size."""
@@ -69,6 +74,25 @@ ABSENT: Final = _Absent()
 
 _Path = list[tuple[bytes, int]]
 """A path from the root: each branch's storage key, and the index of the child that was taken."""
+
+
+Show: TypeAlias = Callable[[list[bytes], list[Any]], list[Any]]
+"""Converts the keys and values of adjacent items to the elements of a result. It may return an argument."""
+
+
+def show_keys(keys: list[bytes], _: list[Any]) -> list[bytes]:
+    """The `Show` of the keys."""
+    return keys
+
+
+def show_values(_: list[bytes], values: list[Any]) -> list[Any]:
+    """The `Show` of the values."""
+    return values
+
+
+def show_items(keys: list[bytes], values: list[Any]) -> list[tuple[bytes, Any]]:
+    """The `Show` of (key, value) pairs."""
+    return list(zip(keys, values or [None] * len(keys), strict=True))
 
 
 def looks_at(size: int) -> int:
@@ -135,9 +159,33 @@ class Tree:
             yield keys, values
             taken = len(keys) or len(values)
             self.space.legacy_looked += taken
-            self.space.meter.add(_LEAF_UNITS)
+            self.space.meter.add(_LEAF_UNITS + leaf.size // _LARGE_BYTES)
             start += taken
             count -= taken
+
+    def slices(self, start: int, count: int, backwards: bool) -> Iterator[tuple[list[bytes], list[Any]]]:
+        """Yield (keys, values) for `count` existing items from position `start` on, one slice at a time.
+
+        This counts no work, since it runs while a reply is being sent, after its command has returned.
+        """
+        end = start + count
+        while start < end:
+            keys: list[bytes] = []
+            values: list[Any] = []
+            size = 0
+            while start < end and size < SLICE_BYTES and max(len(keys), len(values)) < SLICE_ITEMS:
+                leaf, at = self._find(end - 1 if backwards else start)
+                size += leaf.content_bytes
+                if backwards:
+                    first = max(0, at + 1 - (end - start))
+                    keys += leaf.keys[first : at + 1][::-1]
+                    values += leaf.values[first : at + 1][::-1]
+                    end -= at + 1 - first
+                else:
+                    keys += leaf.keys[at : at + end - start]
+                    values += leaf.values[at : at + end - start]
+                    start += leaf.count - at
+            yield keys, values
 
     def count_looked(self, count: int) -> None:
         """Count item reads towards a script's step limit. `count` must not depend on the page layout."""
@@ -145,18 +193,21 @@ class Tree:
 
     def all_keys(self, start: int, count: int) -> list[bytes]:
         """Return the keys of up to `count` items from position `start` on, ignoring the reply limit."""
-        self.count_looked(max(0, min(count, len(self) - start)))
-        return [key for keys, _ in self.chunks(start, count) for key in keys]
+        self._announce(max(0, min(count, len(self) - start)))
+        found: list[bytes] = []
+        for keys, _ in self.chunks(start, count):
+            found += keys
+        return found
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
         """Return the keys of items from `start` on. Raises CommandFailed if the items exceed the reply
         limit."""
-        return self._range(start, count, False)[0]
+        return self.read(start, count, show_keys)
 
     def value_range(self, start: int = 0, count: int | None = None) -> list[Any]:
         """Return the values of items from `start` on. Raises CommandFailed if the items exceed the reply
         limit."""
-        return self._range(start, count, False)[1]
+        return self.read(start, count, show_values)
 
     def item_range(
         self, start: int = 0, count: int | None = None, *, partly: bool = False
@@ -166,32 +217,54 @@ class Tree:
         If they exceed the reply limit, raise CommandFailed. With `partly`, return as many as fit instead, and
         at least one.
         """
-        keys, values = self._range(start, count, partly)
-        return list(zip(keys, values or [None] * len(keys), strict=True))
+        return self.read(start, count, show_items, partly)
 
-    def _range(self, start: int, count: int | None, partly: bool) -> tuple[list[bytes], list[Any]]:
+    def read(self, start: int, count: int | None, show: Show, partly: bool = False) -> list[Any]:
+        """Like `item_range`, but convert the items with `show`, one slice at a time."""
+        space = self.space
+        found: list[Any] = []
         keys: list[bytes] = []
         values: list[Any] = []
         left = len(self) - start
         left = left if count is None else min(left, count)
-        self.count_looked(max(0, left))
-        taken = size = 0
+        self._announce(max(0, left))
+        taken = shown = size = 0
         while taken < left:
             leaf, at = self._find(start + taken)
-            size += leaf.content_bytes
-            if size > self.space.limits.reply_bytes and taken:
+            content = leaf.content_bytes
+            size += content
+            if size > space.limits.reply_bytes and taken:
                 if partly:
                     break
-                self.space.check_reply(size)  # fail before the whole range is loaded into memory
+                space.check_reply(size)  # fail before the whole range is loaded into memory
+            if taken - shown >= SLICE_ITEMS:
+                found += show(keys, values)
+                keys, values, shown = [], [], taken
+            some = min(left - taken, leaf.count - at)
             if leaf.size > _LARGE_BYTES:
-                parts = leaf.keys[at : at + left - taken] + leaf.values[at : at + left - taken]
-                self.count_looked(sum(looks_at(weight(part)) - 1 for part in parts))
-            keys += leaf.keys[at : at + left - taken]
-            values += leaf.values[at : at + left - taken]
-            taken = len(keys) or len(values)
-            self.space.meter.add(_LEAF_UNITS)
-        self.space.legacy_looked += taken
-        return keys, values
+                parts = leaf.keys[at : at + some] + leaf.values[at : at + some]
+                space.tree_looked += sum(looks_at(weight(part)) - 1 for part in parts)
+            keys += leaf.keys[at : at + some]
+            values += leaf.values[at : at + some]
+            taken += some
+            space.meter.add(1 + some // 8 + content // UNIT_BYTES)
+        space.legacy_looked += taken
+        if not shown:
+            return show(keys, values)
+        found += show(keys, values)
+        return found
+
+    def _announce(self, count: int) -> None:
+        """Count a read of `count` items towards a script's limit, and most of its work in advance.
+
+        So a long read moves to a read view before it has spent any time (rule R6). Together with what each
+        leaf adds, an item is half a unit of work.
+        """
+        self.space.tree_looked += count
+        units = count * 3 // 8
+        if count > LEAF_ITEMS and self._collection.item_bytes != UNKNOWN:
+            units += (self._collection.item_bytes // len(self) - ITEM_BYTES) * count // UNIT_BYTES
+        self.space.meter.add(units)
 
     def _find(self, position: int) -> tuple[Leaf, int]:
         node = self._collection.roots[self._which]

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import HASH, Collection, Value, empty_leaf
-from balsadb.kv.types.btree import ABSENT, Tree
+from balsadb.kv.types.btree import ABSENT, Tree, show_items
 
 FIELDS: Final = 0
 DEADLINES: Final = 1
@@ -87,10 +87,22 @@ class Hash:
 
     def items(self) -> list[tuple[bytes, bytes]]:
         """Return all fields with their values."""
-        items = self.tree.item_range()
+        return self.tree.read(0, None, self.show_items)
+
+    def show_items(self, fields: list[bytes], stored: list[Any]) -> list[tuple[bytes, bytes]]:
+        """The `Show` of the unexpired fields with their values."""
+        items = show_items(fields, stored)
         if not self.expires:
             return items
         return [(field, value) for field, found in items if (value := self._value(found)) is not None]
+
+    def show_fields(self, fields: list[bytes], stored: list[Any]) -> list[bytes]:
+        """The `Show` of the unexpired fields."""
+        return [field for field, _ in self.show_items(fields, stored)] if self.expires else fields
+
+    def show_values(self, fields: list[bytes], stored: list[Any]) -> list[bytes]:
+        """The `Show` of the values of the unexpired fields."""
+        return [value for _, value in self.show_items(fields, stored)] if self.expires else stored
 
     def put(self, field: bytes, value: bytes, deadline_ms: int = 0) -> bool:
         """Set a field, with expiry time `deadline_ms` (0 for no expiry); tell whether the field is new."""

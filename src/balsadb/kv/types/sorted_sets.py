@@ -6,7 +6,7 @@ is the score, in 8 order-preserving bytes (`kv.protocol.scores`), followed by th
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.protocol.scores import SCORE_BYTES, score_of, score_prefix
 from balsadb.kv.store.database_view import RecordSpace
@@ -15,6 +15,16 @@ from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.btree import ABSENT, Tree
 
 TREES: Final = 2
+
+
+def show_names(rank_keys: list[bytes], _: list[Any]) -> list[bytes]:
+    """The `Show` of the members of the rank tree."""
+    return [key[SCORE_BYTES:] for key in rank_keys]
+
+
+def show_scored(rank_keys: list[bytes], _: list[Any]) -> list[tuple[bytes, float]]:
+    """The `Show` of the members of the rank tree with their scores."""
+    return [(key[SCORE_BYTES:], score_of(key)) for key in rank_keys]
 
 
 class SortedSet:
@@ -79,13 +89,9 @@ class SortedSet:
             del effects[noted:]  # the checksum covers the range, which implies its members
         ordered.remove(start, count)
 
-    def names_by_rank(self, start: int, count: int) -> list[bytes]:
-        """Return up to `count` members from rank `start` on."""
-        return [key[SCORE_BYTES:] for key in self.ranks.key_range(start, count)]
-
     def by_rank(self, start: int, count: int) -> list[tuple[bytes, float]]:
         """Return up to `count` members from rank `start` on, with their scores."""
-        return [(key[SCORE_BYTES:], score_of(key)) for key in self.ranks.key_range(start, count)]
+        return self.ranks.read(start, count, show_scored)
 
     def below(self, score: float, included: bool) -> int:
         """Return how many members have a score below `score`, or with `included` at most `score`."""

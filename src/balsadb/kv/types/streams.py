@@ -222,19 +222,19 @@ class Stream:
         oldest = NODE_ENTRIES - (self.added + more - size) % NODE_ENTRIES
         return 0 if count < oldest else count - (count - oldest) % NODE_ENTRIES
 
-    def between(
-        self, first: bytes, last: bytes, count: int, backwards: bool = False, *, partly: bool = False
-    ) -> list[Entry]:
+    def positions(self, first: bytes, last: bytes) -> tuple[int, int]:
+        """Return the position and the number of the entries with ids from `first` to `last`, inclusive."""
+        start, behind = self.entries.rank(first), next_id(last)
+        end = len(self) if behind is None else self.entries.rank(behind)
+        return start, max(0, end - start)
+
+    def between(self, first: bytes, last: bytes, count: int, *, partly: bool = False) -> list[Entry]:
         """Return up to `count` entries with ids from `first` to `last`, both included.
 
         If they exceed the reply limit, raise CommandFailed, or with `partly` return as many as fit.
         """
-        start, behind = self.entries.rank(first), next_id(last)
-        end = len(self) if behind is None else self.entries.rank(behind)
-        size = min(count, max(0, end - start))
-        if not backwards:
-            return self.entries.item_range(start, size, partly=partly)
-        return self.entries.item_range(end - size, size)[::-1]
+        start, size = self.positions(first, last)
+        return self.entries.item_range(start, min(count, size), partly=partly)
 
     def find_group(self, name: bytes) -> Group | None:
         """Return a group, or None."""

@@ -1,0 +1,42 @@
+"""Replies that list a range of a collection: built in memory, or streamed from a read view (rule R6)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, TypeAlias
+
+from balsadb.kv.protocol.reply import MapReply, Pairs, Reply, SetReply, Streamed
+from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.types.btree import Show, Tree
+
+Wrap: TypeAlias = Callable[[list[Any]], list[Reply] | SetReply | MapReply | Pairs]
+"""Makes a reply of its elements or pairs."""
+
+
+def array(items: list[Reply]) -> list[Reply]:
+    """The `Wrap` of an array."""
+    return items
+
+
+def check_range(space: RecordSpace, count: int, command: bytes, instead: bytes) -> None:
+    """Raise CommandFailed if a reply of `count` items is too long to be built in memory."""
+    if count > space.limits.items and not space.streams:
+        space.meter.add(count)  # a read moves to a read view here, where the limit does not apply
+        space.check_items(count, command.upper(), instead)
+
+
+def range_reply(
+    tree: Tree, start: int, count: int, show: Show, wrap: Wrap, backwards: bool = False, hidden: int = 0
+) -> Reply:
+    """Return the reply for `count` existing items from position `start` on. `show` omits `hidden` of them."""
+    if tree.space.streams:
+        return Streamed(wrap([]), count - hidden, _chunks(tree, start, count, show, wrap, backwards))
+    items = tree.read(start, count, show)
+    if backwards:
+        items.reverse()
+    return wrap(items)
+
+
+def _chunks(tree: Tree, start: int, count: int, show: Show, wrap: Wrap, backwards: bool) -> Iterator[Reply]:
+    for keys, values in tree.slices(start, count, backwards):
+        yield wrap(show(keys, values))
