@@ -53,6 +53,8 @@ HOT = (
     "lua/runtime/numbers.py",
     "lua/runtime/replies.py",
     "lua/runtime/run.py",
+    "lua/runtime/text_builder.py",
+    "lua/stdlib/json_*.py",
     "lua/stdlib/shortcuts.py",
     "raft/*.py",
     "replica/*.py",

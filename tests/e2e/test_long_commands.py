@@ -26,6 +26,7 @@ def test_the_leader_stays_and_other_clients_wait_while_endless_scripts_run():
     with LocalCluster(settings={"request-timeout-ms": 1_000}) as cluster, ThreadPoolExecutor() as pool:
         clients = [connect(address) for address in cluster.servers]
         clients[0].hset("the feature level", "is", "raised")
+        clients[0].config_set("script-max-steps", 20_000_000)
         term = clients[0].info("raft")["raft_term"]
         scripts = clients[0].pipeline()
         for _ in range(4):

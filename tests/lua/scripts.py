@@ -62,6 +62,13 @@ class Commands(Host):
         self.parts[3](level, text)
 
 
+class Legacy(Commands):
+    """A host below feature level 4."""
+
+    def is_legacy(self) -> bool:
+        return True
+
+
 def run(
     source: bytes,
     keys: Sequence[bytes] = (),

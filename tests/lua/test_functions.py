@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.lua import Library, LuaSyntaxError, ScriptError
 from balsadb.lua.runtime.support import NAMESPACE
-from lua.scripts import Commands
+from lua.scripts import Commands, Legacy
 
 HEAD = b"#!lua name=mine\n"
 
@@ -78,7 +78,7 @@ def test_a_library_that_is_none_is_refused_in_the_words_of_redis(source, text):
 def test_a_mistake_of_the_interpreter_refuses_a_library_in_a_legacy_run_only(monkeypatch):
     monkeypatch.setitem(NAMESPACE, "counted", lambda *_: {}[1])
     with pytest.raises(LuaSyntaxError, match="the interpreter has failed with KeyError"):
-        Library(HEAD + b"for i = 1, 2 do end", is_legacy=True)
+        Library(HEAD + b"for i = 1, 2 do end", Legacy())
     with pytest.raises(KeyError):
         library(b"for i = 1, 2 do end")
 

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from balsadb.lua import Script, ScriptError
-from lua.scripts import Commands, run
+from lua.scripts import Commands, Legacy, run
 
 STEPS = 300_000
 """Fewer than a script has, so that the test is short: what counts is that each kind of work is counted."""
@@ -19,7 +19,7 @@ ENDLESS = {
     "repeat": b"repeat until false",
     "caught": b"while true do pcall(function () while true do end end) end",
     "doubling": b"local s = 'x' while true do s = s .. s end",
-    "repetition": b"return string.rep('x', 2 ^ 31 - 1)",
+    "repetition": b"return string.rep('x', 2 ^ 28)",
     "tables": b"local t = {} for i = 1, 1e9 do t[i] = {} end",
     "insert far below": b"table.insert({}, -2 ^ 31, 1)",
     "insert": b"local t = {} while true do table.insert(t, 1, 1) end",
@@ -111,11 +111,6 @@ def test_a_reply_has_an_end_though_one_string_may_stand_in_it_many_times(item):
     )
 
 
-class Legacy(Commands):
-    def is_legacy(self) -> bool:
-        return True
-
-
 def failing(error: type[BaseException]):
     def fail(_: list[bytes]) -> object:
         raise error
@@ -173,9 +168,9 @@ def test_a_call_of_what_is_no_function_is_an_error_of_lua_everywhere(value, kind
         (b"return 1" + b"+x" * 1_000, "chunk has too many syntax levels"),
         (b"while true do " * 50 + b"end " * 50, "chunk has too many syntax levels"),
         (b"if x then " * 150 + b"end " * 150, "chunk has too many syntax levels"),
-        (b"local a = {} " * 30_000, "chunk has more than"),
-        (b"redis.call('ECHO', 'x') " * 12_000, "chunk"),
-        (b"x" * 1_000_000, "chunk has more than"),
+        (b"local a = {} " * 90_000, "chunk has more than"),
+        (b"redis.call('ECHO', 'x') " * 21_000, "chunk is too long (more than 20000 lines of generated code)"),
+        (b"x" * 2_000_000, "chunk has more than"),
         (b"local " + b",".join(b"a%d" % i for i in range(201)), "more than 200 local variables"),
     ],
 )

@@ -119,6 +119,6 @@ def give_globals(run: Run, known: Globals) -> None:
 def _load(run: Run, source: bytes, name: bytes) -> Function:
     """Compile source that a script passes to `load` or `loadstring`, and charge steps for it."""
     run.spend(len(source) * SOURCE_STEPS)
-    chunk = Chunk(source, name, SCRIPT, is_loaded=True)
+    chunk = Chunk(source, name, SCRIPT, run.host, is_loaded=True)
     run.spend(chunk.lines * LINE_STEPS)
     return chunk.main()

@@ -36,36 +36,27 @@ _TIMEOUT: Final = b"ERR FUNCTION LOAD timeout: the library took more than %d ste
 _QUOTED: Final = re.compile(rb"""(["'])([^"'\\]*)\1(?=\s|$)""")
 
 
-class _Loading(Host):
-    """The `Host` used while FUNCTION LOAD runs a library's top-level code. It offers no commands."""
-
-    def __init__(self, is_legacy: bool) -> None:
-        self._is_legacy = is_legacy
-
-    def is_legacy(self) -> bool:
-        return self._is_legacy
-
-
 class Library:
     """A compiled function library."""
 
-    def __init__(self, source: bytes, is_legacy: bool = False, kept: Kept | None = None) -> None:
+    def __init__(self, source: bytes, host: Host | None = None, kept: Kept | None = None) -> None:
         """Compile a library. Unless its stored form `kept` is given, also run it to find its functions.
 
-        Raises LuaSyntaxError with the text of the error reply.
+        `host` may suspend both. Raises LuaSyntaxError with the text of the error reply.
         """
+        host = host or Host()
         name, text = split_library(source)
         try:
-            self._chunk = Chunk(text, b"@user_function", FUNCTION, LOADING)
+            self._chunk = Chunk(text, b"@user_function", FUNCTION, host, LOADING)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling function: " + error.text) from None
-        self.kept = kept or Kept(name, source, self._describe(_Loading(is_legacy)))
+        self.kept = kept or Kept(name, source, self._describe(host))
         self.functions = {each.name: LibraryFunction(self, each) for each in self.kept.functions}
 
     def _describe(self, host: Host) -> tuple[Described, ...]:
         """Run the library's top-level code, and return its functions' metadata. Raises LuaSyntaxError."""
-        run, limit = Run(host), sys.getrecursionlimit()
-        sys.setrecursionlimit(limit + FRAMES_MAX)
+        run = Run(host)
+        sys.setrecursionlimit(sys.getrecursionlimit() + FRAMES_MAX)
         try:
             found = self.register(run)
         except LimitExceeded:
@@ -77,7 +68,7 @@ class Library:
                 raise
             raise LuaSyntaxError(internal_error_text(error)) from error
         finally:
-            sys.setrecursionlimit(limit)
+            sys.setrecursionlimit(sys.getrecursionlimit() - FRAMES_MAX)
         if not found:
             raise LuaSyntaxError(b"ERR No functions registered")
         described = [
@@ -118,7 +109,7 @@ class LibraryFunction(Program):
             found = self._library.register(run)
             if name not in found and not run.is_legacy:  # the top-level code did not register it this time
                 raise LuaError(error_table(b"ERR Function not found"))
-            return found[name].function(run, array([*keys]), array([*arguments]))
+            return found[name].function(run, array(run, [*keys]), array(run, [*arguments]))
 
         return execute(run, call, name)
 

@@ -9,6 +9,7 @@ from balsadb.lua.compiler.loader import Chunk
 from balsadb.lua.execution import Program, execute, give_globals
 from balsadb.lua.runtime.arrays import array
 from balsadb.lua.runtime.failure import LuaSyntaxError
+from balsadb.lua.runtime.host import Host
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.stdlib.environment import SCRIPT
 from balsadb.lua.stdlib.registration import FLAGS
@@ -19,13 +20,13 @@ _WHOLE: Final = -1
 class Script(Program):
     """A compiled script, which can run any number of times."""
 
-    def __init__(self, source: bytes) -> None:
-        """Compile the script. Raises LuaSyntaxError with the text of the error reply."""
+    def __init__(self, source: bytes, host: Host | None = None) -> None:
+        """Compile the script; `host` may suspend that. Raises LuaSyntaxError with the error reply's text."""
         super().__init__()
         self.sha = sha1(source, usedforsecurity=False).hexdigest().encode()
         self.flags, text = _flags(source)
         try:
-            self._chunk = Chunk(text, b"@user_script", SCRIPT)
+            self._chunk = Chunk(text, b"@user_script", SCRIPT, host or Host())
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling script (new function): " + error.text) from None
         items = self._chunk.items
@@ -33,20 +34,23 @@ class Script(Program):
         self._main = self._chunk.main() if self._chunk.are_fixed else None
 
     def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:
-        run.keys, run.arguments = _words(keys, self._keys_taken), _words(arguments, self._arguments_taken)
+        run.keys, run.arguments = (
+            _words(run, keys, self._keys_taken),
+            _words(run, arguments, self._arguments_taken),
+        )
         if self._main is not None:
             return execute(run, self._main, self.sha)
         give_globals(run, SCRIPT)
         return execute(run, self._chunk.main(), self.sha)
 
 
-def _words(words: list[Any], taken: int) -> Any:
+def _words(run: Run, words: list[Any], taken: int) -> Any:
     """Return KEYS or ARGV in the form that the compiled script expects.
 
     That is a Lua table if `taken` is `_WHOLE`, and otherwise a Python list padded with nil to `taken` items.
     """
     if taken == _WHOLE:
-        return array(words)
+        return array(run, words)
     return words if len(words) >= taken else words + [None] * (taken - len(words))
 
 

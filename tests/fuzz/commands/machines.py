@@ -19,7 +19,7 @@ from balsadb.kv.protocol.reply_size import value_bytes
 from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
-from balsadb.lua.runtime.limits import STEPS_MAX
+from balsadb.lua.runtime.limits import SCRIPT_STEPS
 from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
 from balsadb.server.runtime.prefetch import read_rest
@@ -29,7 +29,7 @@ from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
 CACHE_BYTES = 2_000
 PREFETCH_BYTES = 50_000
-REQUEST_STEPS_MAX = 8 * STEPS_MAX
+REQUEST_STEPS_MAX = 8 * SCRIPT_STEPS
 """A transaction has the steps of four scripts, and as many for the elements that their commands look at."""
 COPIES = 16
 """Of what an entry writes and returns, with those that the fuzzer makes to compare it."""

@@ -16,6 +16,7 @@ from balsadb.kv.rdb.payload import seal, write_string
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.lua import Host
 from balsadb.lua.runtime.values import Table
 from kv.apply.test_machine_checkpoints import write_all
 from kv.commands.test_against_redis import Redis
@@ -92,6 +93,7 @@ def test_names_are_taken_once(fed):
 
 
 def test_there_is_a_limit_for_all_together(fed):
+    fed.machine.scale_limits(LEGACY)
     comment = b"-- " + b"x" * 120_000
     assert [load(fed, b"mine%d" % i, GET.replace(b"read", b"read%d" % i), comment) for i in range(4)][
         3
@@ -146,6 +148,7 @@ def test_a_script_waits_for_nothing(fed):
 
 @pytest.mark.slow
 def test_a_script_pays_for_what_its_commands_look_at(fed):
+    fed.do("CONFIG.SET script-max-steps 20000000")
     fed.do([b"RPUSH", b"l", *[b"%d" % i for i in range(10_000)]])
     fed.do([b"SET", b"s", bytes(8_000_000)])
     loop = "for i = 1, 1000 do redis.call(%s) end return 'done'"
@@ -215,6 +218,7 @@ def test_a_script_that_no_entry_has_room_for_is_not_to_be_tried_again(fed):
 @pytest.mark.parametrize("end", [b"return 1", b"error(t)", b"return t", b"while true do end"])
 @pytest.mark.parametrize("command", [b"EVAL", b"FUNCTION"])
 def test_tables_that_know_themselves_are_gone_after_the_script(fed, command, end):
+    fed.do("CONFIG.SET script-max-steps 1000000")
     source = b"local t = {mark = ('x'):rep(100000)} t.t = t " + end
     words = [b"LOAD", b"#!lua name=mine\n" + source] if command == b"FUNCTION" else [source, b"0"]
     fed.do([command, *words])
@@ -222,17 +226,18 @@ def test_tables_that_know_themselves_are_gone_after_the_script(fed, command, end
 
 
 def test_a_script_that_comes_again_is_not_read_again():
-    scripts = Scripts()
+    scripts, host = Scripts(), Host()
     text = b"return 1"
-    assert scripts.read(text) is scripts.read(text) is scripts.add(text, loaded=False)
+    assert scripts.read(text, host) is scripts.read(text, host) is scripts.add(text, False, host)
     for number in range(SCRIPTS_MAX):  # which push it out, but it is still known by its SHA-1
-        scripts.read(b"return %d" % (number + 2))
-    assert scripts.read(text) is scripts.find(scripts.read(text).sha)
+        scripts.read(b"return %d" % (number + 2), host)
+    assert scripts.read(text, host) is scripts.find(scripts.read(text, host).sha, host)
 
 
 @pytest.mark.slow
 def test_all_scripts_of_a_transaction_have_a_limit_together(fed):
-    work = b"for i = 1, 5 do local s = ('x'):rep(55e6) end return 1"  # 17 million steps
+    fed.do("CONFIG.SET script-max-steps 2000000")
+    work = b"for i = 1, 5 do local s = ('x'):rep(55e5) end return 1"  # 1.7 million steps
     replies = fed.batch([EXEC, b"6"], *[[b"EVAL", work, b"0"]] * 6)[0]
     assert replies[:4] == [1] * 4
     assert all("script ended because it took more than" in reply for reply in replies[4:])

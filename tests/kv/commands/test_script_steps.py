@@ -55,7 +55,9 @@ def test_a_command_with_the_same_reply_has_the_same_price_on_keys_of_any_size():
 
 @pytest.fixture(scope="module")
 def meter() -> Meter:
-    return Meter(ROBUST)
+    meter = Meter(ROBUST)
+    meter.run([b"CONFIG.SET", b"script-max-steps", b"4000000"])
+    return meter
 
 
 @pytest.mark.slow
@@ -73,5 +75,5 @@ def test_a_loop_of_commands_with_a_small_reply_and_much_work_ends(meter, command
     source = b"while true do pcall(redis.pcall, unpack(ARGV)) end"
     [reply] = meter.run([b"EVAL", source, b"0", *command.encode().split()])
     assert reply.text.startswith(
-        b"ERR script ended because its commands looked at more than 5000000 elements"
+        b"ERR script ended because its commands looked at more than 1000000 elements"
     )

@@ -6,18 +6,17 @@ import gc
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.commands.scripting import NOT_BUSY, outside_of_scripts
+from balsadb.kv.commands.scripting import NOT_BUSY, Compiling, outside_of_scripts
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX, Limits
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply, Status
 from balsadb.kv.rdb.payload import seal, unseal, write_string
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.libraries import LIBRARIES_FULL, Libraries
+from balsadb.kv.state.libraries import Libraries, libraries_full
 from balsadb.lua import Kept, Library, LuaSyntaxError
 
 _functions = Family("scripting")
@@ -42,7 +41,9 @@ def _load(space: Keyspace, argv: list[bytes]) -> Reply:
     for word in argv[2:-1]:
         if word.upper() != b"REPLACE":
             return ErrorReply(b"ERR Unknown option given: " + shown(word))
-    name, space.libraries = space.libraries.load(argv[-1], len(argv) > 3, space.level < ROBUST)
+    name, space.libraries = space.libraries.load(
+        argv[-1], len(argv) > 3, Compiling(space), space.limits.libraries_bytes
+    )
     return name
 
 
@@ -118,7 +119,8 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
     policy = argv[3].upper() if len(argv) == 4 else b"APPEND"
     if policy not in (b"FLUSH", b"APPEND", b"REPLACE"):
         return _BAD_POLICY
-    reader = Reader(unseal(argv[2], space.level), Limits(change_bytes=LIBRARIES_BYTES_MAX))
+    most = space.limits.libraries_bytes
+    reader = Reader(unseal(argv[2], space.level), Limits(change_bytes=most))
     found: list[Library] = []
     size = 0
     while not reader.at_end:
@@ -129,11 +131,11 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
         except BadPayloadError:
             return _UNREADABLE
         size += len(source)
-        if size > LIBRARIES_BYTES_MAX:
-            return LIBRARIES_FULL
-        found.append(Library(source, space.level < ROBUST))
+        if size > most:
+            return libraries_full(most)
+        found.append(Library(source, Compiling(space)))
     former = Libraries() if policy == b"FLUSH" else space.libraries
-    space.libraries = former.join(found, replace=policy == b"REPLACE")
+    space.libraries = former.join(found, policy == b"REPLACE", most)
     return OK
 
 

@@ -82,6 +82,19 @@ class _Exhausted(Exception):
     """Raised when a script's writes exceed the write budget of a whole log entry."""
 
 
+class Compiling(Host):
+    """The host while a script is compiled or a library is loaded. It offers no commands."""
+
+    def __init__(self, space: Keyspace) -> None:
+        self._space = space
+
+    def is_legacy(self) -> bool:
+        return self._space.level < _ROBUST
+
+    def worked(self, steps: int) -> None:
+        self._space.meter.add(steps // _UNIT_STEPS)
+
+
 class _Commands(Host):
     """Runs the `redis.call` commands of one script, inside the transaction that buffers its writes."""
 
@@ -132,6 +145,12 @@ class _Commands(Host):
 
     def is_legacy(self) -> bool:
         return self._inner.level < _ROBUST
+
+    def argument_bytes_max(self) -> int:
+        return self._inner.limits.value_bytes
+
+    def reply_bytes_max(self) -> int:
+        return self._inner.limits.reply_bytes
 
     def looked(self) -> int:
         inner = self._inner
@@ -238,21 +257,21 @@ IN_SCRIPTS: Final = {b"PING": _ping, b"ECHO": _echo, b"TIME": _time}
 
 def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     try:
-        scripts = space.scripts
-        script = scripts.read(argv[1]) if reads_only else scripts.add(argv[1], False, space.level)
+        scripts, host = space.scripts, Compiling(space)
+        script = scripts.read(argv[1], host) if reads_only else scripts.add(argv[1], False, host)
     except LuaSyntaxError as error:
         return ErrorReply(error.text)
     return run(space, script, argv, reads_only)
 
 
 def _evalsha(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    sha, scripts = argv[1], space.scripts
-    script = (scripts.find(sha) or scripts.find(sha.lower())) if len(sha) <= _SHA_BYTES else None
+    sha, scripts, host = argv[1], space.scripts, Compiling(space)
+    script = (scripts.find(sha, host) or scripts.find(sha.lower(), host)) if len(sha) <= _SHA_BYTES else None
     return _NO_SCRIPT if script is None else run(space, script, argv, reads_only)
 
 
 def _fcall(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    function = space.libraries.find(argv[1])
+    function = space.libraries.find(argv[1], Compiling(space))
     if function is None:
         return _NO_FUNCTION
     return _BAD_NUMBER if integer(argv[2]) is None else run(space, function, argv, reads_only)
@@ -267,8 +286,7 @@ def takes_long(space: Keyspace, command: Command, argv: list[bytes]) -> bool:
     if command.group != b"scripting" or len(argv) < 3 or command.name == b"SCRIPT":
         return False
     if command.name == b"FCALL":
-        function = space.libraries.find(argv[1])
-        return function is not None and (not function.longest or function.longest > _LONG_STEPS)
+        return space.libraries.longest(argv[1]) > _LONG_STEPS
     if command.name == b"EVAL":
         return not is_short(space.scripts, argv[1])
     sha = argv[1].lower()
@@ -333,7 +351,7 @@ def script(space: Keyspace, argv: list[bytes]) -> Reply:
     match outside_of_scripts(space, subcommand_of(argv, SCRIPT)):
         case b"LOAD":
             try:
-                return space.scripts.add(argv[2], True, space.level).sha
+                return space.scripts.add(argv[2], True, Compiling(space)).sha
             except LuaSyntaxError as error:
                 return ErrorReply(error.text)
         case b"EXISTS":

@@ -39,13 +39,8 @@ FIELDS_EXPIRED_MAX: Final = 32
 
 SCRIPTS_MAX: Final = 1_024
 """Maximum number of cached scripts."""
-SCRIPTS_BYTES_MAX: Final = 1024 * 1024
-"""Maximum total size of the cached scripts. Every checkpoint writes them all."""
-
 LIBRARIES_MAX: Final = 1_024
 """Maximum number of function libraries."""
-LIBRARIES_BYTES_MAX: Final = 512 * 1024
-"""Maximum total size of the function libraries. Every checkpoint and backup holds them all."""
 
 SESSIONS_MAX: Final = 131_072
 """Maximum number of live sessions."""
@@ -92,6 +87,10 @@ class Limits(msgspec.Struct, frozen=True, gc=False):
     """The write budget of one command, transaction or script. Below level 4, a whole log entry shares it."""
     reply_bytes: int = 1024 * 1024 * 1024
     """Maximum size of the values in a reply that is built in memory."""
+    scripts_bytes: int = 8 * 1024 * 1024
+    """Maximum total size of the cached scripts. Every checkpoint writes them all."""
+    libraries_bytes: int = 4 * 1024 * 1024
+    """Maximum total size of the function libraries. Every checkpoint and backup holds them all."""
     entry_bytes: int = 64 * 1024 * 1024
     entry_work: int = 262_144
     """An entry ends early once its commands have been charged `entry_bytes`, or have read this many items.
@@ -108,5 +107,7 @@ LEGACY: Final = Limits(
     lookups=524_288,
     change_bytes=64 * 1024 * 1024,
     reply_bytes=64 * 1024 * 1024,
+    scripts_bytes=1024 * 1024,
+    libraries_bytes=512 * 1024,
 )
 """The limits below feature level 4, which nodes of older releases apply too."""

@@ -9,18 +9,21 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import LIBRARIES_BYTES_MAX, LIBRARIES_MAX
+from balsadb.kv.protocol.limits import LIBRARIES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.lua import Kept, Library
+from balsadb.lua import Host, Kept, Library
 from balsadb.lua.execution import Program
 from balsadb.lua.functions import split_library
+from balsadb.lua.runtime.limits import STEPS_MAX
 
 _FUNCTION_BYTES: Final = 32
-"""Bytes that a function counts towards `LIBRARIES_BYTES_MAX`, besides its name and description."""
-LIBRARIES_FULL: Final = ErrorReply(
-    b"ERR the cluster keeps %d libraries of %d bytes together at most; use FUNCTION DELETE"
-    % (LIBRARIES_MAX, LIBRARIES_BYTES_MAX)
-)
+"""Bytes that a function counts towards `Limits.libraries_bytes`, besides its name and description."""
+
+
+def libraries_full(bytes_max: int) -> ErrorReply:
+    """Return the error reply for a library that does not fit."""
+    text = b"ERR the cluster keeps %d libraries of %d bytes together at most; use FUNCTION DELETE"
+    return ErrorReply(text % (LIBRARIES_MAX, bytes_max))
 
 
 class Libraries:
@@ -37,7 +40,18 @@ class Libraries:
         """Tell whether a library with this name exists."""
         return any(one.name == name for one in self.kept)
 
-    def find(self, function: bytes) -> Program | None:
+    def longest(self, function: bytes) -> int:
+        """Return the most Lua steps that a function has taken in one run on this node, without compiling it.
+
+        A function that has not run yet counts as `STEPS_MAX`, and one that does not exist as 0.
+        """
+        kept = self._owners.get(function.lower())
+        if kept is None:
+            return 0
+        library = self._read.get(kept.source)
+        return (0 if library is None else _function_of(library, function.lower()).longest) or STEPS_MAX
+
+    def find(self, function: bytes, host: Host) -> Program | None:
         """Return the compiled function with a name; None if no library has it."""
         function = function.lower()
         kept = self._owners.get(function)
@@ -45,18 +59,18 @@ class Libraries:
             return None
         library = self._read.get(kept.source)
         if library is None:
-            library = self._read[kept.source] = Library(kept.source, kept=kept)
-        return next(found for name, found in library.functions.items() if name.lower() == function)
+            library = self._read[kept.source] = Library(kept.source, host, kept)
+        return _function_of(library, function)
 
-    def load(self, source: bytes, replace: bool, is_legacy: bool) -> tuple[bytes, Libraries]:
+    def load(self, source: bytes, replace: bool, host: Host, bytes_max: int) -> tuple[bytes, Libraries]:
         """Compile a library; return its name and a new `Libraries` that includes it. Raises CommandFailed or
         LuaSyntaxError."""
         name, _ = split_library(source)
         if not replace and name in self:
             raise CommandFailed(ErrorReply(b"ERR Library '%b' already exists" % name))
-        return name, self.join([Library(source, is_legacy)], replace=True)
+        return name, self.join([Library(source, host)], True, bytes_max)
 
-    def join(self, new: Sequence[Library], replace: bool) -> Libraries:
+    def join(self, new: Sequence[Library], replace: bool, bytes_max: int) -> Libraries:
         """Return a set with the `new` libraries added. Raises CommandFailed on a name conflict, unless
         `replace` allows it, or if a limit is exceeded."""
         known = set() if replace else {one.name for one in self.kept}
@@ -73,13 +87,17 @@ class Libraries:
                     raise CommandFailed(ErrorReply(b"ERR Function %b already exists" % name))
                 taken.add(name.lower())
         kept = (*stay, *(library.kept for library in new))
-        if len(kept) > LIBRARIES_MAX or sum(map(_size, kept)) > LIBRARIES_BYTES_MAX:
-            raise CommandFailed(LIBRARIES_FULL)
+        if len(kept) > LIBRARIES_MAX or sum(map(_size, kept)) > bytes_max:
+            raise CommandFailed(libraries_full(bytes_max))
         return Libraries(kept, {**self._read, **{library.kept.source: library for library in new}})
 
     def without(self, name: bytes) -> Libraries:
         """Return a set without the named library."""
         return Libraries(tuple(one for one in self.kept if one.name != name), self._read)
+
+
+def _function_of(library: Library, function: bytes) -> Program:
+    return next(found for name, found in library.functions.items() if name.lower() == function)
 
 
 def _size(kept: Kept) -> int:

@@ -11,9 +11,9 @@ from hashlib import sha1
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import NEWEST, ROBUST
-from balsadb.kv.protocol.limits import SCRIPTS_BYTES_MAX, SCRIPTS_MAX
+from balsadb.kv.protocol.limits import CURRENT, LEGACY, SCRIPTS_MAX
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.lua.runtime.host import Host
 from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.lua.script import Script
 
@@ -22,7 +22,7 @@ LINE_BYTES_MAX: Final = 1_024
 """Limits on `redis.log`: `LINES_MAX` lines are buffered, and each is truncated to this many bytes."""
 _FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
-    % (SCRIPTS_MAX, SCRIPTS_BYTES_MAX)
+    % (SCRIPTS_MAX, LEGACY.scripts_bytes)
 )
 
 
@@ -73,49 +73,50 @@ class Scripts:
         script = self._read.get(word) or self._compiled.get(word)
         return STEPS_MAX if script is None or not script.longest else script.longest
 
-    def read(self, source: bytes) -> Script:
+    def read(self, source: bytes, host: Host) -> Script:
         """Return the compiled script for a source. Raises LuaSyntaxError."""
         script = self._read.get(source)
         if script is None:
             sha = sha1(source, usedforsecurity=False).hexdigest().encode()
-            script = self._compiled.get(sha) or Script(source)
+            script = self._compiled.get(sha) or Script(source, host)
             self._read_size += len(source)
-            if len(self._read) >= SCRIPTS_MAX or self._read_size > SCRIPTS_BYTES_MAX:
+            if len(self._read) >= SCRIPTS_MAX or self._read_size > CURRENT.scripts_bytes:
                 self._read, self._read_size = {}, len(source)
             self._read[source] = script
         return script
 
-    def find(self, sha: bytes) -> Script | None:
+    def find(self, sha: bytes, host: Host) -> Script | None:
         """Return the compiled script for a SHA-1, or None. Raises LuaSyntaxError."""
         if sha not in self._sources:
             # Checked first, since a dry run may have left an uncached script in `_compiled` (`for_trial`).
             return None
         script = self._compiled.get(sha)
         if script is None:
-            script = self._compiled[sha] = Script(self._sources[sha][0])
+            script = self._compiled[sha] = Script(self._sources[sha][0], host)
         return script
 
-    def add(self, source: bytes, loaded: bool, level: int = NEWEST) -> Script:
+    def add(self, source: bytes, loaded: bool, host: Host) -> Script:
         """Compile and cache a script. Raises LuaSyntaxError.
 
         Below feature level 4, loaded scripts are not evicted, and a full cache raises CommandFailed.
         """
-        script = self.read(source)
+        script = self.read(source, host)
         sha = script.sha
         former = self._sources.get(sha)
         if former is None:
-            self._make_room(len(source), level)
+            self._make_room(len(source), host.is_legacy())
             self._size += len(source)
         if former is None or (loaded and not former[1]):
             self._sources[sha] = source, loaded
         self._compiled[sha] = script
         return script
 
-    def _make_room(self, size: int, level: int) -> None:
-        while len(self._sources) >= SCRIPTS_MAX or self._size + size > SCRIPTS_BYTES_MAX:
+    def _make_room(self, size: int, is_legacy: bool) -> None:
+        bytes_max = (LEGACY if is_legacy else CURRENT).scripts_bytes
+        while len(self._sources) >= SCRIPTS_MAX or self._size + size > bytes_max:
             oldest = next((sha for sha, (_, stays) in self._sources.items() if not stays), None)
             if oldest is None:
-                if level < ROBUST:
+                if is_legacy:
                     raise CommandFailed(_FULL)
                 oldest = next(iter(self._sources))
             self._size -= len(self._sources.pop(oldest)[0])
@@ -132,6 +133,8 @@ class Scripts:
     def load(self, plain: tuple[tuple[bytes, bool], ...]) -> None:
         """Replace all scripts with stored ones."""
         self.clear()
+        # The stored state may be at a lower feature level, at which a script that was compiled is too long.
+        self._read, self._read_size = {}, 0
         for source, loaded in plain:
             self._sources[sha1(source, usedforsecurity=False).hexdigest().encode()] = source, loaded
             self._size += len(source)

@@ -38,7 +38,7 @@ from balsadb.lua.compiler.syntax import (
     Vararg,
 )
 from balsadb.lua.runtime.failure import LuaSyntaxError, Site
-from balsadb.lua.runtime.limits import BLOCKS_MAX, LINES_MAX, REST_A_STEP, SHORT_BYTES_MAX
+from balsadb.lua.runtime.limits import BLOCKS_MAX, FUNCTION_LINES_MAX, REST_A_STEP, SHORT_BYTES_MAX
 from balsadb.lua.runtime.operations import ELEMENT_STEPS, NAMELESS, is_true
 from balsadb.lua.runtime.values import FrozenTable, Value, get
 
@@ -91,9 +91,14 @@ class ExpressionWriter:
 
     def put(self, text: str, site: Site | None = None) -> None:
         """Emit one line of Python. Raises LuaSyntaxError if the function is too long or too deeply nested."""
-        if self.depth > BLOCKS_MAX or len(self.lines) > LINES_MAX:
-            what = b"has too many syntax levels" if self.depth > BLOCKS_MAX else b"is too long"
+        if self.depth > BLOCKS_MAX or len(self.lines) > FUNCTION_LINES_MAX:
+            what = (
+                b"has too many syntax levels"
+                if self.depth > BLOCKS_MAX
+                else self.module.too_long(FUNCTION_LINES_MAX)
+            )
             raise LuaSyntaxError(b"%d: chunk %b" % (self.line, what))
+        self.module.pacer.tick()
         if site is None:
             site = self.site
             if site.line != self.line:
@@ -146,6 +151,7 @@ class ExpressionWriter:
 
     def value(self, node: Node) -> Expression:
         """Emit an expression's side effects and allocations, and return the side-effect-free rest."""
+        self.module.pacer.tick()
         self.steps += not isinstance(node, Literal | Name)
         found = self._value(node)
         return self.spill(found) if found.height > _HEIGHT_MAX else found
@@ -266,7 +272,7 @@ class ExpressionWriter:
         whole, name = Concatenation(node.line, *parts), self.module.temporary()
         self.line = node.line
         fast = f"{name} = {whole.fast(self.module)}"
-        long = f"if len({name}) > {SHORT_BYTES_MAX}: run.spend_bytes(len({name}))"
+        long = f"if len({name}) > {SHORT_BYTES_MAX}: run.spend_string(len({name}))"
         self.attempt([fast, long], [f"{name} = again({self.module.slow(whole)})"])
         return Variable(node.line, name)
 

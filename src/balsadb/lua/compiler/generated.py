@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from itertools import pairwise
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from balsadb.lua.compiler.expressions import Expression, variables_of
+from balsadb.lua.compiler.pacer import Pacer
 from balsadb.lua.runtime.failure import LuaSyntaxError, Site
-from balsadb.lua.runtime.limits import LINES_MAX
+from balsadb.lua.runtime.limits import LEGACY_LINES_MAX, LINES_MAX
 from balsadb.lua.runtime.values import FALSE, TRUE, FrozenTable, Function, Value
 
 Line: TypeAlias = tuple[int, str, Site]
 """A generated line: its indentation level, its text, and the Lua code that it came from."""
+_PART_LINES: Final = 1_000
 
 
 class Globals(NamedTuple):
@@ -36,7 +39,11 @@ class Globals(NamedTuple):
 class Module:
     """Collects the generated code of one script."""
 
-    def __init__(self, known: Globals, are_fixed: bool, items: frozenset[bytes]) -> None:
+    def __init__(
+        self, known: Globals, are_fixed: bool, items: frozenset[bytes], pacer: Pacer, is_legacy: bool
+    ) -> None:
+        self.pacer = pacer
+        self._is_legacy = is_legacy
         self.known = known
         self.items = items
         """The names, out of KEYS and ARGV, that the script reads only with constant indexes. These are passed
@@ -45,6 +52,8 @@ class Module:
         """True if globals are resolved at compile time. False if they are looked up in a table at run time,
         in which case the script may also use coroutines."""
         self.lines: list[Line] = []
+        self._starts = [0]
+        """The indexes in `lines` at which the `parts` start."""
         self.values: dict[str, Any] = {}
         self.makers: set[str] = set()
         """The names of the closure factories that have been emitted."""
@@ -53,13 +62,29 @@ class Module:
 
     def add(self, lines: list[Line]) -> None:
         """Add a function. Raises LuaSyntaxError when there are too many lines."""
+        if len(self.lines) - self._starts[-1] >= _PART_LINES:
+            self._starts.append(len(self.lines))
         self.lines += lines
-        if len(self.lines) > LINES_MAX:
-            raise LuaSyntaxError(b"%d: chunk is too long" % lines[0][2].line)
+        most = LEGACY_LINES_MAX if self._is_legacy else LINES_MAX
+        if len(self.lines) > most:
+            raise LuaSyntaxError(b"%d: chunk %b" % (lines[0][2].line, self.too_long(most)))
 
-    def text(self) -> str:
-        """Return the Python source of the module."""
-        return "".join([" " * depth + text + "\n" for depth, text, _ in self.lines])
+    def too_long(self, most: int) -> bytes:
+        """Return the end of the error message for more than `most` lines."""
+        return b"is too long" + (
+            b"" if self._is_legacy else b" (more than %d lines of generated code)" % most
+        )
+
+    def parts(self) -> Iterator[str]:
+        """Yield the Python source in parts of whole functions, which can be compiled one at a time.
+
+        Leading empty lines give each line its number in the whole module.
+        """
+        for start, end in pairwise([*self._starts, len(self.lines)]):
+            yield "\n" * start + "".join(
+                [" " * depth + text + "\n" for depth, text, _ in self.lines[start:end]]
+            )
+            self.pacer.tick(end - start)
 
     def constant(self, value: Value) -> str:
         """Return the name under which generated code refers to a constant."""

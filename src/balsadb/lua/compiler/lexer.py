@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from balsadb.lua.compiler.pacer import Pacer
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.numbers import parse_number
 from balsadb.lua.runtime.values import Value
@@ -59,11 +60,12 @@ class _InvalidToken(Exception):
     """A malformed token. The arguments are the message and the text near the error."""
 
 
-def tokens(source: bytes, chunk: bytes) -> list[Token]:
+def tokens(source: bytes, chunk: bytes, pacer: Pacer) -> list[Token]:
     """Return the tokens of a script, up to and including the first invalid one."""
     found: list[Token] = []
     line = 1
     for match in _TOKEN.finditer(source):
+        pacer.tick()
         kind, text = match.lastgroup, match[0]
         if kind == "space" or kind == "comment":
             continue

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import sys
-from types import CodeType
 from typing import Any, Final
 
 from balsadb.lua.compiler.generated import Globals, Module
 from balsadb.lua.compiler.generator import write_module
+from balsadb.lua.compiler.pacer import Pacer
 from balsadb.lua.compiler.parser import Parser
 from balsadb.lua.runtime.failure import GENERATED, LuaSyntaxError, Site
-from balsadb.lua.runtime.limits import SOURCE_BYTES_MAX
+from balsadb.lua.runtime.host import Host
+from balsadb.lua.runtime.limits import LEGACY_SOURCE_BYTES_MAX, SOURCE_BYTES_MAX
 from balsadb.lua.runtime.support import NAMESPACE
 from balsadb.lua.runtime.values import Function
 
@@ -31,38 +32,41 @@ class Chunk:
         source: bytes,
         full_name: bytes,
         known: Globals,
+        host: Host,
         outermost: Globals | None = None,
         is_loaded: bool = False,
     ) -> None:
         """Compile `source`. Raises LuaSyntaxError.
 
+        `host` may suspend the compilation, and tells which limits apply.
         `outermost` has the globals of the top level, if they differ from those inside functions. `is_loaded`
         marks a chunk from `load` or `loadstring`.
         """
         name = shown_name(full_name)
-        if len(source) > SOURCE_BYTES_MAX:
-            raise LuaSyntaxError(b"%b:1: chunk has more than %d bytes" % (name, SOURCE_BYTES_MAX))
-        limit = sys.getrecursionlimit()
-        sys.setrecursionlimit(limit + _FRAMES_MAX)
+        most = LEGACY_SOURCE_BYTES_MAX if host.is_legacy() else SOURCE_BYTES_MAX
+        if len(source) > most:
+            raise LuaSyntaxError(b"%b:1: chunk has more than %d bytes" % (name, most))
+        pacer = Pacer(host)
+        sys.setrecursionlimit(sys.getrecursionlimit() + _FRAMES_MAX)
         try:
-            parser = Parser(source, name)
+            parser = Parser(source, name, pacer)
             main = parser.parse()
             are_fixed = not is_loaded and not parser.globals.keys() & _CHANGING
             items = frozenset(
                 name for name in known.words if are_fixed and parser.items[name] == parser.globals[name]
             )
-            module = Module(known, are_fixed, items)
+            module = Module(known, are_fixed, items, pacer, host.is_legacy())
             write_module(module, main, outermost or known, name)
             self.lines = len(module.lines)
             """The number of generated Python lines."""
-            code = compile(module.text(), GENERATED, "exec", dont_inherit=True)
+            self._codes = [compile(text, GENERATED, "exec", dont_inherit=True) for text in module.parts()]
         finally:
-            sys.setrecursionlimit(limit)
+            # Relative, because suspended compilations and runs end in any order.
+            sys.setrecursionlimit(sys.getrecursionlimit() - _FRAMES_MAX)
         self.are_fixed = module.are_fixed
         self.items = {name: parser.longest[name] for name in items}
         """Maps KEYS and ARGV to the highest index used, if the script reads them only with constant
         indexes."""
-        self._code: CodeType = code
         sites = (Site(0), *(site for _, _, site in module.lines))
         self._namespace: dict[str, Any] = {**NAMESPACE, **module.values, "chunk": name}
         self._namespace |= {"source": full_name.partition(b"\0")[0], "sites": sites}
@@ -74,7 +78,8 @@ class Chunk:
 
     def _make(self) -> Function:
         namespace = self._namespace.copy()
-        exec(self._code, namespace)
+        for code in self._codes:
+            exec(code, namespace)
         main: Function = namespace["main"]
         return main
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from balsadb.lua.compiler.folding import Folder
 from balsadb.lua.compiler.lexer import END, INVALID, NAME, STRING, failure, tokens
+from balsadb.lua.compiler.pacer import Pacer
 from balsadb.lua.compiler.syntax import (
     Assignment,
     Block,
@@ -75,9 +76,10 @@ class _Scope:
 class Parser:
     """A recursive descent parser for one chunk."""
 
-    def __init__(self, source: bytes, chunk: bytes) -> None:
+    def __init__(self, source: bytes, chunk: bytes, pacer: Pacer) -> None:
+        self._pacer = pacer
         self._chunk = chunk
-        self._tokens = tokens(source, chunk)
+        self._tokens = tokens(source, chunk, pacer)
         self._place = -1
         self._kind = END
         self._line = 1
@@ -109,6 +111,7 @@ class Parser:
     # ------------------------------------------------------------------------ tokens
 
     def _next(self) -> None:
+        self._pacer.tick()
         self._last_line = self._line
         self._place += 1
         self._kind, self._line, self._text, self._value = self._tokens[self._place]

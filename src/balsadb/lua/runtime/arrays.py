@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from balsadb.lua.runtime.numbers import COUNTED, number_at
@@ -35,29 +36,44 @@ def border(table: dict[Value, Value]) -> int:
     return low
 
 
-def ordered_keys(table: Table) -> list[Value]:
+def ordered_keys(run: Run, table: dict[Value, Value]) -> list[Value]:
     """Return the keys in `pairs` order: 1 to the length, then the others in insertion order."""
+    size = len(table)
     if table.get(1.0) is None:
-        return list(table)
+        return list(run.paced(table, size))
     length = border(table)
-    numbers = list(COUNTED[:length]) if length <= len(COUNTED) else list(map(float, range(1, length + 1)))
-    if length == len(table) and all(map(table.__contains__, numbers)):
+    run.surcharge(
+        max(0, length - size)
+    )  # with holes, the length can be far more than the caller has paid for
+    numbers = list(indexes(run, length))
+    if length == size and all(map(table.__contains__, run.paced(numbers, size))):
         return numbers
-    return numbers + [
-        key for key in table if type(key) is not float or not 1 <= key <= length or not key.is_integer()
+    keys = run.paced(table, size)
+    numbers += [
+        key for key in keys if type(key) is not float or not 1 <= key <= length or not key.is_integer()
     ]
+    return numbers
 
 
-def array(values: list[Value] | tuple[Value, ...]) -> Table:
+def present_keys(run: Run, table: dict[Value, Value]) -> list[Value]:
+    """Return the keys of the elements that are not nil, in `pairs` order."""
+    keys = ordered_keys(run, table)
+    return [key for key in run.paced(keys, len(keys)) if table.get(key) is not None]
+
+
+def indexes(run: Run, count: int) -> Iterable[Value]:
+    """Return the keys 1 to `count`. Iterating over many of them pauses."""
+    return COUNTED[:count] if count <= len(COUNTED) else run.paced(map(float, range(1, count + 1)), count)
+
+
+def array(run: Run, values: list[Value] | tuple[Value, ...]) -> Table:
     """Return a table with these values at the keys 1 to n."""
     if len(values) <= 8:
         table = Table()
         for number, value in zip(COUNTED, values, strict=False):
             table[number] = value
         return table
-    if len(values) <= len(COUNTED):
-        return Table(zip(COUNTED, values, strict=False))
-    return Table(zip(map(float, range(1, len(values) + 1)), values, strict=True))
+    return Table(zip(indexes(run, len(values)), values, strict=True))
 
 
 def length(run: Run, value: Value) -> float:

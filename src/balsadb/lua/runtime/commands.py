@@ -26,7 +26,7 @@ _CALL_ITEMS: Final = 2
 _LEGACY_CALL_STEPS: Final = 40
 
 
-def arguments_of(values: list[Value]) -> list[bytes]:
+def arguments_of(run: Run, values: list[Value]) -> list[bytes]:
     """Convert Lua values to command arguments in place, and return the list."""
     if not values:
         raise LuaError(error_table(b"ERR Please specify at least one argument for this redis lib call"))
@@ -34,7 +34,7 @@ def arguments_of(values: list[Value]) -> list[bytes]:
         value = values[place]
         if not isinstance(value, bytes):
             values[place] = _argument_of_number(value)
-        elif len(value) > ARGUMENT_BYTES_MAX:
+        elif len(value) > ARGUMENT_BYTES_MAX and len(value) > run.host.argument_bytes_max():
             raise LuaError(error_table(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)"))
     return values
 
@@ -65,13 +65,13 @@ def _ask(run: Run, words: list[bytes]) -> Any:
 def call(run: Run, values: list[Value]) -> Value:
     """Implement `redis.call`, which raises an error reply as a Lua error."""
     run.steps -= _LEGACY_CALL_STEPS if run.is_legacy else _CALL_STEPS
-    return _result(run, _ask(run, arguments_of(values)))
+    return _result(run, _ask(run, arguments_of(run, values)))
 
 
 def call_as_statement(run: Run, values: list[Value]) -> None:
     """Implement `redis.call` for a call whose result is discarded. It costs the same steps as `call`."""
     run.steps -= _LEGACY_CALL_STEPS if run.is_legacy else _CALL_STEPS
-    reply = _ask(run, arguments_of(values))
+    reply = _ask(run, arguments_of(run, values))
     if type(reply) is not int and not run.host.is_ok(reply):
         _result(run, reply)
 
@@ -93,7 +93,7 @@ def pcall(run: Run, values: list[Value]) -> Value:
     """Implement `redis.pcall`, which returns an error reply as a table."""
     run.spend(_LEGACY_CALL_STEPS if run.is_legacy else _CALL_STEPS)
     try:
-        words = arguments_of(values)
+        words = arguments_of(run, values)
     except LuaError as error:
         return error.value
     return from_reply(run, _ask(run, words))

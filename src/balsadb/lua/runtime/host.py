@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from balsadb.lua.runtime.limits import ARGUMENT_BYTES_MAX, REPLY_BYTES_MAX
 from balsadb.util.compiled import mypyc_attr
 
 
@@ -51,6 +52,14 @@ class Host:
     def is_legacy(self) -> bool:
         """Return whether step counts and errors must match release 0.3.0, as below feature level 4."""
         return False
+
+    def argument_bytes_max(self) -> int:
+        """Return the maximum size of a command's argument, which is at least `ARGUMENT_BYTES_MAX`."""
+        return ARGUMENT_BYTES_MAX
+
+    def reply_bytes_max(self) -> int:
+        """Return the maximum size of the strings in a reply, which is at least `REPLY_BYTES_MAX`."""
+        return REPLY_BYTES_MAX
 
     def looked(self) -> int:
         """Return how many elements the script's commands have read since this method was last called."""

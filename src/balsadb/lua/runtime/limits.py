@@ -4,15 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-SOURCE_BYTES_MAX: Final = 128 * 1024
+SOURCE_BYTES_MAX: Final = 1024 * 1024
 """Maximum size of a script's source."""
-LINES_MAX: Final = 20_000
+LINES_MAX: Final = 200_000
 """Maximum number of generated Python lines. A typical line of Lua becomes three to ten."""
+FUNCTION_LINES_MAX: Final = 20_000
+"""Maximum number of generated lines of one function, which Python compiles without a pause."""
+LEGACY_SOURCE_BYTES_MAX: Final = 128 * 1024
+LEGACY_LINES_MAX: Final = 20_000
+"""The limits on source and generated lines below feature level 4."""
 LINE_STEPS: Final = 600
 """Steps charged per generated Python line when a script calls `load` or `loadstring`."""
 SOURCE_STEPS: Final = 200
 """Steps charged per source byte when a script calls `load` or `loadstring`."""
-SCRIPT_STEPS: Final = 20_000_000
+SCRIPT_STEPS: Final = 100_000_000
 """The default step budget of a script or function. An operation costs a step or a few; allocating
 BYTES_A_STEP bytes costs one, so the budget also limits memory."""
 SCRIPT_STEPS_MIN: Final = 100_000
@@ -22,6 +27,8 @@ STEPS_MAX: Final = 4_000_000
 """The step budget for loading a library, and of a script or function below feature level 4."""
 BYTES_A_STEP: Final = 16
 """Allocating this many bytes costs a script one step of its budget."""
+STRING_BYTES_MAX: Final = 256 * 1024 * 1024
+"""Maximum length of a string, from feature level 4 on. A script can't be suspended while it copies one."""
 SHORT_BYTES_MAX: Final = 64
 """Strings up to this length cost no steps beyond those of the operation that creates them."""
 REST_A_STEP: Final = 8
@@ -40,12 +47,12 @@ LIBRARY_CALL_DEPTH: Final = 10
 """A call from a library function, or to a metamethod, counts as this many levels of call depth. So 200 such
 calls can nest within DEPTH_MAX, as in Lua."""
 ARGUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Maximum size of a command argument, the same as for clients."""
+"""Maximum size of a command argument, the same as for clients. The host may allow more."""
 REPLY_DEPTH_MAX: Final = 100
 """Maximum nesting depth of the tables that a script returns."""
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum total size of the strings in a script's reply, as for other commands. The step budget alone would
-not bound it, since a reply can repeat one string many times."""
+not bound it, since a reply can repeat one string many times. The host may allow more."""
 
 SYNTAX_LEVELS_MAX: Final = 200
 """Maximum nesting depth of blocks and expressions, as in Lua."""

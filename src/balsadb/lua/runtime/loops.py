@@ -21,6 +21,7 @@ _WHOLE: Final = 2.0**53
 def counted(run: Run, steps: int, first: Value, last: Value, step: Value = 1.0) -> Iterable[float]:
     """Return the values of a numeric `for` loop, charging `steps` for each iteration."""
     start, end, by = _bound(b"initial value", first), _bound(b"limit", last), _bound(b"step", step)
+    run.surcharge(1)
     start = start - by + by  # not a no-op: it reproduces the rounding of Lua's FORPREP and FORLOOP
     if math.isnan(start) or math.isnan(end):
         return ()

@@ -255,6 +255,7 @@ def concatenate(run: Run, values: list[Value], names: list[Name]) -> Value:
                 break
             parts.append(part)
         parts.reverse()
+        run.check_string(sum(map(len, parts)))
         text = b"".join(parts)
         if len(text) > SHORT_BYTES_MAX:
             run.spend_bytes(len(text))

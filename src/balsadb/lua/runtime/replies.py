@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from itertools import repeat
 from typing import Any, Final
 
-from balsadb.lua.runtime.arrays import array, ordered_keys
+from balsadb.lua.runtime.arrays import array, present_keys
 from balsadb.lua.runtime.failure import LuaError
 from balsadb.lua.runtime.limits import REPLY_DEPTH_MAX
 from balsadb.lua.runtime.numbers import to_long
@@ -35,7 +36,8 @@ def from_reply(run: Run, reply: Any) -> Value:
         return None if run.resp3 else FALSE
     if kind is list:
         run.spend(4 * len(reply))
-        return array([item if type(item) is bytes else from_reply(run, item) for item in reply])
+        items = run.paced(reply, len(reply))
+        return array(run, [item if type(item) is bytes else from_reply(run, item) for item in items])
     if kind is bool:
         return (TRUE if reply else FALSE) if run.resp3 else float(reply)
     if kind is float:
@@ -57,14 +59,22 @@ def _from_form(run: Run, reply: Any) -> Value:
         verbatim = Table({b"string": reply.text, b"format": b"txt"})
         return Table({b"verbatim_string": verbatim}) if run.resp3 else reply.text
     if kind is forms.distinct:
-        items = [from_reply(run, item) for item in reply.items]
-        run.spend(8 * len(items))
-        return Table({b"set": Table(dict.fromkeys(items, TRUE))}) if run.resp3 else array(items)
-    pairs = [(from_reply(run, key), from_reply(run, value)) for key, value in reply.pairs]
-    run.spend(16 * len(pairs))
+        count = len(reply.items)
+        items = [from_reply(run, item) for item in run.paced(reply.items, count)]
+        run.spend(8 * count)
+        if not run.resp3:
+            return array(run, items)
+        return Table({b"set": Table(zip(run.paced(items, count), repeat(TRUE)))})
+    count = len(reply.pairs)
+    items = [from_reply(run, item) for pair in run.paced(reply.pairs, count) for item in pair]
+    run.spend(16 * count)
     if not run.resp3:
-        return array([item for pair in pairs for item in pair])
-    return Table({b"map": Table(pairs)}) if kind is forms.mapping else array([array(pair) for pair in pairs])
+        return array(run, items)
+    flat = iter(items)
+    pairs = run.paced(zip(flat, flat, strict=True), count)
+    if kind is forms.mapping:
+        return Table({b"map": Table(pairs)})
+    return array(run, [array(run, pair) for pair in pairs])
 
 
 # -------------------------------------------------------------------------- out of the script
@@ -100,6 +110,7 @@ def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
     items = []
     size = 0
     for number in range(1, len(value) + 1):
+        run.tick()
         item = get(value, float(number))
         if item is None:
             break
@@ -138,15 +149,17 @@ def _special(run: Run, table: Table, depth: int) -> Any:
             return forms.lines(lines)
     fields = get(table, b"map")
     if type(fields) in TABLES:
+        run.surcharge(8 * len(fields))
+        keys = present_keys(run, fields)
         return forms.mapping(
             [
                 (to_reply(run, key, depth + 1), to_reply(run, fields[key], depth + 1))
-                for key in ordered_keys(fields)
-                if get(fields, key) is not None
+                for key in run.paced(keys, len(keys))
             ]
         )
     members = get(table, b"set")
     if type(members) in TABLES:
-        found = [key for key in ordered_keys(members) if get(members, key) is not None]
-        return forms.distinct([to_reply(run, key, depth + 1) for key in found])
+        run.surcharge(4 * len(members))
+        keys = present_keys(run, members)
+        return forms.distinct([to_reply(run, key, depth + 1) for key in run.paced(keys, len(keys))])
     return None

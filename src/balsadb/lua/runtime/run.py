@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from balsadb.lua.runtime.failure import LimitExceeded, runtime_error
 from balsadb.lua.runtime.host import Host
-from balsadb.lua.runtime.limits import BYTES_A_STEP, DEPTH_MAX, ITEM_STEPS, REPLY_BYTES_MAX, STEPS_MAX
+from balsadb.lua.runtime.limits import (
+    BYTES_A_STEP,
+    DEPTH_MAX,
+    ITEM_STEPS,
+    REPLY_BYTES_MAX,
+    STEPS_MAX,
+    STRING_BYTES_MAX,
+)
 from balsadb.lua.runtime.values import Function, Table, Value
 
 if TYPE_CHECKING:
     from balsadb.lua.stdlib.base import Traversal
     from balsadb.lua.stdlib.coroutines import Coroutine
-    from balsadb.lua.stdlib.json import Settings
+    from balsadb.lua.stdlib.json_settings import Settings
     from balsadb.lua.stdlib.registration import Registered
 
 FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
@@ -55,6 +63,7 @@ class Run:
         """The steps left until `refill` must be called; negative if that is overdue."""
         self._reserve = steps - self.steps
         """The rest of the step budget."""
+        self._ticks = 0
         self.host = host
         self.depth = 0
         """The current call depth."""
@@ -86,6 +95,45 @@ class Run:
         if self.steps < 0:
             self.refill()
 
+    def spend_string(self, size: int) -> None:
+        """Charge steps for a new string of `size` bytes. Raises LimitExceeded if it is too long."""
+        self.check_string(size)
+        self.spend_bytes(size)
+
+    def check_string(self, size: int) -> None:
+        """Raise LimitExceeded if a string of `size` bytes is too long. A legacy run lacks the steps."""
+        if size > STRING_BYTES_MAX and not self.is_legacy:
+            text = b"ERR script ended because it made a string of more than %d bytes; nothing was done"
+            raise LimitExceeded(text % STRING_BYTES_MAX)
+
+    def surcharge(self, steps: int) -> None:
+        """Charge steps that a legacy run does not pay, and whose absence its small budget made harmless."""
+        if not self.is_legacy:
+            self.spend(steps)
+
+    def pause(self) -> None:
+        """Let the host suspend the script, during long work that was charged in advance."""
+        self.host.worked(PORTION_STEPS)
+
+    def tick(self) -> None:
+        """Count one iteration of a loop that was charged in advance, and pause now and then."""
+        self._ticks += 1
+        if self._ticks >= PORTION_STEPS:
+            self._ticks = 0
+            self.pause()
+
+    def paced(self, items: Iterable[Value], count: int) -> Iterable[Value]:
+        """Return `items`, of which there are at most `count`, such that iterating over them pauses.
+
+        Unlike `tick`, this also works for loops that run in C.
+        """
+        return items if count <= PORTION_STEPS else chain.from_iterable(self._portions(iter(items), count))
+
+    def _portions(self, items: Iterator[Value], count: int) -> Iterator[Iterable[Value]]:
+        for _ in range(0, count, PORTION_STEPS):
+            yield islice(items, PORTION_STEPS)
+            self.pause()
+
     def look(self, items: int) -> None:
         """Count elements that a command has read. Raises LimitExceeded if the script has read too many."""
         self.looked += items
@@ -96,8 +144,8 @@ class Run:
     def answer(self, size: int) -> None:
         """Count `size` bytes of strings towards the limit on the size of the reply."""
         self.answered += size
-        if self.answered > REPLY_BYTES_MAX:
-            raise LimitExceeded(b"ERR reply would exceed %d bytes; nothing was done" % REPLY_BYTES_MAX)
+        if self.answered > REPLY_BYTES_MAX and self.answered > (most := self.host.reply_bytes_max()):
+            raise LimitExceeded(b"ERR reply would exceed %d bytes; nothing was done" % most)
 
     def refill(self) -> None:
         """Take the next portion of the step budget. Raises LimitExceeded if the budget is used up."""
@@ -137,7 +185,7 @@ class Run:
         """The run's `cjson` settings."""
         notes = self.notes
         if notes.json is None:
-            from balsadb.lua.stdlib.json import Settings
+            from balsadb.lua.stdlib.json_settings import Settings
 
             notes.json = Settings()
         return notes.json

@@ -29,6 +29,8 @@ from balsadb.lua.runtime.values import (
 
 _SLOW_PATH_STEPS: Final = 40
 """Steps charged for falling back to the slow path: the Python exception takes about a microsecond."""
+_LOOP_STEPS: Final = 6
+"""Steps charged for starting a loop with `pairs` or `ipairs`."""
 
 
 def again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> Value:
@@ -82,7 +84,7 @@ def extend(run: Run, table: Table, number: int, values: tuple[Value, ...]) -> No
 def numbered(run: Run, values: tuple[Value, ...]) -> Table:
     """Return the implicit `arg` table of a vararg function."""
     run.spend(4 * len(values))
-    table = array(values)
+    table = array(run, values)
     table[b"n"] = float(len(values))
     return table
 
@@ -95,20 +97,24 @@ def pairs_of(run: Run, table: Value = ABSENT, *_: Value) -> Iterator[tuple[Value
     if type(table) not in TABLES:
         raise wrong_type(1, b"table", table)
     run.spend(2 * len(table))
-    return _pairs(table)
+    run.surcharge(_LOOP_STEPS)
+    return _pairs(run, table)
 
 
-def _pairs(table: Table) -> Iterator[tuple[Value, Value]]:
-    for key in ordered_keys(table):
+def _pairs(run: Run, table: Table) -> Iterator[tuple[Value, Value]]:
+    for key in ordered_keys(run, table):
         value = get(table, key)
         if value is not None:
             yield key, value
+        else:
+            run.tick()
 
 
 def ipairs_of(run: Run, table: Value = ABSENT, *_: Value) -> Iterator[tuple[float, Value]]:
     """Loop over a table as `ipairs` does."""
     if type(table) not in TABLES:
         raise wrong_type(1, b"table", table)
+    run.surcharge(_LOOP_STEPS)
     return _ipairs(table)
 
 

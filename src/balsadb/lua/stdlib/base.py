@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+from operator import indexOf
 from types import FunctionType
 from typing import Final
 
@@ -38,6 +39,8 @@ from balsadb.lua.stdlib import arguments
 
 RESULTS_MAX: Final = 8_000
 """Maximum number of results of a library function, as in Lua."""
+_LEVEL_STEPS: Final = 10
+"""Steps charged for each level of the call stack that is searched."""
 
 
 def assert_(run: Run, condition: Value = ABSENT, message: Value = ABSENT, *more: Value) -> Value:
@@ -65,6 +68,7 @@ def error_(run: Run, message: Value = None, level: Value = ABSENT, *_: Value) ->
     number = arguments.integer(2, level, 1)
     if number > 0 and type(message) in (bytes, float):
         run.spend(min(number, run.depth))
+        run.surcharge(_LEVEL_STEPS * min(number, run.depth))
         message = where(number) + arguments.string(1, message)
     raise LuaError(message)
 
@@ -147,7 +151,7 @@ def next_(run: Run, value: Value = ABSENT, key: Value = None, *_: Value) -> Valu
     charge_string(run, key)
     if walk is None or walk.keys[walk.place] != key:
         run.spend(3 * len(table))
-        walk = run.notes.traversals[table] = Traversal(ordered_keys(table), key)
+        walk = run.notes.traversals[table] = Traversal(run, ordered_keys(run, table), key)
     keys, before = walk.keys, walk.place
     for place in range(before + 1, len(keys)):
         value = get(table, keys[place])
@@ -155,6 +159,7 @@ def next_(run: Run, value: Value = ABSENT, key: Value = None, *_: Value) -> Valu
             walk.place = place
             run.spend(place - before)
             return keys[place], value
+        run.tick()
     run.spend(len(keys) - before)
     return None
 
@@ -167,6 +172,7 @@ def _first_pair(run: Run, table: Table) -> Value:
         if value is not None:
             run.spend(passed)
             return key, value
+        run.tick()
     run.spend(len(table))
     return None
 
@@ -174,10 +180,10 @@ def _first_pair(run: Run, table: Table) -> Value:
 class Traversal:
     """The state of a traversal with `next`: the table's keys in order, and the current position."""
 
-    def __init__(self, keys: list[Value], key: Value) -> None:
+    def __init__(self, run: Run, keys: list[Value], key: Value) -> None:
         self.keys = keys
         try:
-            self.place = keys.index(key)
+            self.place = indexOf(run.paced(keys, len(keys)), key)
         except ValueError:
             raise LuaError(b"invalid key to 'next'") from None
 
@@ -302,6 +308,7 @@ def caught(run: Run, found: LuaError | TypeError) -> Value:
 
 
 def pcall(run: Run, function: Value = ABSENT, *given: Value) -> Value:
+    run.surcharge(2)
     depth = run.depth
     try:
         result = call(run, function, *given)
@@ -343,9 +350,6 @@ def _handled(run: Run, value: Value, handler: Value, depth: int) -> Value:
 # --------------------------------------------------------------------------- environments
 
 
-_LEVEL_STEPS: Final = 10
-
-
 def _function_at(run: Run, value: Value, default: int | None) -> Value:
     """Return the function that `getfenv` or `setfenv` names, directly or by stack level; None for level 0."""
     if type(value) is FunctionType:
@@ -356,6 +360,7 @@ def _function_at(run: Run, value: Value, default: int | None) -> Value:
     if not level:
         return None
     run.spend(_LEVEL_STEPS + min(level, run.depth))
+    run.surcharge(_LEVEL_STEPS * min(level, run.depth))
     for number, found in enumerate(levels(sys._getframe(1))):
         if number == level:
             if found.frame is None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 import struct
+from operator import eq
 from typing import Final
 
-from balsadb.lua.runtime.arrays import border, ordered_keys
+from balsadb.lua.runtime.arrays import border, indexes, present_keys
 from balsadb.lua.runtime.failure import bad_argument, error
 from balsadb.lua.runtime.run import Run
+from balsadb.lua.runtime.text_builder import TextBuilder
 from balsadb.lua.runtime.values import ABSENT, FALSE, TABLES, TRUE, Table, Value, get
 from balsadb.lua.stdlib import arguments
 
@@ -52,31 +54,32 @@ def _number(number: float) -> bytes:
     return b"\xcb" + struct.pack(">d", number if number == number else -math.nan)
 
 
-def _pack(run: Run, value: Value, parts: list[bytes], level: int) -> None:
+def _pack(run: Run, value: Value, parts: TextBuilder, level: int) -> None:
     run.spend(30)
     if type(value) is bytes:
         run.spend_bytes(len(value))
-        parts += (_head(len(value), 0xA0, 31, (0xD9, 0xDA, 0xDB)), value)
+        parts.add(_head(len(value), 0xA0, 31, (0xD9, 0xDA, 0xDB)))
+        parts.add(value)
     elif type(value) is float:
-        parts.append(_number(value))
+        parts.add(_number(value))
     elif value is TRUE or value is FALSE:
-        parts.append(b"\xc3" if value is TRUE else b"\xc2")
+        parts.add(b"\xc3" if value is TRUE else b"\xc2")
     elif type(value) in TABLES and level < _NESTING_MAX:
         _pack_table(run, value, parts, level)
     else:
-        parts.append(b"\xc0")
+        parts.add(b"\xc0")
 
 
-def _pack_table(run: Run, table: Table, parts: list[bytes], level: int) -> None:
+def _pack_table(run: Run, table: Table, parts: TextBuilder, level: int) -> None:
     run.spend(len(table))
-    keys = [key for key in ordered_keys(table) if get(table, key) is not None]
-    if keys == list(map(float, range(1, len(keys) + 1))):
+    keys = present_keys(run, table)
+    if all(map(eq, keys, indexes(run, len(keys)))):
         size = border(table)
-        parts.append(_head(size, 0x90, 15, (0xDC, 0xDD)))
+        parts.add(_head(size, 0x90, 15, (0xDC, 0xDD)))
         for number in range(1, size + 1):
             _pack(run, get(table, float(number)), parts, level + 1)
         return
-    parts.append(_head(len(keys), 0x80, 15, (0xDE, 0xDF)))
+    parts.add(_head(len(keys), 0x80, 15, (0xDE, 0xDF)))
     for key in keys:
         _pack(run, key, parts, level + 1)
         _pack(run, get(table, key), parts, level + 1)
@@ -85,10 +88,10 @@ def _pack_table(run: Run, table: Table, parts: list[bytes], level: int) -> None:
 def pack(run: Run, *values: Value) -> Value:
     if not values:
         raise bad_argument(0, b"MessagePack pack needs input.")
-    parts: list[bytes] = []
+    parts = TextBuilder(run)
     for value in values:
         _pack(run, value, parts, 0)
-    return b"".join(parts)
+    return parts.text()
 
 
 class _Unpacker:

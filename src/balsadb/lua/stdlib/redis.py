@@ -14,6 +14,9 @@ from balsadb.lua.runtime.values import FALSE, TRUE, Table, Value
 
 VERSION: Final = 7, 4, 1
 """The Redis version, as HELLO and INFO report it."""
+_SLOW_CALL_STEPS: Final = 4
+_HASHED_BYTES: Final = 1024 * 1024
+"""`redis.sha1hex` pauses after this many bytes."""
 
 
 def call(run: Run, *values: Value) -> Value:
@@ -47,7 +50,12 @@ def sha1hex(run: Run, *values: Value) -> Value:
         raise LuaError(error_table(b"ERR wrong number of arguments"))
     text = to_string(values[0]) or b""
     run.spend_bytes(4 * len(text))
-    return sha1(text, usedforsecurity=False).hexdigest().encode()
+    run.surcharge(_SLOW_CALL_STEPS)
+    digest = sha1(text[:_HASHED_BYTES], usedforsecurity=False)
+    for start in range(_HASHED_BYTES, len(text), _HASHED_BYTES):
+        run.pause()
+        digest.update(text[start : start + _HASHED_BYTES])
+    return digest.hexdigest().encode()
 
 
 def log(run: Run, *values: Value) -> Value:
@@ -59,7 +67,8 @@ def log(run: Run, *values: Value) -> Value:
     if not 0 <= to_long(level) <= 3:
         raise LuaError(error_table(b"ERR Invalid log level."))
     parts = [text for text in map(to_string, values[1:]) if text is not None]
-    run.spend_bytes(sum(map(len, parts)))
+    run.spend_string(sum(map(len, parts)))
+    run.surcharge(_SLOW_CALL_STEPS + len(values))
     run.host.log(to_long(level), b" ".join(parts))
     return ()
 
@@ -85,7 +94,7 @@ def set_repl(run: Run, *values: Value) -> Value:
 
 
 def acl_check_cmd(run: Run, *values: Value) -> Value:
-    allowed = run.host.may(commands.arguments_of(list(values)))
+    allowed = run.host.may(commands.arguments_of(run, list(values)))
     if allowed is None:
         raise LuaError(error_table(b"ERR Invalid command passed to redis.acl_check_cmd()"))
     return TRUE if allowed else FALSE

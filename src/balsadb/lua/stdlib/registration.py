@@ -37,7 +37,7 @@ def register_function(run: Run, *values: Value) -> Value:
         raise _refused(b"redis.register_function can only be called on FUNCTION LOAD command")
     if not 1 <= len(values) <= 2:
         raise _refused(b"wrong number of arguments to redis.register_function")
-    name, found = _named(*values) if len(values) == 1 else _placed(*values)
+    name, found = _named(run, *values) if len(values) == 1 else _placed(*values)
     if NAME.fullmatch(name) is None:
         raise LuaError(error_table(NAME_ERROR))
     if name in run.registered:
@@ -59,7 +59,7 @@ def _placed(name: Value, function: Value) -> tuple[bytes, Registered]:
     return text, Registered(function)
 
 
-def _named(fields: Value) -> tuple[bytes, Registered]:
+def _named(run: Run, fields: Value) -> tuple[bytes, Registered]:
     if type(fields) not in TABLES:
         raise _refused(
             b"calling redis.register_function with a single argument is only applicable to Lua table "
@@ -68,7 +68,7 @@ def _named(fields: Value) -> tuple[bytes, Registered]:
     name = description = None
     function: Function | None = None
     flags: frozenset[bytes] = frozenset()
-    for key in ordered_keys(fields):
+    for key in ordered_keys(run, fields):
         value: Value = get(fields, key)
         field = to_string(key)
         if field is None:

@@ -69,7 +69,7 @@ def upper(run: Run, value: Value = ABSENT, *_: Value) -> Value:
 
 def rep(run: Run, value: Value = ABSENT, times: Value = ABSENT, *_: Value) -> Value:
     text, count = arguments.string(1, value), arguments.integer(2, times)
-    run.spend_bytes(len(text) * max(count, 0))
+    run.spend_string(len(text) * max(count, 0))
     return text * count
 
 

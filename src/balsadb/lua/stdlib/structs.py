@@ -20,6 +20,8 @@ _INT_BYTES: Final = 4
 _ALIGNMENT: Final = 8
 _INT_MAX: Final = 2**31 - 1
 _ITEM_STEPS: Final = 30
+_CHARACTER_STEPS: Final = 6
+"""Steps charged for each character of a format string."""
 
 
 class _Item(NamedTuple):
@@ -35,7 +37,9 @@ class _Item(NamedTuple):
 class _Format:
     """Parses a format string. The caller advances `position`, the byte offset of the next item."""
 
-    def __init__(self, text: bytes) -> None:
+    def __init__(self, run: Run, text: bytes) -> None:
+        run.surcharge(_CHARACTER_STEPS * len(text))
+        self._run = run
         self._text = text.partition(b"\0")[0]
         self._at = 0
         self.position = 0
@@ -43,6 +47,7 @@ class _Format:
     def items(self) -> Iterator[_Item]:
         order, alignment = "<", 1
         while self._at < len(self._text):
+            self._run.tick()
             kind = self._text[self._at : self._at + 1]
             self._at += 1
             size = self._size(kind)
@@ -63,6 +68,7 @@ class _Format:
     def _number(self, default: int) -> int:
         start = self._at
         while self._text[self._at : self._at + 1].isdigit():
+            self._run.tick()
             self._at += 1
         number = int(self._text[start : self._at][:20] or default)
         if number > _INT_MAX:
@@ -94,7 +100,7 @@ def _single(number: float, order: str) -> bytes:
 
 
 def pack(run: Run, format_: Value = ABSENT, *values: Value) -> Value:
-    reader = _Format(arguments.string(1, format_))
+    reader = _Format(run, arguments.string(1, format_))
     parts: list[bytes] = []
     position = 2
     for kind, size, padding, order in reader.items():
@@ -126,7 +132,7 @@ def pack(run: Run, format_: Value = ABSENT, *values: Value) -> Value:
 def unpack(
     run: Run, format_: Value = ABSENT, text: Value = ABSENT, start: Value = ABSENT, *_: Value
 ) -> Value:
-    reader, data = _Format(arguments.string(1, format_)), arguments.string(2, text)
+    reader, data = _Format(run, arguments.string(1, format_)), arguments.string(2, text)
     reader.position = arguments.long(3, start, 1) - 1
     if reader.position < 0:
         raise bad_argument(3, b"offset must be 1 or greater")
@@ -165,7 +171,7 @@ def _number(data: bytes, signed: bool, order: str) -> float:
 
 
 def size(run: Run, format_: Value = ABSENT, *_: Value) -> Value:
-    reader = _Format(arguments.string(1, format_))
+    reader = _Format(run, arguments.string(1, format_))
     for kind, length, _padding, _order in reader.items():
         run.spend(_ITEM_STEPS)
         if kind == b"s":

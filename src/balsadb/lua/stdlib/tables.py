@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
-from balsadb.lua.runtime.arrays import border, ordered_keys
+from balsadb.lua.runtime.arrays import border, indexes, ordered_keys
 from balsadb.lua.runtime.failure import LuaError, error
-from balsadb.lua.runtime.numbers import COUNTED, to_string
-from balsadb.lua.runtime.operations import call, first, is_true, less, put
+from balsadb.lua.runtime.numbers import to_string
+from balsadb.lua.runtime.operations import call, charge_string, first, is_true, less, put
 from balsadb.lua.runtime.run import Run
+from balsadb.lua.runtime.sorting import merge_sort
 from balsadb.lua.runtime.values import ABSENT, TYPE_NAMES, FrozenTable, Function, Table, Value, get
 from balsadb.lua.stdlib import arguments
 
 _NUMBER_STEPS: Final = 8
 """Steps charged for converting a number to a string in `table.concat`."""
+_CALL_STEPS: Final = 4
+_GROUP_PARTS: Final = 256
+"""`table.concat` joins its parts in groups of this many, since the cost of a join grows with their number."""
+_COMPARED_BYTES_MAX: Final = 1_024
+"""Sorting longer strings is charged for each comparison."""
 
 
 def _set(run: Run, table: Table, place: int, value: Value) -> None:
@@ -36,8 +43,10 @@ def concat(
     end = border(table) if last is ABSENT or last is None else arguments.integer(4, last)
     if end < start:
         return b""
+    run.surcharge(_CALL_STEPS)
+    groups: list[bytes] = []
     parts: list[bytes] = []
-    size = 0
+    size = total = 0
     for place in range(start, end + 1):
         part = get(table, float(place))
         if type(part) is not bytes:
@@ -49,11 +58,18 @@ def concat(
             run.spend(_NUMBER_STEPS)
         parts.append(part)
         size += len(part) + len(between)
-        if not len(parts) % 256:
-            run.spend(256)
-            run.spend_bytes(size)
-            size = 0
-    run.spend(len(parts) % 256)
+        if len(parts) == _GROUP_PARTS:
+            total += size
+            groups.append(_joined(run, between, parts, size, total))
+            parts, size = [], 0
+    text = _joined(run, between, parts, size, total + size)
+    return between.join([*groups, text] if parts else groups) if groups else text
+
+
+def _joined(run: Run, between: bytes, parts: list[bytes], size: int, total: int) -> bytes:
+    """Charge steps for a group of parts with `size` bytes, and join it. `total` includes earlier groups."""
+    run.check_string(total)
+    run.spend(len(parts))
     run.spend_bytes(size)
     return between.join(parts)
 
@@ -62,7 +78,8 @@ def foreach(run: Run, value: Value = ABSENT, function: Value = ABSENT, *_: Value
     table = arguments.table(1, value)
     called = arguments.function(2, function)
     run.spend(len(table))
-    for key in ordered_keys(table):
+    for key in ordered_keys(run, table):
+        run.tick()
         item = get(table, key)
         if item is not None:
             found = first(call(run, called, key, item))
@@ -75,6 +92,7 @@ def foreachi(run: Run, value: Value = ABSENT, function: Value = ABSENT, *_: Valu
     table = arguments.table(1, value)
     called = arguments.function(2, function)
     for place in range(1, border(table) + 1):
+        run.surcharge(_CALL_STEPS)
         found = first(call(run, called, float(place), get(table, float(place))))
         if found is not None:
             return found
@@ -93,7 +111,8 @@ def setn(run: Run, value: Value = ABSENT, *_: Value) -> Value:
 def maxn(run: Run, value: Value = ABSENT, *_: Value) -> Value:
     table = arguments.table(1, value)
     run.spend(len(table))
-    return max((key for key, item in table.items() if type(key) is float and item is not None), default=0.0)
+    items = run.paced(table.items(), len(table))
+    return max((key for key, item in items if type(key) is float and item is not None), default=0.0)
 
 
 def insert(run: Run, value: Value = ABSENT, *given: Value) -> Value:
@@ -108,6 +127,7 @@ def insert(run: Run, value: Value = ABSENT, *given: Value) -> Value:
     # Charge for the positions below 1: shifting their nils takes time, but `put` charges nothing for nil.
     run.spend(max(0, 1 - place))
     for upper in range(max(end, place), place, -1):
+        run.surcharge(1)
         _set(run, table, upper, get(table, float(upper - 1)))
     _set(run, table, place, given[1])
     return ()
@@ -121,6 +141,7 @@ def remove(run: Run, value: Value = ABSENT, position: Value = ABSENT, *_: Value)
         return ()
     found = get(table, float(place))
     for lower in range(place, end):
+        run.surcharge(1)
         _set(run, table, lower, get(table, float(lower + 1)))
     _set(run, table, end, None)
     return found
@@ -137,22 +158,26 @@ def sort(run: Run, value: Value = ABSENT, order: Value = ABSENT, *_: Value) -> V
         arguments.function(2, order)
     if isinstance(table, FrozenTable):
         raise LuaError(b"Attempt to modify a readonly table")
-    numbers = COUNTED[:size] if size <= len(COUNTED) else tuple(map(float, range(1, size + 1)))
-    items = [get(table, number) for number in numbers]
     run.spend(size)
+    run.surcharge(_CALL_STEPS)
+    items = list(map(table.get, indexes(run, size)))
     order = None if order is ABSENT else order
-    if order is None and _have_one_order(items):
+    if order is None and _is_plain(run, items):
         run.spend(size * size.bit_length())
-        items.sort()
+        items = merge_sort(run, items)
     elif size > 1:
         _Sorter(run, items, order).sort(0, size - 1)
-    dict.update(table, zip(numbers, items, strict=True))
+    dict.update(table, zip(indexes(run, size), items, strict=True))
     return ()
 
 
-def _have_one_order(items: list[Value]) -> bool:
-    kinds = set(map(type, items))
-    return kinds == {bytes} or (kinds == {float} and all(item == item for item in items))
+def _is_plain(run: Run, items: list[Value]) -> bool:
+    """Tell whether the items have a total order, in which each comparison is quick."""
+    count = len(items)
+    kinds = set(map(type, run.paced(items, count)))
+    if kinds == {bytes}:
+        return run.is_legacy or max(map(len, run.paced(items, count))) <= _COMPARED_BYTES_MAX
+    return kinds == {float} and not any(map(math.isnan, run.paced(items, count)))
 
 
 class _Sorter:
@@ -167,6 +192,8 @@ class _Sorter:
         """Return whether `left` sorts before `right`."""
         self.run.spend(4)
         if self.order is None:
+            if not self.run.is_legacy:
+                charge_string(self.run, left)
             return less(self.run, left, right)
         return is_true(first(call(self.run, self.order, left, right)))
 

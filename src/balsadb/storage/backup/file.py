@@ -45,7 +45,7 @@ SUFFIX: Final = ".balsa"
 """The suffix that distinguishes backups from other files in the same location."""
 MAGIC: Final = b"BALSBACK"
 FORMAT_VERSION: Final = 1
-INFO_BYTES_MAX: Final = 1 << 20
+INFO_BYTES_MAX: Final = 8 << 20
 """Maximum size of the encoded `BackupInfo`. A header that announces more is rejected as corrupt."""
 BLOCK_BYTES: Final = 256 * 1024
 """Target size of a block: it ends with the record that brings it to this size."""

@@ -1,0 +1,58 @@
+"""The limits on scripts that depend on the feature level."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.lua.runtime.limits import SCRIPT_STEPS
+
+EMPTY = b"""local prefix, results, count = 'rq:job:', 'rq:results:', 0
+while true do
+  local id = redis.call('lpop', KEYS[1])
+  if id == false then break end
+  redis.call('del', prefix .. id, results .. id)
+  redis.call('del', prefix .. id .. ':dependents')
+  count = count + 1
+end
+return count"""
+
+
+def test_the_budget_suffices_to_delete_a_queue_of_500_000_jobs(fed):
+    """Steps grow linearly, so a five-hundredth of the jobs and of the budget will do."""
+    ids = [b"%036d" % number for number in range(1_000)]
+    fed.batch("RAFT.LEVEL 4", f"CONFIG.SET script-max-steps {SCRIPT_STEPS // 500}", [b"RPUSH", b"q", *ids])
+    fed.batch(*([b"HSET", b"rq:job:" + one, b"status", b"queued"] for one in ids))
+    assert fed.do([b"EVAL", EMPTY, b"1", b"q"]) == 1_000
+
+
+@pytest.mark.parametrize(("level", "reply"), [(3, "-ERR string exceeds maximum"), (4, "+OK")])
+def test_an_argument_may_be_as_long_as_a_value(fed, level, reply):
+    fed.do(f"RAFT.LEVEL {level}")
+    assert fed.do([b"EVAL", b"return redis.call('SET', 'a', ('x'):rep(9e6))", b"0"]).startswith(reply)
+
+
+def test_a_reply_may_be_as_long_as_that_of_a_command(fed):
+    fed.do("RAFT.LEVEL 4")
+    source = b"local s, t = ('x'):rep(1e6), {} for i = 1, 70 do t[i] = s end return t"
+    assert len(fed.do([b"EVAL", source, b"0"])) == 70
+
+
+@pytest.mark.parametrize(("level", "kept"), [(3, 0), (4, 1)])
+def test_the_cache_holds_more_bytes_from_level_4_on(fed, level, kept):
+    fed.do(f"RAFT.LEVEL {level}")
+    first = fed.do([b"EVAL", b"return redis.sha1hex(ARGV[1])", b"0", b"return 1"])
+    fed.batch(
+        [b"EVAL", b"return 1", b"0"], *([b"EVAL", b"--%d" % n + b"x" * 100_000, b"0"] for n in range(12))
+    )
+    assert fed.do([b"SCRIPT", b"EXISTS", first]) == [kept]
+
+
+def test_a_script_that_was_compiled_at_level_4_is_too_long_when_the_log_is_replayed_at_level_3(fed):
+    script = [b"EVAL", b"return 1 --" + b"x" * 200_000, b"0"]
+    fed.do("RAFT.LEVEL 3")
+    metadata, sequence = fed.machine.freeze().metadata, fed.sequence
+    assert fed.batch("RAFT.LEVEL 4", script)[1] == 1
+    fed.machine.restore(MemoryBackend(), metadata)
+    fed.sequence = sequence
+    assert "chunk has more than 131072 bytes" in fed.do(script)
