@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from fractions import Fraction
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
+from balsadb.kv.commands.floats import ZERO, Infinite, add_floats, format_float, parse_float
 from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
 from balsadb.kv.protocol.features import PLAIN
@@ -73,14 +72,14 @@ def incrbyfloat(space: Keyspace, argv: list[bytes]) -> Reply:
     """Increment the value of a key by a floating-point number and return the result."""
     key = argv[1]
     former = space.string(key)
-    value = Fraction(0) if former is None else parse_float(former[VALUE])
+    value = ZERO if former is None else parse_float(former[VALUE])
     amount = parse_float(argv[2])
     if value is None or amount is None:
         return NOT_A_FLOAT
     if isinstance(value, Infinite) or isinstance(amount, Infinite):
         return _INFINITE_SUM
     for operand in (value, amount):
-        if operand.numerator.bit_length() + operand.denominator.bit_length() > _SIMPLE_BITS:
+        if operand.fraction_bits > _SIMPLE_BITS:
             space.spent += _LARGE_FLOAT_BYTES
     if space.spent > space.spent_max:
         return OVER_BUDGET

@@ -7,22 +7,23 @@ module emulates it with exact integer arithmetic (rule S4).
 from __future__ import annotations
 
 import re
-from fractions import Fraction
 from typing import Final
 
 _TEXT_BYTES_MAX: Final = 8_192
 """Maximum length of a number's text. It is more than the length of any result of INCRBYFLOAT."""
 _PIECE: Final = 640
 """Digits converted between int and str at a time. Python's limit on such conversions can be set this low."""
+_PIECE_POWER: Final[int] = pow(10, _PIECE)
 _MANTISSA_BITS: Final = 64
 _EXPONENT_MIN: Final = -16_445
 """The exponent of the least significant bit of the smallest subnormal x86 `long double`."""
-_LIMIT: Final = 1 << 16_384
-"""The smallest magnitude that overflows to infinity."""
+_WHOLE_BITS_MAX: Final = 16_384
+"""A number with more bits before the binary point overflows to infinity."""
 _POWER_MAX: Final = 6_000
 """A number with a greater decimal exponent is far out of range, and is rejected without being computed."""
 _POWER_BYTES_MAX: Final = 20
-_DIGITS: Final = 17
+_SCALE: Final = 10**17
+"""Results have 17 decimals."""
 _NUMBER: Final = re.compile(rb"([+-]?)(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d+))?")
 _HEX: Final = re.compile(rb"([+-]?)0[xX]([0-9a-fA-F]*)(?:\.([0-9a-fA-F]*))?(?:[pP]([+-]?\d+))?")
 _INFINITE: Final = re.compile(rb"[+-]?inf(?:inity)?", re.IGNORECASE)
@@ -35,64 +36,84 @@ class Infinite:
 INFINITE: Final = Infinite()
 
 
-def parse_float(text: bytes) -> Fraction | Infinite | None:
+class Finite:
+    """The number `mantissa * 2**exponent`."""
+
+    __slots__ = ("exponent", "mantissa")
+
+    def __init__(self, mantissa: int, exponent: int) -> None:
+        self.mantissa = mantissa
+        self.exponent = exponent
+
+    @property
+    def overflows(self) -> bool:
+        """Tell whether the number is too great for a `long double`."""
+        return self.mantissa != 0 and self.mantissa.bit_length() + self.exponent > _WHOLE_BITS_MAX
+
+    @property
+    def fraction_bits(self) -> int:
+        """The bits of the numerator plus those of the denominator, in lowest terms."""
+        if not self.mantissa:
+            return 1
+        zeros = (self.mantissa & -self.mantissa).bit_length() - 1
+        return self.mantissa.bit_length() - zeros + abs(self.exponent + zeros) + 1
+
+
+ZERO: Final = Finite(0, 0)
+
+
+def parse_float(text: bytes) -> Finite | Infinite | None:
     """Parse a decimal or hexadecimal float; None if it is invalid."""
     if not 0 < len(text) <= _TEXT_BYTES_MAX:
         return None
-    if _INFINITE.fullmatch(text):
-        return INFINITE
-    hexadecimal = True
-    found = _HEX.fullmatch(text)
+    found = _NUMBER.fullmatch(text)
+    hexadecimal = found is None
+    found = found or _HEX.fullmatch(text)
     if found is None:
-        hexadecimal, found = False, _NUMBER.fullmatch(text)
-    if found is None:
-        return None
-    sign, whole, part, power = found.groups()
-    digits = whole + (part or b"")
+        return INFINITE if _INFINITE.fullmatch(text) else None
+    sign, whole, part, power = found.groups(b"")
+    digits = whole + part
     if not digits:
         return None
     mantissa = int(digits, 16) if hexadecimal else _whole(digits)
     if not mantissa:
-        return Fraction(0)
-    if power is not None and len(power) > _POWER_BYTES_MAX:
+        return ZERO
+    if len(power) > _POWER_BYTES_MAX:
         return None
-    exponent = int(power or b"0")
-    shift = len(part or b"")
+    exponent = (int(power) if power else 0) - (4 if hexadecimal else 1) * len(part)
+    if abs(exponent) > (4 * _POWER_MAX if hexadecimal else _POWER_MAX + len(digits)):
+        return None
+    if sign == b"-":
+        mantissa = -mantissa
     if hexadecimal:
-        exponent -= 4 * shift
-        if abs(exponent) > 4 * _POWER_MAX:
-            return None
-        value = Fraction(mantissa) * Fraction(2) ** exponent
+        value = _round(mantissa, 1, exponent)
+    elif exponent < 0:
+        value = _round(mantissa, 5**-exponent, exponent)
     else:
-        exponent -= shift
-        if abs(exponent) > _POWER_MAX + len(digits):
-            return None
-        value = Fraction(mantissa) * Fraction(10) ** exponent
-    rounded = _round(value)
-    if not rounded or rounded >= _LIMIT:
-        return None  # Redis rejects what strtold reports as out of range
-    return -rounded if sign == b"-" else rounded
+        value = _round(mantissa * 5**exponent, 1, exponent)
+    # Redis rejects what strtold reports as out of range.
+    return None if not value.mantissa or value.overflows else value
 
 
-def add_floats(first: Fraction, second: Fraction) -> Fraction | Infinite:
+def add_floats(first: Finite, second: Finite) -> Finite | Infinite:
     """Return the sum, rounded as `long double` addition does."""
-    total = first + second
-    rounded = _round(abs(total))
-    if rounded >= _LIMIT:
-        return INFINITE
-    return -rounded if total < 0 else rounded
+    exponent = min(first.exponent, second.exponent)
+    exact = (first.mantissa << first.exponent - exponent) + (second.mantissa << second.exponent - exponent)
+    total = _round(exact, 1, exponent)
+    return INFINITE if total.overflows else total
 
 
-def format_float(value: Fraction) -> bytes:
+def format_float(value: Finite) -> bytes:
     """Format a number without an exponent, with at most 17 decimals and no trailing zeros."""
-    scaled = round(abs(value) * 10**_DIGITS)
-    whole, part = divmod(scaled, 10**_DIGITS)
-    text = b"-" if value < 0 and scaled else b""
-    text += _decimal(whole)
-    return text + b"." + (b"%017d" % part).rstrip(b"0") if part else text
+    scaled = _nearest(abs(value.mantissa) * _SCALE, 1, value.exponent)
+    whole, part = divmod(scaled, _SCALE)
+    text = b"-" + _decimal(whole) if value.mantissa < 0 and scaled else _decimal(whole)
+    return text + (b".%017d" % part).rstrip(b"0") if part else text
 
 
 def _whole(digits: bytes) -> int:
+    if len(digits) <= _PIECE:
+        return int(digits)
     value = 0
     for start in range(0, len(digits), _PIECE):
         piece = digits[start : start + _PIECE]
@@ -101,21 +122,31 @@ def _whole(digits: bytes) -> int:
 
 
 def _decimal(value: int) -> bytes:
-    parts: list[bytes] = []
-    while value >= 10**_PIECE:
-        value, part = divmod(value, 10**_PIECE)
-        parts.append(b"%0*d" % (_PIECE, part))
-    return b"%d" % value + b"".join(reversed(parts))
+    text = b""
+    while value >= _PIECE_POWER:
+        value, part = divmod(value, _PIECE_POWER)
+        text = (b"%d" % part).zfill(_PIECE) + text
+    return b"%d" % value + text
 
 
-def _round(value: Fraction) -> Fraction:
-    """Round a non-negative number to a 64-bit mantissa, ties to even."""
-    if not value:
-        return value
-    numerator, denominator = value.numerator, value.denominator
-    exponent = max(_EXPONENT_MIN, numerator.bit_length() - denominator.bit_length() - _MANTISSA_BITS)
-    mantissa = round(value / Fraction(2) ** exponent)
+def _round(numerator: int, denominator: int, exponent: int) -> Finite:
+    """Round `numerator / denominator * 2**exponent` to a 64-bit mantissa."""
+    bits = numerator.bit_length() - denominator.bit_length()
+    if denominator == 1 and bits < _MANTISSA_BITS and exponent >= _EXPONENT_MIN:
+        return Finite(numerator, exponent)
+    last = max(_EXPONENT_MIN, exponent + bits - _MANTISSA_BITS)
+    mantissa = _nearest(numerator, denominator, exponent - last)
     if mantissa.bit_length() > _MANTISSA_BITS:
-        exponent += 1
-        mantissa = round(value / Fraction(2) ** exponent)
-    return mantissa * Fraction(2) ** exponent
+        last += 1
+        mantissa = _nearest(numerator, denominator, exponent - last)
+    return Finite(mantissa, last)
+
+
+def _nearest(numerator: int, denominator: int, exponent: int) -> int:
+    """Round `numerator / denominator * 2**exponent` to an integer, ties to even."""
+    if exponent < 0:
+        denominator <<= -exponent
+    else:
+        numerator <<= exponent
+    quotient, rest = divmod(numerator, denominator)
+    return quotient + 1 if 2 * rest + (quotient & 1) > denominator else quotient
