@@ -57,3 +57,31 @@ def test_the_count_of_full_registers_is_the_greatest_integer(fed, rank):
     assert fed.read("PFCOUNT hll") == 2**63 - 1
     assert fed.batch("EXEC 2", "INCR views", "PFCOUNT hll other") == [[1, 2**63 - 1]]
     assert fed.do([b"EVAL", b"return redis.call('pfcount', 'hll') >= 2^63", b"0"]) == 1
+
+
+def test_elements_added_one_by_one_give_the_same_bytes_as_all_at_once(fed):
+    crowded = bytearray(random.Random(1).choices([0, 1, 1, 1, 1, 1, 2], k=3_000)).ljust(REGISTERS, b"\0")
+    elements = [b"%d" % number for number in range(200)]
+    fed.batch([b"SET", b"one", sketch_of(crowded)], "COPY one all")
+    fed.batch(*([b"PFADD", b"one", element] for element in elements), [b"PFADD", b"all", *elements])
+    assert fed.read("STRLEN one") < 3_000
+    assert fed.read("GET one") == fed.read("GET all")
+
+
+@pytest.mark.parametrize("runs", [b"\x80\x80\x7f\xfd", b"\x01\x7f\xfd", b"\x40\x01\x80\x7f\xfc"])
+def test_a_sketch_with_needless_runs_is_encoded_anew(fed, runs):
+    fed.batch([b"SET", b"hll", OF_REDIS[:16] + runs], "PFADD hll a")
+    value = fed.read("GET hll")
+    assert value == sketch_of(registers_of(value))
+
+
+@pytest.mark.parametrize(("level", "is_dense"), [(3, False), (4, True)])
+def test_a_dense_sketch_stays_dense_from_level_4_on(fed, level, is_dense):
+    fed.do([RAISE_LEVEL, b"%d" % level])
+    fed.batch([b"SET", b"hll", b"HYLL".ljust(12_304, b"\0")], "PFADD hll a b c")
+    assert (fed.read("STRLEN hll") == 12_304) == is_dense
+    assert fed.read("PFCOUNT hll") == 3
+
+
+def test_a_count_follows_every_change(fed):
+    assert fed.batch("PFADD hll a", "PFCOUNT hll", "PFADD hll b", "PFCOUNT hll") == [1, 1, 1, 2]

@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE, StringRecord
-from balsadb.kv.types.hyperloglog import (
-    REGISTERS,
-    add_all,
-    estimate,
-    is_sketch,
-    registers_of,
-    sketch_of,
-    union,
-)
+from balsadb.kv.types.hyperloglog import REGISTERS, Union, add_all, count_of, estimate, is_sketch, sketch_of
 
 _hyperloglog = Family("hyperloglog")
 _NO_SKETCH: Final = ErrorReply(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
 _CORRUPTED: Final = ErrorReply(b"INVALIDOBJ Corrupted HLL object detected")
+_UNION_ITEMS: Final = REGISTERS // 4
+"""In a script, reading all registers of a sketch counts towards the step limit like this many items."""
 
 
 def _find(space: Keyspace, key: bytes) -> StringRecord | None:
@@ -35,23 +29,23 @@ def _find(space: Keyspace, key: bytes) -> StringRecord | None:
     return record
 
 
-def _registers(record: StringRecord | None) -> bytearray:
-    registers = registers_of(None if record is None else record[VALUE])
-    if registers is None:
-        raise CommandFailed(_CORRUPTED)
-    return registers
-
-
 def _union(space: Keyspace, keys: list[bytes]) -> bytearray:
-    space.look(REGISTERS // 4 * len(keys))
-    records = (_find(space, key) for key in keys)
-    return union(_registers(record) for record in records if record is not None)
+    space.look(_UNION_ITEMS * len(keys))
+    union = Union()
+    for key in keys:
+        record = _find(space, key)
+        if record is not None and not union.add(record[VALUE]):
+            raise CommandFailed(_CORRUPTED)
+    return union.registers()
 
 
-def _metered(space: Keyspace, elements: list[bytes]) -> Iterator[bytes]:
-    for element in elements:
-        space.meter.add(1 + len(element) // 16)
-        yield element
+def _count(space: Keyspace, key: bytes) -> int:
+    space.look(_UNION_ITEMS)
+    record = _find(space, key)
+    count = 0 if record is None else count_of(record[VALUE])
+    if count is None:
+        raise CommandFailed(_CORRUPTED)
+    return count
 
 
 @_hyperloglog.command(
@@ -61,7 +55,7 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add elements to a HyperLogLog; return 1 if the estimate may have changed."""
     former = _find(space, argv[1])
     old = None if former is None else former[VALUE]
-    new = add_all(old, _metered(space, argv[2:]))
+    new = add_all(old, argv[2:], space.level >= ROBUST, space.meter)
     if new is None:
         return _CORRUPTED
     return 0 if new is old else update_string(space, argv[1], new, former, b"pfadd") or 1
@@ -70,7 +64,7 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
 @_hyperloglog.command("PFCOUNT", -2, "2.8.9", "readonly", "1..-1:RW access", "key [key ...]")
 def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the estimated number of distinct elements in the union of HyperLogLogs."""
-    count = estimate(_union(space, argv[1:]))
+    count = _count(space, argv[1]) if len(argv) == 2 else estimate(_union(space, argv[1:]))
     # The estimate is capped, because replies and sessions hold 64-bit integers. A script gets it uncapped, as
     # a double, because older versions do the same and all replicas must agree.
     return count if space.scripting else min(count, INTEGER_MAX)

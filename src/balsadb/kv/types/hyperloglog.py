@@ -16,10 +16,14 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable
-from typing import Final
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.protocol.numbers import INTEGER_MAX
+from balsadb.kv.store.work_meter import WorkMeter
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
 
 REGISTERS: Final = 1 << 14
 _HEADER_BYTES: Final = 16
@@ -33,6 +37,14 @@ _SPARSE_RANKS: Final = bytes(range(33))
 """The register values that the sparse encoding can hold."""
 _SURELY_DENSE: Final = _HEADER_BYTES + 2 * _SPARSE_BYTES_MAX
 """A register spans at most two bytes, so a dense sketch with more nonzero bytes has no sparse encoding."""
+_FEW_ELEMENTS: Final = 16
+"""Up to this many elements are added to a sparse sketch one by one. For more, it is decoded and encoded."""
+_EDIT_UNITS: Final = 32
+"""The work of walking through a sparse sketch (`WorkMeter`)."""
+_HASHED_BYTES: Final = 1_024
+_HASHED_UNITS: Final = 64
+"""Hashing `_HASHED_BYTES` counts as this much work."""
+_COUNTS_KEPT: Final = 256
 _HIGH_BITS: Final = int.from_bytes(b"\x80" * REGISTERS, "little")
 _RUN: Final = re.compile(rb"\x00+|([^\x00])\1{0,3}", re.DOTALL)
 _RANKS: Final = 64 - 14
@@ -52,9 +64,10 @@ def is_sketch(value: bytes) -> bool:
 
 def registers_of(value: bytes | None) -> bytearray | None:
     """Return the registers of a sketch, one byte each; None if the sketch is corrupt."""
-    if value is None:
-        return bytearray(REGISTERS)
-    return _unpack(value) if value.startswith(_DENSE) else _expand(value)
+    if value is not None and value.startswith(_DENSE):
+        return _unpack(value)
+    registers = bytearray(REGISTERS)
+    return registers if value is None or _merge_runs(registers, value, _HEADER_BYTES) else None
 
 
 def sketch_of(registers: bytearray) -> bytes:
@@ -66,24 +79,33 @@ def sketch_of(registers: bytearray) -> bytes:
     return _DENSE + _NOT_COUNTED + _pack(registers)
 
 
-def _expand(value: bytes) -> bytearray | None:
-    registers = bytearray()
-    at = _HEADER_BYTES
-    while at < len(value):
-        code = value[at]
-        if code & 0x80:
-            registers += bytes([(code >> 2 & 31) + 1]) * ((code & 3) + 1)
-        elif code & 0x40:
-            if at + 1 == len(value):
-                return None
-            at += 1
-            registers += bytes(((code & 63) << 8 | value[at]) + 1)
-        else:
-            registers += bytes(code + 1)
-        if len(registers) > REGISTERS:
-            return None
+def _merge_runs(registers: bytearray, runs: bytes, at: i64) -> bool:
+    """Raise registers to the values that `runs[at:]` encodes. Tell whether it encodes exactly so many."""
+    place: i64 = 0
+    count: i64 = len(registers)
+    size: i64 = len(runs)
+    while at < size:
+        code: i64 = runs[at]
         at += 1
-    return registers if len(registers) == REGISTERS else None
+        if code & 0x80:
+            rank: i64 = (code >> 2 & 31) + 1
+            behind: i64 = place + (code & 3) + 1
+            if behind > count:
+                return False
+            while place < behind:
+                if registers[place] < rank:
+                    registers[place] = rank
+                place += 1
+            continue
+        if code & 0x40:
+            if at == size:
+                return False
+            code = (code & 63) << 8 | runs[at]
+            at += 1
+        place += code + 1
+        if place > count:
+            return False
+    return place == count
 
 
 def _compress(registers: bytearray) -> bytes:
@@ -136,48 +158,163 @@ def _pack(registers: bytearray) -> bytes:
     return bytes(packed)
 
 
-def union(sketches: Iterable[bytearray]) -> bytearray:
-    """Return the maximum of each register. All are compared at once, as the bytes of one integer."""
-    most = 0
-    for registers in sketches:
-        other = int.from_bytes(registers, "little")
-        # Registers are below 64, so a byte keeps its high bit exactly where `most` is at least `other`.
-        stays = ((most | _HIGH_BITS) - other) & _HIGH_BITS
-        most = other ^ ((most ^ other) & (stays - (stays >> 7)))
-    return bytearray(most.to_bytes(REGISTERS, "little"))
+class Union:
+    """The union of sketches: the maximum of each register."""
+
+    def __init__(self) -> None:
+        self._sparse = bytearray(REGISTERS)
+        self._dense = 0
+        """The registers of the dense sketches as the bytes of one integer, to compare them all at once."""
+
+    def add(self, value: bytes) -> bool:
+        """Add a sketch; return False if it is corrupt."""
+        if not value.startswith(_DENSE):
+            return _merge_runs(self._sparse, value, _HEADER_BYTES)
+        self._dense = _greater(self._dense, _unpack(value))
+        return True
+
+    def registers(self) -> bytearray:
+        """Return the registers of the union."""
+        if not self._dense:
+            return self._sparse
+        return bytearray(_greater(self._dense, self._sparse).to_bytes(REGISTERS, "little"))
 
 
-def add_all(value: bytes | None, elements: Iterable[bytes]) -> bytes | None:
-    """Return a sketch with elements added: `value` itself if no register changes, None if it is corrupt."""
-    ranks = map(_rank_of, elements)
-    if value is not None and value.startswith(_DENSE) and len(value) - value.count(0) > _SURELY_DENSE:
-        return _add_to_dense(value, ranks)
+def _greater(most: int, registers: bytearray) -> int:
+    other = int.from_bytes(registers, "little")
+    if not most or not other:
+        return most or other
+    # Registers are below 64, so a byte keeps its high bit exactly where `most` is at least `other`.
+    stays = ((most | _HIGH_BITS) - other) & _HIGH_BITS
+    return other ^ ((most ^ other) & (stays - (stays >> 7)))
+
+
+def add_all(value: bytes | None, elements: list[bytes], stays_dense: bool, meter: WorkMeter) -> bytes | None:
+    """Return a sketch with elements added: `value` itself if no register changes, None if it is corrupt.
+
+    Unless `stays_dense`, a changed dense sketch becomes sparse if it can.
+    """
+    if value is not None and value.startswith(_DENSE):
+        if stays_dense or len(value) - value.count(0) > _SURELY_DENSE:
+            return _add_to_dense(value, elements, meter)
+    elif value is not None and 0 < len(elements) <= _FEW_ELEMENTS:
+        edited = _add_to_sparse(value, elements, meter)
+        if edited is not None:
+            return edited
     registers = registers_of(value)
     if registers is None:
         return None
     changed = value is None
-    for place, rank in ranks:
+    for element in elements:
+        place, rank = _rank_of(element, meter)
         if registers[place] < rank:
             registers[place], changed = rank, True
     return sketch_of(registers) if changed else value
 
 
-def _add_to_dense(value: bytes, ranks: Iterable[tuple[int, int]]) -> bytes:
-    packed, changed = bytearray(value[_HEADER_BYTES:] + b"\0"), False
-    for place, rank in ranks:
-        at, shift = divmod(6 * place, 8)
-        pair = packed[at] | packed[at + 1] << 8
+def _add_to_dense(value: bytes, elements: list[bytes], meter: WorkMeter) -> bytes:
+    packed, changed = bytearray(value), False
+    for element in elements:
+        place, rank = _rank_of(element, meter)
+        at, shift = _HEADER_BYTES + (6 * place >> 3), 6 * place & 7
+        behind = at + 1 if shift > 2 else at  # only then does the register reach into the next byte
+        pair = packed[at] | packed[behind] << 8
         if pair >> shift & 63 < rank:
             pair = pair & ~(63 << shift) | rank << shift
-            packed[at], packed[at + 1], changed = pair & 255, pair >> 8, True
-    return _DENSE + _NOT_COUNTED + packed[:-1] if changed else value
+            packed[behind] = pair >> 8
+            packed[at], changed = pair & 255, True
+    if not changed:
+        return value
+    packed[len(_DENSE) : _HEADER_BYTES] = _NOT_COUNTED
+    return bytes(packed)
 
 
-def _rank_of(element: bytes) -> tuple[int, int]:
+def _add_to_sparse(value: bytes, elements: list[bytes], meter: WorkMeter) -> bytes | None:
+    for element in elements:
+        meter.add(_EDIT_UNITS)
+        place, rank = _rank_of(element, meter)
+        edited = _raise_register(value, place, rank)
+        if edited is None:
+            return None
+        value = edited
+    return value
+
+
+def _raise_register(value: bytes, target: i64, rank: int) -> bytes | None:
+    """Raise one register of a sparse sketch, by encoding anew only what lies between two runs of zeros.
+
+    The result must equal that of `sketch_of`. So return None if that would be dense, or if the sketch is
+    corrupt or is not encoded as `sketch_of` would do it.
+    """
+    size: i64 = len(value)
+    at: i64 = _HEADER_BYTES
+    place: i64 = 0
+    used: i64 = 0
+    previous: i64 = 0xFF
+    # The bytes `start:end` encode the registers `first:behind`, which include the target.
+    start: i64 = at
+    end: i64 = size
+    first: i64 = 0
+    behind: i64 = REGISTERS
+    if size > _SPARSE_BYTES_MAX or rank >= len(_SPARSE_RANKS):
+        return None
+    while at < size:
+        code: i64 = value[at]
+        if code & 0x80:
+            if code >> 2 == previous >> 2 and previous & 3 != 3:
+                return None
+            place += (code & 3) + 1
+            used += (code & 3) + 1
+        else:
+            if not previous & 0x80:
+                return None
+            if place > target and end == size:
+                end, behind = at, place
+            more: i64 = code
+            if code & 0x40:
+                at += 1
+                more = (code & 63) << 8 | value[at] if at < size else 0
+                if more < 64:
+                    return None
+            place += more + 1
+            if place <= target:
+                start, first = at + 1, place
+        previous = code
+        at += 1
+    if place != REGISTERS or used + 1 >= _SPARSE_BYTES_MAX:
+        return None
+    registers = bytearray(behind - first)
+    _merge_runs(registers, value[start:end], 0)
+    if registers[target - first] >= rank:
+        return value
+    registers[target - first] = rank
+    edited = b"".join([_SPARSE, _NOT_COUNTED, value[_HEADER_BYTES:start], _compress(registers), value[end:]])
+    return edited if len(edited) <= _SPARSE_BYTES_MAX else None
+
+
+def _rank_of(element: bytes, meter: WorkMeter) -> tuple[int, int]:
     """Return the register of an element, and the least value that the register gets."""
-    hashed = _murmur(element)
+    meter.add(1)
+    hashed = _murmur(element, meter)
     rest = hashed >> 14 | 1 << _RANKS
     return hashed % REGISTERS, (rest & -rest).bit_length()
+
+
+def count_of(value: bytes) -> int | None:
+    """Return the estimate of one sketch; None if it is corrupt.
+
+    Redis caches it in the sketch's header. A read can't change the replicated value, so recent results are
+    kept here instead.
+    """
+    return _kept_count(value) if len(value) <= _DENSE_BYTES else _count(value)
+
+
+def _count(value: bytes) -> int | None:
+    registers = registers_of(value)
+    return None if registers is None else estimate(registers)
+
+
+_kept_count: Final = lru_cache(_COUNTS_KEPT)(_count)
 
 
 def estimate(registers: bytearray) -> int:
@@ -223,13 +360,15 @@ def _sigma(value: float) -> float:
             return result
 
 
-def _murmur(data: bytes) -> int:
+def _murmur(data: bytes, meter: WorkMeter) -> int:
     hashed = _SEED ^ len(data) * _MIX & _MASK
     whole = len(data) & ~7
     for at in range(0, whole, 8):
         part = int.from_bytes(data[at : at + 8], "little") * _MIX & _MASK
         part = (part ^ part >> 47) * _MIX & _MASK
         hashed = (hashed ^ part) * _MIX & _MASK
+        if at % _HASHED_BYTES == _HASHED_BYTES - 8:
+            meter.add(_HASHED_UNITS)
     if whole < len(data):
         hashed = (hashed ^ int.from_bytes(data[whole:], "little")) * _MIX & _MASK
     hashed = (hashed ^ hashed >> 47) * _MIX & _MASK
