@@ -1,15 +1,14 @@
 """Lua's pattern matching.
 
-A pattern compiles to a chain of closures. Each takes the match state and a position, matches its own pattern
-item, and calls the next one for the rest; the last returns the end of the match. Backtracking order and
-errors are Lua's: a malformed item raises only when a match reaches it.
+A pattern compiles to a chain of items. Each matches its own part at a position, and calls the next one for
+the rest; the last returns the end of the match. Backtracking order and errors are Lua's: a malformed item
+raises only when a match reaches it. `re` is not used, because it can neither count steps nor be suspended.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.lua.runtime.limits import SHORT_BYTES_MAX
 from balsadb.lua.runtime.run import Run
@@ -21,7 +20,15 @@ CHOICES_MAX: Final = 200
 _READ_STEPS: Final = 100
 _BYTE_STEPS: Final = 20
 """Compiling a pattern costs _READ_STEPS, plus _BYTE_STEPS for each of its bytes."""
+_ATTEMPT_STEPS: Final = 12
+"""The cost of each position at which a search tries the pattern."""
+_SPAN_STEPS: Final = 8
+_SPAN_BYTE_STEPS: Final = 3
+"""A greedy repetition costs _SPAN_STEPS, plus _SPAN_BYTE_STEPS for each byte that it takes."""
 _WINDOW: Final = 256
+_SCAN_BYTES_MAX: Final = 256 * _WINDOW
+"""A scan is charged at least once for this many bytes, so that the script can be suspended."""
+_FAILED: Final = -1
 _OPEN: Final = -1
 _POSITION: Final = -2
 
@@ -34,33 +41,54 @@ class PatternError(Exception):
 
 
 class Match:
-    """The state of one match attempt: the subject string and the bounds of the captures."""
+    """The search for a pattern in a string, with the bounds of the latest match and of its captures."""
 
-    def __init__(self, run: Run, text: bytes, size: int) -> None:
+    def __init__(self, run: Run, text: bytes, pattern: Pattern) -> None:
         self.run = run
         self.text = text
-        self.starts = [0] * size
-        self.ends = [_OPEN] * size
+        self.start = 0
+        self.end = 0
+        self.starts = [0] * pattern.captures
+        self.ends = [_OPEN] * pattern.captures
+        self._pattern = pattern
 
-    def capture(self, number: int, start: int, end: int) -> bytes | float:
+    def search(self, at: int, anchored: bool) -> bool:
+        """Find the first match from `at` on, or if `anchored` only at `at`. Tell whether there is one."""
+        pattern, text = self._pattern, self.text
+        while at <= len(text):
+            steps = _ATTEMPT_STEPS
+            if not anchored and at < len(text) and pattern.is_skipped[text[at]]:
+                # These attempts would all fail on their first byte, so they are only charged.
+                reach = _scan(text, at, pattern.skipped)
+                steps += (reach - at) * pattern.skip_steps
+                at = reach
+            self.run.spend(steps)
+            end = pattern.first.match(self, at)
+            if end != _FAILED:
+                self.start, self.end = at, end
+                return True
+            if anchored:
+                break
+            at += 1
+        return False
+
+    def capture(self, number: int) -> bytes | float:
         """Return a capture. If the pattern has none, the whole match counts as the first."""
         if number >= len(self.starts):
             if number:
                 raise PatternError(b"invalid capture index")
-            return self.text[start:end]
+            return self.text[self.start : self.end]
         if self.ends[number] == _OPEN:
             raise PatternError(b"unfinished capture")
         if self.ends[number] == _POSITION:
             return float(self.starts[number] + 1)
         return self.text[self.starts[number] : self.ends[number]]
 
-    def captures(self, start: int, end: int, whole: bool = True) -> tuple[bytes | float, ...]:
+    def captures(self, whole: bool = True) -> tuple[bytes | float, ...]:
         """Return all captures. If the pattern has none and `whole` is set, return the whole match."""
-        size = len(self.starts) or int(whole)
-        return tuple(self.capture(number, start, end) for number in range(size))
-
-
-Step: TypeAlias = Callable[[Match, int], int | None]
+        if whole and not self.starts:
+            return (self.text[self.start : self.end],)
+        return tuple([self.capture(number) for number in range(len(self.starts))])
 
 
 class Pattern:
@@ -68,40 +96,42 @@ class Pattern:
 
     def __init__(self, source: bytes) -> None:
         self._source = source.partition(b"\0")[0] + b"\0"
-        self._steps: list[Callable[[Step], Step] | bytes] = []
-        """The pattern items. An item that is a bytes object matches any one of its bytes."""
+        self._items: list[_Item] = []
+        self._row: list[bytes] = []
+        """The single characters since the last item, each as the set of bytes that it matches."""
         self.captures = 0
         self._open: list[int] = []
         self._choices = 0
+        self.first = _Item()
+        self.skipped = b""
+        """Bytes with which no match can start."""
+        self.is_skipped = b""
+        """`skipped` as a lookup table."""
+        self.skip_steps = 0
+        """The cost of an attempt at a byte of `skipped`."""
         self._read()
-        step: Step = lambda match, at: at  # noqa: E731
-        for make in reversed(self._joined()):
-            step = make(step)
-        self._match = step
-
-    def match(self, run: Run, text: bytes, start: int) -> tuple[int, Match] | None:
-        """Match at `start`. Return the end position and the captures; None if there is no match."""
-        match = Match(run, text, self.captures)
-        end = self._match(match, start)
-        return None if end is None else (end, match)
+        self._link()
 
     # ----------------------------------------------------------------------- parsing
 
-    def _joined(self) -> list[Callable[[Step], Step]]:
-        """Return the items, with each run of single characters merged into one to save Python calls."""
-        found: list[Callable[[Step], Step]] = []
-        row: list[bytes] = []
-        for piece in self._steps:
-            if isinstance(piece, bytes):
-                row.append(piece)
-                continue
-            if row:
-                found.append(_row(row))
-                row = []
-            found.append(piece)
-        if row:
-            found.append(_row(row))
-        return found
+    def _add(self, item: _Item) -> None:
+        """Append an item. The single characters before it are merged into one item, to save calls."""
+        if self._row:
+            is_text = all(len(members) == 1 for members in self._row)
+            self._items.append(_Text(b"".join(self._row)) if is_text else _Classes(self._row))
+            self._row = []
+        self._items.append(item)
+
+    def _link(self) -> None:
+        """End the pattern, chain its items, and find the bytes that a search can skip."""
+        self._add(_Item())
+        items = self._items
+        for place in range(1, len(items)):
+            items[place - 1].after = items[place]
+        self.first = items[0]
+        starters, steps = self.first.starters()
+        self.skipped, self.skip_steps = _without(starters), _ATTEMPT_STEPS + steps
+        self.is_skipped = _table(self.skipped)
 
     def _read(self) -> None:
         """Parse the pattern into items, up to its end or its first error."""
@@ -110,8 +140,7 @@ class Pattern:
             while source[at]:
                 at = self._piece(at)
         except PatternError as error:
-            text = error.text
-            self._steps.append(lambda _: lambda match, at: _fail(text))
+            self._add(_Malformed(error.text))
 
     def _piece(self, at: int) -> int:
         """Parse the pattern item at `at`, and return the position of the next one."""
@@ -122,38 +151,38 @@ class Pattern:
             case b")", _:
                 if not self._open:
                     raise PatternError(b"invalid pattern capture")
-                self._steps.append(_close_capture(self._open.pop()))
+                self._add(_CaptureEnd(self._open.pop()))
                 return at + 1
             case b"$", b"\0":
-                self._steps.append(_end)
+                self._add(_End())
                 return at + 1
             case b"%", b"b":
                 if len(source) < at + 5:
                     raise PatternError(b"unbalanced pattern")
                 self._count()
-                self._steps.append(_balance(source[at + 2], source[at + 3]))
+                self._add(_Balanced(source[at + 2], source[at + 3]))
                 return at + 4
             case b"%", b"f":
                 if source[at + 2 : at + 3] != b"[":
                     raise PatternError(b"missing '[' after '%f' in pattern")
                 end = self._class_end(at + 2)
                 self._count()
-                self._steps.append(_frontier(self._members(at + 2, end)))
+                self._add(_Frontier(self._members(at + 2, end)))
                 return end
             case b"%", digit if digit.isdigit():
                 number = int(digit) - 1
                 if not 0 <= number < self.captures or number in self._open:
                     raise PatternError(b"invalid capture index")
                 self._count()
-                self._steps.append(_repetition(number))
+                self._add(_BackReference(number))
                 return at + 2
         end = self._class_end(at)
         members, sign = self._members(at, end), source[end : end + 1]
         if sign not in (b"*", b"+", b"-", b"?"):
-            self._steps.append(members)
+            self._row.append(members)
             return end
         self._count()
-        self._steps.append(_REPETITIONS[sign](members))
+        self._add(_repetition(sign, members))
         return end + 1
 
     def _count(self) -> None:
@@ -165,7 +194,7 @@ class Pattern:
     def _open_capture(self, at: int, is_position: bool) -> int:
         if self.captures >= CAPTURES_MAX:
             raise PatternError(b"too many captures")
-        self._steps.append(_start_capture(self.captures, _POSITION if is_position else _OPEN))
+        self._add(_CaptureStart(self.captures, _POSITION if is_position else _OPEN))
         if not is_position:
             self._open.append(self.captures)
         self.captures += 1
@@ -243,175 +272,239 @@ def _class(letter: int) -> bytes:
     return members if sign.islower() else _without(members)
 
 
-def _fail(text: bytes) -> int | None:
-    raise PatternError(text)
+def _table(members: bytes) -> bytes:
+    """Return a lookup table of 256 bytes, in which exactly the members have a 1."""
+    others = _without(members)
+    return bytes.maketrans(members + others, b"\1" * len(members) + bytes(len(others)))
+
+
+def _scan(text: bytes, at: int, members: bytes) -> int:
+    """Return the end of the run of `members` that starts at `at`, but scan at most _SCAN_BYTES_MAX."""
+    end = min(len(text), at + _SCAN_BYTES_MAX)
+    while at < end:
+        window = text[at : at + _WINDOW]
+        rest = len(window.lstrip(members))
+        at += len(window) - rest
+        if rest:
+            break
+    return at
 
 
 # ------------------------------------------------------------------------- pattern items
 
 
-def _row(row: list[bytes]) -> Callable[[Step], Step]:
-    """Return the item that matches consecutive characters, one from each set in `row`."""
-    size, is_text, text_steps = len(row), all(len(members) == 1 for members in row), len(row) >> 10
-    wanted = b"".join(row) if is_text else b""
+class _Item:
+    """A part of a pattern. This base class is the pattern's end, which always matches."""
 
-    def make(after: Step) -> Step:
-        def text(match: Match, at: int) -> int | None:
-            if text_steps:
-                match.run.spend(text_steps)
-            return after(match, at + size) if match.text.startswith(wanted, at) else None
+    after: _Item
+    """The rest of the pattern."""
 
-        def classes(match: Match, at: int) -> int | None:
-            text = match.text
-            if at + size > len(text):
-                return None
-            for passed, members in enumerate(row):
-                if text[at + passed] not in members:
-                    match.run.spend(passed // 3)
-                    return None
-            match.run.spend(size // 3)
-            return after(match, at + size)
+    def match(self, match: Match, at: int) -> int:
+        """Match this item and the rest at a position; return the end of the match, or `_FAILED`."""
+        return at
 
-        return text if is_text else classes
-
-    return make
+    def starters(self) -> tuple[bytes, int]:
+        """Return the bytes at which the item may match, and the steps that it takes to fail at any other."""
+        return _ALL, 0
 
 
-def _reach(match: Match, at: int, members: bytes) -> int:
-    """Return the end of the run of bytes from `members` that starts at `at`."""
-    text = match.text
-    start = at
-    if members is _ALL:
-        at = len(text)
-    while at < len(text):
-        window = text[at : at + _WINDOW]
-        same = len(window) - len(window.lstrip(members))
-        at += same
-        if same < len(window):
-            break
-    match.run.spend(8 + 3 * (at - start))
-    return at
+class _Malformed(_Item):
+    def __init__(self, text: bytes) -> None:
+        self._text = text
+
+    def match(self, match: Match, at: int) -> int:
+        raise PatternError(self._text)
 
 
-def _longest(least: int, most: int | None = None) -> Callable[[bytes], Callable[[Step], Step]]:
-    """Return a greedy repetition, which matches as much as possible and then backtracks."""
+class _Text(_Item):
+    """Literal characters."""
 
-    def piece(members: bytes) -> Callable[[Step], Step]:
-        def make(after: Step) -> Step:
-            def step(match: Match, at: int) -> int | None:
-                if most is None:
-                    reach = _reach(match, at, members)
-                else:
-                    match.run.spend(5)
-                    reach = at + (at < len(match.text) and match.text[at] in members)
-                for place in range(reach, at + least - 1, -1):
-                    end = after(match, place)
-                    if end is not None:
-                        return end
-                return None
+    def __init__(self, text: bytes) -> None:
+        self._text = text
+        self._steps = len(text) >> 10
 
-            return step
+    def match(self, match: Match, at: int) -> int:
+        if self._steps:
+            match.run.spend(self._steps)
+        if not match.text.startswith(self._text, at):
+            return _FAILED
+        return self.after.match(match, at + len(self._text))
 
-        return make
-
-    return piece
+    def starters(self) -> tuple[bytes, int]:
+        return self._text[:1], self._steps
 
 
-def _shortest(members: bytes) -> Callable[[Step], Step]:
-    def make(after: Step) -> Step:
-        def step(match: Match, at: int) -> int | None:
-            text = match.text
-            while True:
-                match.run.spend(5)
-                end = after(match, at)
-                if end is not None:
-                    return end
-                if at >= len(text) or text[at] not in members:
-                    return None
-                at += 1
+class _Classes(_Item):
+    """Consecutive characters, one from each set."""
 
-        return step
+    def __init__(self, row: list[bytes]) -> None:
+        self._row = row
 
-    return make
+    def match(self, match: Match, at: int) -> int:
+        text, size = match.text, len(self._row)
+        if at + size > len(text):
+            return _FAILED
+        for passed, members in enumerate(self._row):
+            if text[at + passed] not in members:
+                match.run.spend(passed // 3)
+                return _FAILED
+        match.run.spend(size // 3)
+        return self.after.match(match, at + size)
 
-
-_REPETITIONS: Final = {b"*": _longest(0), b"+": _longest(1), b"?": _longest(0, 1), b"-": _shortest}
-
-
-def _start_capture(number: int, kind: int) -> Callable[[Step], Step]:
-    def make(after: Step) -> Step:
-        def step(match: Match, at: int) -> int | None:
-            match.starts[number] = at
-            match.ends[number] = kind
-            return after(match, at)
-
-        return step
-
-    return make
+    def starters(self) -> tuple[bytes, int]:
+        return self._row[0], 0
 
 
-def _close_capture(number: int) -> Callable[[Step], Step]:
-    def make(after: Step) -> Step:
-        def step(match: Match, at: int) -> int | None:
-            match.ends[number] = at
-            return after(match, at)
+class _Greedy(_Item):
+    """`*` or `+`, which take as much as possible and then backtrack."""
 
-        return step
+    def __init__(self, members: bytes, least: int) -> None:
+        self._members = members
+        self._least = least
 
-    return make
+    def match(self, match: Match, at: int) -> int:
+        text, members = match.text, self._members
+        reach, steps = at, _SPAN_STEPS
+        while True:
+            start = reach
+            reach = len(text) if members is _ALL else _scan(text, start, members)
+            match.run.spend(steps + _SPAN_BYTE_STEPS * (reach - start))
+            steps = 0
+            if reach - start < _SCAN_BYTES_MAX:
+                break
+        while reach >= at + self._least:
+            end = self.after.match(match, reach)
+            if end != _FAILED:
+                return end
+            reach -= 1
+            if reach > at and (reach - at) % _SCAN_BYTES_MAX == 0:
+                match.run.host.worked(_SCAN_BYTES_MAX)  # backtracking was charged in advance, but takes time
+        return _FAILED
 
-
-def _end(after: Step) -> Step:
-    return lambda match, at: after(match, at) if at == len(match.text) else None
-
-
-def _balance(opening: int, closing: int) -> Callable[[Step], Step]:
-    def make(after: Step) -> Step:
-        def step(match: Match, at: int) -> int | None:
-            text = match.text
-            if at >= len(text) or text[at] != opening:
-                return None
-            depth = 1
-            for place in range(at + 1, len(text)):
-                sign = text[place]
-                if sign == closing:
-                    depth -= 1
-                    if not depth:
-                        match.run.spend(place - at)
-                        return after(match, place + 1)
-                elif sign == opening:
-                    depth += 1
-            match.run.spend(len(text) - at)
-            return None
-
-        return step
-
-    return make
+    def starters(self) -> tuple[bytes, int]:
+        return self._members if self._least else _ALL, _SPAN_STEPS
 
 
-def _frontier(members: bytes) -> Callable[[Step], Step]:
-    def make(after: Step) -> Step:
-        def step(match: Match, at: int) -> int | None:
-            text = match.text
-            before = text[at - 1] if at else 0
-            behind = text[at] if at < len(text) else 0
-            return after(match, at) if before not in members and behind in members else None
+class _Optional(_Item):
+    """`?`."""
 
-        return step
+    def __init__(self, members: bytes) -> None:
+        self._members = members
 
-    return make
+    def match(self, match: Match, at: int) -> int:
+        match.run.spend(5)
+        if at < len(match.text) and match.text[at] in self._members:
+            end = self.after.match(match, at + 1)
+            if end != _FAILED:
+                return end
+        return self.after.match(match, at)
 
 
-def _repetition(number: int) -> Callable[[Step], Step]:
-    def make(after: Step) -> Step:
-        def step(match: Match, at: int) -> int | None:
-            again = match.text[match.starts[number] : match.ends[number]]
-            match.run.spend_bytes(len(again))
-            return after(match, at + len(again)) if match.text.startswith(again, at) else None
+class _Lazy(_Item):
+    """`-`, which takes as little as possible."""
 
-        return step
+    def __init__(self, members: bytes) -> None:
+        self._members = members
 
-    return make
+    def match(self, match: Match, at: int) -> int:
+        text = match.text
+        while True:
+            match.run.spend(5)
+            end = self.after.match(match, at)
+            if end != _FAILED or at >= len(text) or text[at] not in self._members:
+                return end
+            at += 1
+
+
+def _repetition(sign: bytes, members: bytes) -> _Item:
+    if sign == b"?":
+        return _Optional(members)
+    return _Lazy(members) if sign == b"-" else _Greedy(members, int(sign == b"+"))
+
+
+class _CaptureStart(_Item):
+    def __init__(self, number: int, kind: int) -> None:
+        self._number = number
+        self._kind = kind
+
+    def match(self, match: Match, at: int) -> int:
+        match.starts[self._number] = at
+        match.ends[self._number] = self._kind
+        return self.after.match(match, at)
+
+    def starters(self) -> tuple[bytes, int]:
+        return self.after.starters()
+
+
+class _CaptureEnd(_Item):
+    def __init__(self, number: int) -> None:
+        self._number = number
+
+    def match(self, match: Match, at: int) -> int:
+        match.ends[self._number] = at
+        return self.after.match(match, at)
+
+
+class _End(_Item):
+    """`$`."""
+
+    def match(self, match: Match, at: int) -> int:
+        return self.after.match(match, at) if at == len(match.text) else _FAILED
+
+
+class _Balanced(_Item):
+    """`%b`."""
+
+    def __init__(self, opening: int, closing: int) -> None:
+        self._opening = opening
+        self._closing = closing
+
+    def match(self, match: Match, at: int) -> int:
+        text = match.text
+        if at >= len(text) or text[at] != self._opening:
+            return _FAILED
+        depth, charged = 1, at
+        for place in range(at + 1, len(text)):
+            sign = text[place]
+            if sign == self._closing:
+                depth -= 1
+                if not depth:
+                    match.run.spend(place - charged)
+                    return self.after.match(match, place + 1)
+            elif sign == self._opening:
+                depth += 1
+            if place - charged == _SCAN_BYTES_MAX:
+                match.run.spend(_SCAN_BYTES_MAX)
+                charged = place
+        match.run.spend(len(text) - charged)
+        return _FAILED
+
+
+class _Frontier(_Item):
+    """`%f`."""
+
+    def __init__(self, members: bytes) -> None:
+        self._members = members
+
+    def match(self, match: Match, at: int) -> int:
+        text = match.text
+        before = text[at - 1] if at else 0
+        behind = text[at] if at < len(text) else 0
+        if before in self._members or behind not in self._members:
+            return _FAILED
+        return self.after.match(match, at)
+
+
+class _BackReference(_Item):
+    """`%1` to `%9`."""
+
+    def __init__(self, number: int) -> None:
+        self._number = number
+
+    def match(self, match: Match, at: int) -> int:
+        again = match.text[match.starts[self._number] : match.ends[self._number]]
+        match.run.spend_bytes(len(again))
+        return self.after.match(match, at + len(again)) if match.text.startswith(again, at) else _FAILED
 
 
 _CACHED_BYTES_MAX: Final = 256

@@ -10,7 +10,7 @@ from balsadb.lua.runtime.failure import bad_argument, error
 from balsadb.lua.runtime.limits import BYTES_A_STEP
 from balsadb.lua.runtime.numbers import to_string
 from balsadb.lua.runtime.operations import call, first, index, is_true
-from balsadb.lua.runtime.patterns import Match, Pattern, PatternError, compiled
+from balsadb.lua.runtime.patterns import Match, PatternError, compiled
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import ABSENT, TABLES, TYPE_NAMES, Value
 from balsadb.lua.stdlib import arguments
@@ -18,7 +18,6 @@ from balsadb.lua.stdlib.formats import format_
 
 _SPECIAL: Final = b"^$*+?.([%-"
 """A pattern without any of these characters is a literal string."""
-_ATTEMPT_STEPS: Final = 12
 
 
 def _place(position: int, length: int) -> int:
@@ -92,21 +91,6 @@ def sub(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value = AB
 # -------------------------------------------------------------------------------- patterns
 
 
-def _matches(
-    run: Run, text: bytes, pattern: Pattern, start: int, bound: bool
-) -> tuple[int, int, Match] | None:
-    """Return the start, end and captures of the first match at or after `start`.
-
-    If `bound` is true, the pattern is anchored and matches only at `start`.
-    """
-    for place in range(start, start + 1 if bound else len(text) + 1):
-        run.spend(_ATTEMPT_STEPS)
-        found = pattern.match(run, text, place)
-        if found is not None:
-            return place, *found
-    return None
-
-
 def _search(run: Run, value: Value, source: Value, start: Value, plain: Value, finds: bool) -> Value:
     text, pattern = arguments.string(1, value), arguments.string(2, source)
     place = min(max(_place(arguments.long(3, start, 1), len(text)) - 1, 0), len(text))
@@ -116,13 +100,12 @@ def _search(run: Run, value: Value, source: Value, start: Value, plain: Value, f
         return None if at < 0 else (float(at + 1), float(at + len(pattern)))
     bound = pattern.startswith(b"^")
     try:
-        found = _matches(run, text, compiled(run, pattern[bound:]), place, bound)
-        if found is None:
+        match = Match(run, text, compiled(run, pattern[bound:]))
+        if not match.search(place, bound):
             return None
-        begin, end, match = found
         if finds:
-            return (float(begin + 1), float(end), *match.captures(begin, end, whole=False))
-        return match.captures(begin, end)
+            return (float(match.start + 1), float(match.end), *match.captures(whole=False))
+        return match.captures()
     except PatternError as failed:
         raise error(failed.text) from None
 
@@ -148,18 +131,17 @@ def match(
 
 
 def gmatch(run: Run, value: Value = ABSENT, source: Value = ABSENT, *_: Value) -> Value:
-    text, pattern = arguments.string(1, value), compiled(run, arguments.string(2, source))
+    match = Match(run, arguments.string(1, value), compiled(run, arguments.string(2, source)))
     place = 0
 
     def next_match(run: Run, *_: Value) -> Value:
         nonlocal place
+        match.run = run
         try:
-            found = _matches(run, text, pattern, place, False)
-            if found is None:
+            if not match.search(place, False):
                 return ()
-            begin, end, match = found
-            place = end + (begin == end)
-            return match.captures(begin, end)
+            place = match.end + (match.start == match.end)
+            return match.captures()
         except PatternError as failed:
             raise error(failed.text) from None
 
@@ -180,25 +162,17 @@ def gsub(
         raise bad_argument(3, b"string/function/table expected")
     replace = _replacer(run, replacement)
     bound = pattern.startswith(b"^")
-    found = compiled(run, pattern[bound:])
+    match = Match(run, text, compiled(run, pattern[bound:]))
     parts: list[bytes] = []
     place = copied = count = 0
     try:
-        while count < most:
-            run.spend(_ATTEMPT_STEPS)
-            matched = found.match(run, text, place)
-            if matched is not None:
-                count += 1
-                end, match = matched
-                parts += (text[copied:place], replace(match, place, end))
-                copied = end
-                run.spend_bytes(sum(map(len, parts[-2:])) + 64)
-            if matched is not None and matched[0] > place:
-                place = matched[0]
-            elif place < len(text):
-                place += 1
-            else:
-                break
+        while count < most and match.search(place, bound):
+            count += 1
+            start, end = match.start, match.end
+            new = replace(match)
+            parts += (text[copied:start], new)
+            run.spend_bytes(start - copied + len(new) + 64)
+            copied, place = end, end + (start == end)
             if bound:
                 break
     except PatternError as failed:
@@ -208,21 +182,21 @@ def gsub(
     return b"".join(parts), float(count)
 
 
-def _replacer(run: Run, replacement: Value) -> Callable[[Match, int, int], bytes]:
+def _replacer(run: Run, replacement: Value) -> Callable[[Match], bytes]:
     """Return a function that computes the replacement string for a `gsub` match."""
     plain = to_string(replacement)
     if plain is not None and b"%" not in plain:
-        return lambda match, start, end: plain
+        return lambda match: plain
     if plain is not None:
-        return lambda match, start, end: _filled(plain, match, start, end)
+        return lambda match: _filled(plain, match)
 
-    def replace(match: Match, start: int, end: int) -> bytes:
+    def replace(match: Match) -> bytes:
         if type(replacement) in TABLES:
-            found = index(run, replacement, match.capture(0, start, end))
+            found = index(run, replacement, match.capture(0))
         else:
-            found = first(call(run, replacement, *match.captures(start, end)))
+            found = first(call(run, replacement, *match.captures()))
         if not is_true(found):
-            return match.text[start:end]
+            return match.text[match.start : match.end]
         text = to_string(found)
         if text is None:
             raise error(b"invalid replacement value (a %b)" % TYPE_NAMES[type(found)])
@@ -235,7 +209,7 @@ _REFERENCE_STEPS: Final = 4
 _REFERENCE: Final = re.compile(rb"%(.?)", re.DOTALL)
 
 
-def _filled(template: bytes, match: Match, start: int, end: int) -> bytes:
+def _filled(template: bytes, match: Match) -> bytes:
     """Substitute captures for `%0` to `%9` in a replacement string."""
 
     def fill(reference: re.Match[bytes]) -> bytes:
@@ -243,7 +217,7 @@ def _filled(template: bytes, match: Match, start: int, end: int) -> bytes:
         if not sign.isdigit():
             match.run.spend(_REFERENCE_STEPS)
             return sign or b"\0"  # after a trailing `%`, Lua reads the terminating NUL
-        found = match.text[start:end] if sign == b"0" else match.capture(int(sign) - 1, start, end)
+        found = match.text[match.start : match.end] if sign == b"0" else match.capture(int(sign) - 1)
         text = to_string(found) or b""
         # Charged before the result is allocated.
         match.run.spend(_REFERENCE_STEPS + len(text) // BYTES_A_STEP)
