@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.commands import geo
+
 SICILY = "GEOADD s 13.361389 38.115556 Palermo 15.087269 37.502669 Catania"
 
 
@@ -52,3 +54,13 @@ def test_only_one_key_is_stored_to_because_rights_are_asked_for_one(fed):
     fed.do(SICILY)
     assert fed.do("GEORADIUS s 15 37 200 km STORE t STORE u") == "-ERR syntax error"
     assert fed.read("EXISTS t u") == 0
+
+
+@pytest.mark.patches
+@pytest.mark.parametrize("options", ["ASC", "DESC", "ASC COUNT 5", "DESC COUNT 12"])
+def test_sorting_in_runs_keeps_the_order_of_equal_distances(fed, monkeypatch, options):
+    fed.batch(*(f"GEOADD g {number % 4} {number % 3} m{number}" for number in range(40)))
+    search = f"GEOSEARCH g FROMLONLAT 1 1 BYRADIUS 900 km {options}"
+    at_once = fed.read(search)
+    monkeypatch.setattr(geo, "_RUN_ITEMS", 7)
+    assert fed.read(search) == at_once

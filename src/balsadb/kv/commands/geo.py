@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from functools import partial
+from heapq import merge
+from operator import itemgetter
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer, take_score
@@ -11,6 +13,8 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sorted_sets import find, store, zadd
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply
+from balsadb.kv.protocol.scores import SCORE_BYTES
+from balsadb.kv.protocol.scores import score_of as score_in
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.geohash import (
     LATITUDE_MAX,
@@ -91,6 +95,7 @@ def geoadd(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     words = [b"ZADD", argv[1], *options]
     for place in range(at, len(argv), 3):
+        space.meter.add(1)
         words += [b"%d" % score_of(_take_place(argv[place], argv[place + 1])), argv[place + 2]]
     return zadd(space, words)
 
@@ -104,14 +109,22 @@ def _scores(space: Keyspace, key: bytes, members: list[bytes]) -> list[float | N
 def geopos(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return longitude and latitude of members, nil for each one absent."""
     scores = _scores(space, argv[1], argv[2:])
-    return [NullArray() if score is None else list(place_of(score)) for score in scores]
+    replies: list[Reply] = []
+    for score in scores:
+        space.meter.add(1)
+        replies.append(NullArray() if score is None else list(place_of(score)))
+    return replies
 
 
 @_geo.command("GEOHASH", -2, "3.2.0", "readonly", "1:RO access", "key [member [member ...]]")
 def geohash(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the 11-character geohashes of members, nil for each one absent."""
     scores = _scores(space, argv[1], argv[2:])
-    return [None if score is None else name_of(place_of(score)) for score in scores]
+    replies: list[Reply] = []
+    for score in scores:
+        space.meter.add(1)
+        replies.append(None if score is None else name_of(place_of(score)))
+    return replies
 
 
 @_geo.command("GEODIST", -4, "3.2.0", "readonly", "1:RO access", "key member1 member2 [M | KM | FT | MI]")
@@ -130,6 +143,8 @@ def geodist(space: Keyspace, argv: list[bytes]) -> Reply:
 
 _Found = tuple[float, bytes, float]
 """One search result: distance from the center in meters, member, and score."""
+_DISTANCE: Final = itemgetter(0)
+_RUN_ITEMS: Final = 16_384
 
 
 class _Search:
@@ -241,30 +256,34 @@ class _Search:
             looked += count
             space.look(_DISTANCE_ITEMS * count)
             space.check_items(looked, self.name.upper(), b"a smaller area")
-            for member, score in self.ranking.by_rank(start, count):
-                space.meter.add(_DISTANCE_ITEMS)
+            for key in self.ranking.ranks.key_range(start, count):
+                space.meter.add(1)
+                score = score_in(key)
                 away = area.distance(place_of(score))
                 if away is not None:
-                    found.append((away, member, score))
+                    found.append((away, key[SCORE_BYTES:], score))
                     if self.any and len(found) == self.count:
                         break
             if self.any and len(found) == self.count:
                 break
         if self.order or (self.count and not self.any):
-            found.sort(key=_distance_of, reverse=self.order == b"DESC")
-        return found[: self.count or None]
+            return _sorted(space, found, self.order == b"DESC", self.count or len(found))
+        return found
 
     def answer(self, space: Keyspace, event: bytes) -> Reply:
         """Run the search and return the members, or store them and publish the keyspace event `event`."""
         found = self.find(space)
         if self.target is not None:
-            scored = [
-                (member, away / self.unit if self.by_distance else score) for away, member, score in found
-            ]
+            scored: list[tuple[bytes, float]] = []
+            for away, member, score in found:
+                space.meter.add(1)
+                scored.append((member, away / self.unit if self.by_distance else score))
             return store(space, self.target, scored, event)
-        if not self.told:
-            return [member for _, member, _ in found]
-        return [self._tell(*one) for one in found]
+        replies: list[Reply] = []
+        for away, member, score in found:
+            space.meter.add(1)
+            replies.append(self._tell(away, member, score) if self.told else member)
+        return replies
 
     def _tell(self, away: float, member: bytes, score: float) -> Reply:
         reply: list[Reply] = [member]
@@ -277,8 +296,22 @@ class _Search:
         return reply
 
 
-def _distance_of(found: _Found) -> float:
-    return found[0]
+def _sorted(space: Keyspace, found: list[_Found], descending: bool, count: int) -> list[_Found]:
+    """Return the first `count` results by distance. Many are sorted in runs, so that it can be suspended."""
+    runs: list[list[_Found]] = []
+    for at in range(0, len(found), _RUN_ITEMS):
+        run = sorted(found[at : at + _RUN_ITEMS], key=_DISTANCE, reverse=descending)
+        space.meter.add(len(run))
+        runs.append(run[:count])
+    if len(runs) == 1:
+        return runs[0]
+    first: list[_Found] = []
+    for one in merge(*runs, key=_DISTANCE, reverse=descending):
+        space.meter.add(1)
+        first.append(one)
+        if len(first) == count:
+            break
+    return first
 
 
 def _geosearch(stores: bool, space: Keyspace, argv: list[bytes]) -> Reply:

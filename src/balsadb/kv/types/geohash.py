@@ -9,15 +9,21 @@ matches Redis, including the order in which the cells are scanned.
 from __future__ import annotations
 
 from math import sqrt
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.types.sphere import EARTH_RADIUS_M, cosine, degrees, distance, latitude_distance, radians
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
 
 LONGITUDE_MAX: Final = 180.0
 LATITUDE_MAX: Final = 85.05112878
 """The greatest latitude that can be stored: the limit of the Web Mercator projection."""
 _STEPS: Final = 26
 _MERCATOR_MAX: Final = 20037726.37
+_ROUNDING_FACTOR: Final = 1.001
+_ROUNDING_M: Final = 1.0
+"""These two margins are far above the rounding error of `sphere.distance`."""
 _STEEP_DEGREES: Final = (66.0, 80.0)
 """Beyond each of these latitudes, geohash cells are so narrow that a search uses the next larger size."""
 _AROUND: Final[tuple[tuple[int, int], ...]] = (
@@ -39,7 +45,7 @@ def _spread(number: int) -> int:
     return (number | number << 1) & 0x5555555555555555
 
 
-def _gather(bits: int) -> int:
+def _gather(bits: i64) -> i64:
     """Undo `_spread`, ignoring the odd bits."""
     bits &= 0x5555555555555555
     bits = (bits | bits >> 1) & 0x3333333333333333
@@ -62,7 +68,7 @@ def _cell(place: Place, steps: int, latitude_max: float) -> tuple[int, int]:
 
 def _edge(number: int, steps: int, most: float) -> float:
     """Return the coordinate at which a column or row begins."""
-    return -most + (number / (1 << steps)) * (2 * most)
+    return -most + (float(number) / float(1 << steps)) * (2 * most)
 
 
 def score_of(place: Place) -> int:
@@ -110,6 +116,8 @@ class Area:
                 return None
             if distance(place[0], place[1], longitude, place[1]) > self.width / 2:
                 return None
+        elif latitude_distance(place[1], latitude) > _ROUNDING_FACTOR * self.radius + _ROUNDING_M:
+            return None  # no path is shorter than that along a meridian, which is much cheaper to compute
         found = distance(longitude, latitude, place[0], place[1])
         return None if self.height < 0 and found > self.radius else found
 
