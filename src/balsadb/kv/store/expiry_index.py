@@ -20,6 +20,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Iterator
+from heapq import heapify, heappop, heappush
 from typing import Final, Protocol
 
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
@@ -76,6 +77,9 @@ class ExpiryIndex:
         self._base = base
         self._near = SortedBytes()
         self._horizon = b""
+        self._far: list[bytes] | None = None
+        """A heap with at least the unwritten entries beyond the horizon, so that `refill` need not search all
+        changes each time. None until `refill` needs it."""
         self._changes: dict[bytes, bool] = {}
         self._fresh: set[bytes] = set()
         """Added entries that are certainly in no earlier checkpoint. If such an entry is deleted again, as
@@ -90,7 +94,10 @@ class ExpiryIndex:
 
     def set(self, entry: bytes) -> None:
         """Add an entry, which may already exist."""
-        if entry < self._horizon and self._near.add(entry):
+        if entry >= self._horizon:
+            if self._far is not None:
+                heappush(self._far, entry)
+        elif self._near.add(entry):
             if entry not in self._changes:
                 self._fresh.add(entry)
             self._shrink()
@@ -109,16 +116,16 @@ class ExpiryIndex:
     def clear(self) -> None:
         """Delete all entries, including those on disk."""
         self._changes, self._fresh, self._cleared = {}, set(), True
-        self._near, self._horizon = SortedBytes(), _END
+        self._near, self._horizon, self._far = SortedBytes(), _END, None
 
     def _shrink(self) -> None:
         if self._near.count > NEAR_MAX:
             # Evict a quarter at once, so that each following insert doesn't trigger another eviction.
-            self._horizon = self._near.cut(NEAR_MAX * 3 // 4)
+            self._horizon, self._far = self._near.cut(NEAR_MAX * 3 // 4), None
         while (
             self._near.size > NEAR_BYTES_MAX and (keep := self._near.count * 3 // 4) >= EXPIRED_PER_ENTRY_MAX
         ):
-            self._horizon = self._near.cut(keep)
+            self._horizon, self._far = self._near.cut(keep), None
 
     # ---------------------------------------------------------------------- due
 
@@ -157,31 +164,44 @@ class ExpiryIndex:
         return self._near.before(_DEADLINE.pack(now_ms + 1), limit)
 
     def refill(self) -> None:
-        """Read the next entries from disk into memory."""
-        start, overlay, hidden = self._horizon, *self._overlay()
+        """Move the next entries into memory, from the disk and from the unwritten changes."""
+        start = self._horizon
+        layers, hidden = self._layers()
         found = [] if hidden else self._base.expiry_entries(start, REFILL_ENTRIES)
         end = found[-1] + b"\0" if len(found) == REFILL_ENTRIES else _END
-        known = {entry for entry in found if overlay.get(entry, True)}
-        known.update(entry for entry, present in overlay.items() if present and start <= entry < end)
+        far = self._far
+        if far is None:
+            far = [
+                entry for layer in layers for entry, present in layer.items() if present and entry >= start
+            ]
+            heapify(far)
+            self._far = far
+        known: list[bytes] = []
+        while far and far[0] < end:
+            entry = heappop(far)
+            if _exists(layers, entry, False):
+                known.append(entry)
+                if len(known) == REFILL_ENTRIES:
+                    end = entry + b"\0"
+        known += [entry for entry in found if entry < end and _exists(layers, entry, True)]
         for entry in sorted(known):
             self._near.add(entry)
         self._horizon = end
         self._shrink()
 
-    def _overlay(self) -> tuple[dict[bytes, bool], bool]:
-        """Return the changes not yet on disk, and whether an unwritten `clear` makes the disk obsolete."""
-        overlay: dict[bytes, bool] = {}
-        hidden = False
-        for cleared, changes in [*self._frozen, (self._cleared, self._changes)]:
+    def _layers(self) -> tuple[list[dict[bytes, bool]], bool]:
+        """Return the unwritten changes, newest first, and whether a `clear` makes the disk obsolete."""
+        layers: list[dict[bytes, bool]] = []
+        for cleared, changes in [(self._cleared, self._changes), *reversed(self._frozen)]:
+            layers.append(changes)
             if cleared:
-                overlay.clear()
-                hidden = True
-            overlay.update(changes)
-        return overlay, hidden
+                return layers, True
+        return layers, False
 
     def __iter__(self) -> Iterator[bytes]:
         """Yield all entries in order. The index must not change during the iteration."""
-        overlay, hidden = self._overlay()
+        layers, hidden = self._layers()
+        overlay = {entry: present for layer in reversed(layers) for entry, present in layer.items()}
         start = b""
         while not hidden:
             found = self._base.expiry_entries(start, REFILL_ENTRIES)
@@ -206,3 +226,13 @@ class ExpiryIndex:
     def written(self) -> None:
         """Record that the oldest unwritten checkpoint is now on disk."""
         self._frozen.popleft()
+        self._far = None
+
+
+def _exists(layers: list[dict[bytes, bool]], entry: bytes, on_disk: bool) -> bool:
+    """Tell whether an entry exists after the changes in `layers`, of which the first is the newest."""
+    for layer in layers:
+        present = layer.get(entry)
+        if present is not None:
+            return present
+    return on_disk
