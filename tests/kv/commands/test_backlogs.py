@@ -69,8 +69,8 @@ def test_changing_one_string_again_and_again_takes_its_size_from_the_budget_once
 
 def test_rewriting_is_not_free():
     machine = Machine(4)
-    machine.batch("SETRANGE big 255999 x", *["SETRANGE big 0 y"] * 10)
-    assert machine.machine.spent == 256_000 + 10 * 1_000 + 11 * len("big")
+    machine.batch("SETRANGE big 2559 x", *["SETRANGE big 0 y"] * 10)
+    assert machine.machine.spent == 2_560 + 10 * 10 + 11 * len("big")
 
 
 def test_loaded_scripts_make_room(monkeypatch):

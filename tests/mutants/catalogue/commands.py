@@ -28,7 +28,7 @@ COMMANDS = (
         "S5",
         100,
         ("kv.state.keyspace:Keyspace.header", "self.records.peek(", "self.records.cell("),
-        ("kv.state.keyspace:Keyspace.header", "header_of(cell.record())", "cell.record()"),
+        ("kv.state.keyspace:Keyspace.header", "header_of(cell.stored())", "cell.record()"),
     ),
     fuzzed(
         "MEMORY USAGE counts a page of large elements as any other",

@@ -49,7 +49,7 @@ class ExpiringKeys:
         database = space.databases.find(generation_of(name))
         if cell is not None and database is not None:
             space.select(database)
-            header = cell.record()
+            header = cell.stored()
             if not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(
                 header[VALUE], Collection
             ):

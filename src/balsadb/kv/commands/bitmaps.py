@@ -7,14 +7,14 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.commands.options import each_option
+from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import LOOKED_BYTES
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.records import VALUE
+from balsadb.kv.store.edited_string import PIECE_BYTES, String, edited, part_of
 
 _bitmap = Family("bitmap")
 
@@ -27,6 +27,13 @@ _BAD_TYPE: Final = ErrorReply(
 )
 _BAD_OVERFLOW: Final = ErrorReply(b"ERR Invalid OVERFLOW type specified")
 _READS_ONLY: Final = ErrorReply(b"ERR BITFIELD_RO only supports the GET subcommand")
+_CHUNK_BYTES: Final = 32 * 1024
+"""Long strings are processed in chunks that fit the CPU's cache. A command can be suspended after each."""
+_CHUNK_UNITS: Final = _CHUNK_BYTES // LOOKED_BYTES
+_STEP_BYTES: Final = 128 * PIECE_BYTES
+"""A step of BITFIELD copies the string's table of pieces: one unit of work for this many bytes of string."""
+_FLIPPED: Final = bytes(range(255, -1, -1))
+_FIELD_OPTIONS: Final = {b"OVERFLOW": 1, b"GET": 2, b"SET": 3, b"INCRBY": 3}
 
 
 def take_offset(space: Keyspace, word: bytes, width: int = 0) -> int:
@@ -46,16 +53,16 @@ def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
     offset, bit = take_offset(space, argv[2]), take_integer(argv[3], _BAD_BIT)
     if bit not in (0, 1):
         return _BAD_BIT
-    former = space.string(argv[1])
+    former = space.stored(argv[1])
     place, mask = offset >> 3, 0x80 >> (offset & 7)
-    value = (b"" if former is None else former[VALUE]).ljust(place + 1, b"\0")
-    old = int(value[place] & mask > 0)
-    if former is not None and old == bit and len(value) == len(former[VALUE]):
+    found = part_of(string_of(former), place, place + 1)
+    byte = found[0] if found else 0
+    old = 1 if byte & mask else 0
+    if found and old == bit:
         space.notify(events.STRING, b"setbit", argv[1])
         return old
-    byte, view = value[place] | mask if bit else value[place] & ~mask, memoryview(value)
-    value = b"".join((view[:place], bytes((byte,)), view[place + 1 :]))  # the only copy
-    refusal = update_string(space, argv[1], value, former, b"setbit")
+    byte = byte | mask if bit else byte & ~mask
+    refusal = overwrite(space, argv[1], former, place, byte.to_bytes(1, "big"), b"setbit")
     return old if refusal is None else refusal
 
 
@@ -63,8 +70,8 @@ def setbit(space: Keyspace, argv: list[bytes]) -> Reply:
 def getbit(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return a bit; bits past the end of the string are 0."""
     offset = take_offset(space, argv[2])
-    value = space.value(argv[1]) or b""
-    return value[offset >> 3] >> (7 - (offset & 7)) & 1 if offset >> 3 < len(value) else 0
+    found = part_of(string_of(space.stored(argv[1])), offset >> 3, (offset >> 3) + 1)
+    return found[0] >> (7 - (offset & 7)) & 1 if found else 0
 
 
 def _unit(word: bytes) -> int:
@@ -87,19 +94,28 @@ def bitcount(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     start, end = (take_integer(argv[2]), take_integer(argv[3])) if len(argv) > 2 else (0, -1)
     unit = _unit(argv[4]) if len(argv) == 5 else 8
-    value = space.value(argv[1]) or b""
+    value = string_of(space.stored(argv[1]))
     space.look(len(value) // LOOKED_BYTES)
     if start < 0 and end < 0 and start > end:
         return 0  # a reversed negative range is empty, even if both ends would be clamped to the first byte
     first, behind = _bounds(start, end, len(value) * 8 // unit)
-    return _bits(value, first * unit, behind * unit).bit_count()
+    first, behind = first * unit, behind * unit
+    if first >= behind:
+        return 0
+    # Count whole bytes, and subtract the bits of the first and last byte that are outside the range.
+    count = -_bits(value, first & ~7, first).bit_count() - _bits(value, behind, (behind + 7) & ~7).bit_count()
+    end = (behind + 7) >> 3
+    for at in range(first >> 3, end, _CHUNK_BYTES):
+        space.meter.add(_CHUNK_UNITS)
+        count += int.from_bytes(part_of(value, at, min(end, at + _CHUNK_BYTES)), "little").bit_count()
+    return count
 
 
-def _bits(value: bytes, first: int, behind: int) -> int:
+def _bits(value: String, first: int, behind: int) -> int:
     """Return the bits of a half-open range as an integer."""
     if first >= behind:
         return 0
-    number = int.from_bytes(value[first >> 3 : (behind + 7) >> 3], "big") >> (-behind & 7)
+    number = int.from_bytes(part_of(value, first >> 3, (behind + 7) >> 3), "big") >> (-behind & 7)
     return number & ((1 << (behind - first)) - 1)
 
 
@@ -114,19 +130,35 @@ def bitpos(space: Keyspace, argv: list[bytes]) -> Reply:
     start = take_integer(argv[3]) if len(argv) > 3 else 0
     unit = _unit(argv[5]) if len(argv) > 5 else 8
     end = take_integer(argv[4]) if len(argv) > 4 else -1
-    value = space.value(argv[1])
-    if value is None:
+    record = space.stored(argv[1])
+    if record is None:
         return -1 if bit else 0
+    value = string_of(record)
     space.look(len(value) // LOOKED_BYTES)
     first, behind = [place * unit for place in _bounds(start, end, len(value) * 8 // unit)]
     if first >= behind:
         return -1
-    bits, width = _bits(value, first, behind), behind - first
-    found = bits if bit else bits ^ ((1 << width) - 1)
-    if found:
-        return first + width - found.bit_length()
+    found = _find_bit(space, value, bit, first, behind)
+    if found >= 0:
+        return found
     # Without an end argument, a search for 0 finds the bit after the string, as in Redis.
     return -1 if bit or len(argv) > 4 else behind
+
+
+def _find_bit(space: Keyspace, value: String, bit: int, first: int, behind: int) -> int:
+    """Return the position of the first such bit in a half-open range, or -1."""
+    other = b"\0" if bit else b"\xff"
+    while first < behind:
+        end = min(behind, (first | 7) + 1)
+        bits = _bits(value, first, end)
+        found = bits if bit else bits ^ ((1 << end - first) - 1)
+        if found:
+            return end - found.bit_length()
+        space.meter.add(_CHUNK_UNITS)
+        chunk = part_of(value, end >> 3, min(behind >> 3, (end >> 3) + _CHUNK_BYTES))
+        rest = 0 if chunk == other * len(chunk) else len(chunk.lstrip(other))  # comparing is much faster
+        first = end + 8 * (len(chunk) - rest)
+    return -1
 
 
 @_bitmap.command(
@@ -144,28 +176,48 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     if operation == b"NOT" and len(argv) > 4:
         return _NOT_ONE
-    value = space.value(argv[3]) or b""
     # Only one operand is held at a time. Little-endian order pads the shorter ones with zeros.
-    size, first = len(value), int.from_bytes(value, "little")
-    for key in argv[4:]:
-        value = space.value(key) or b""
-        size, other = max(size, len(value)), int.from_bytes(value, "little")
-        first = (
-            first & other if operation == b"AND" else first | other if operation == b"OR" else first ^ other
-        )
+    size = 0
+    chunks: list[int] = []
+    for place in range(3, len(argv)):
+        value = string_of(space.stored(argv[place]))
+        size = max(size, len(value))
+        _combine(space, chunks, value, b"OR" if place == 3 else operation)
     space.look(size * (len(argv) - 3) // LOOKED_BYTES)
-    if operation == b"NOT":
-        first ^= (1 << 8 * size) - 1
     if not size:
         if space.drop(argv[2]):
             space.notify(events.GENERIC, b"del", argv[2])
         return 0
     new = space.is_new(argv[2])
-    refusal = space.write(argv[2], first.to_bytes(size, "little"))
+    parts: list[bytes] = []
+    for at in range(0, size, _CHUNK_BYTES):
+        space.meter.add(_CHUNK_UNITS)
+        part = chunks[len(parts)].to_bytes(min(_CHUNK_BYTES, size - at), "little")
+        chunks[len(parts)] = 0
+        parts.append(part.translate(_FLIPPED) if operation == b"NOT" else part)
+    refusal = space.write(argv[2], b"".join(parts))
     if refusal is not None:
         return refusal
     space.notify(events.STRING, b"set", argv[2], new)
     return size
+
+
+def _combine(space: Keyspace, chunks: list[int], value: String, operation: bytes) -> None:
+    """Apply AND, OR or XOR with a string to `chunks`, which has an integer for each `_CHUNK_BYTES`."""
+    count = (len(value) + _CHUNK_BYTES - 1) // _CHUNK_BYTES
+    for place in range(count):
+        space.meter.add(_CHUNK_UNITS)
+        other = int.from_bytes(part_of(value, place * _CHUNK_BYTES, (place + 1) * _CHUNK_BYTES), "little")
+        if place == len(chunks):
+            chunks.append(0 if operation == b"AND" else other)
+        elif operation == b"AND":
+            chunks[place] &= other
+        elif operation == b"OR":
+            chunks[place] |= other
+        else:
+            chunks[place] ^= other
+    if operation == b"AND":
+        chunks[count:] = [0] * (len(chunks) - count)
 
 
 # ------------------------------------------------------------------- BITFIELD
@@ -198,7 +250,8 @@ _Step = tuple[bytes, bool, int, int, int, bytes]
 def _steps(space: Keyspace, argv: list[bytes], reads_only: bool) -> list[_Step]:
     steps: list[_Step] = []
     overflow = b"WRAP"
-    for name, values in each_option(argv[2:], {b"OVERFLOW": 1, b"GET": 2, b"SET": 3, b"INCRBY": 3}):
+    for name, values in each_option(argv[2:], _FIELD_OPTIONS):
+        space.meter.add(1)
         if name == b"OVERFLOW":
             overflow = values[0].upper()
             if overflow not in (b"WRAP", b"SAT", b"FAIL"):
@@ -215,23 +268,25 @@ def _steps(space: Keyspace, argv: list[bytes], reads_only: bool) -> list[_Step]:
 
 def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     steps = _steps(space, argv, reads_only)
-    former = space.string(argv[1])
-    value = b"" if former is None else former[VALUE]
+    former = space.stored(argv[1])
+    value = before = string_of(former)
     # Like Redis, grow the string for all writes first, even for those that then fail on overflow.
-    size = max(
-        [(offset + width + 7) >> 3 for name, _, width, offset, _, _ in steps if name != b"GET"], default=0
-    )
+    size = 0
+    for name, _, width, offset, _, _ in steps:
+        if name != b"GET":
+            size = max(size, (offset + width + 7) >> 3)
     if size > space.limits.value_bytes:
         return _BAD_OFFSET
-    changed: bytearray | None = None
+    changes: list[tuple[int, bytes]] = []
+    if size > len(value):
+        value = edited(value, size, b"")
     replies: list[Reply] = []
     for name, signed, width, offset, operand, overflow in steps:
         end = offset + width
         first, behind = offset >> 3, (end + 7) >> 3
-        piece = value[first:behind] if changed is None else bytes(changed[first:behind])
-        piece = piece.ljust(behind - first, b"\0")
+        piece = part_of(value, first, behind).ljust(behind - first, b"\0")
         bits = _bits(piece, offset & 7, end - 8 * first)
-        space.meter.add(1)
+        space.meter.add(1 + len(value) // _STEP_BYTES)
         old = bits - (1 << width) if signed and bits >> width - 1 else bits
         if name == b"GET":
             replies.append(old)
@@ -244,19 +299,28 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
             replies.append(None)
             continue
         change = (new & ((1 << width) - 1)) - bits
-        if changed is None:
-            changed = bytearray(value.ljust(size, b"\0"))
-        whole = int.from_bytes(piece, "big") + (change << 8 * behind - end)
-        changed[first:behind] = whole.to_bytes(len(piece), "big")
+        if change:
+            whole = int.from_bytes(piece, "big") + (change << 8 * behind - end)
+            piece = whole.to_bytes(len(piece), "big")
+            value = edited(value, first, piece)
+            changes.append((first, piece))
         replies.append(old if name == b"SET" else new)
-    value = value.ljust(size, b"\0") if changed is None else bytes(changed)
-    if size and (former is None or value != former[VALUE]):
-        refusal = space.update(argv[1], value, former)
+    if len(value) > len(before) or _differs(space, value, before, changes):
+        refusal = space.edit(argv[1], value, former, changes)
         if refusal is not None:
             return refusal
     if size:
         space.notify(events.STRING, b"setbit", argv[1], former is None)
     return replies
+
+
+def _differs(space: Keyspace, value: String, before: String, changes: list[tuple[int, bytes]]) -> bool:
+    """Tell whether any of the changes remains, since a later step may have undone an earlier one."""
+    for first, piece in changes:
+        space.meter.add(1)
+        if part_of(value, first, first + len(piece)) != part_of(before, first, first + len(piece)):
+            return True
+    return False
 
 
 _FIELDS: Final = "GET encoding offset | [OVERFLOW WRAP | SAT | FAIL] SET | INCRBY encoding offset value ..."

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.notifications import update_string
+from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, VALUE_TOO_LONG
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.records import VALUE
+from balsadb.kv.store.edited_string import part_of
 
 _string = Family("string", level=PLAIN)
 
@@ -25,12 +25,12 @@ def getrange(space: Keyspace, argv: list[bytes]) -> Reply:
     start, end = integer(argv[2]), integer(argv[3])
     if start is None or end is None:
         return NOT_AN_INTEGER
-    value = space.value(argv[1]) or b""
+    value = string_of(space.stored(argv[1]))
     if start < 0 and end < 0 and start > end:
         return b""
     start = max(0, start + len(value) if start < 0 else start)
     end = max(0, end + len(value) if end < 0 else end)
-    return value[start : end + 1]
+    return part_of(value, start, end + 1)
 
 
 _string.command(
@@ -54,15 +54,14 @@ def setrange(space: Keyspace, argv: list[bytes]) -> Reply:
         return NOT_AN_INTEGER
     if offset < 0:
         return _OUT_OF_RANGE
-    former = space.string(argv[1])
-    value = b"" if former is None else former[VALUE]
+    former = space.stored(argv[1])
+    size = len(string_of(former))
     piece = argv[3]
     if not piece:
-        return len(value)
+        return size
     if offset + len(piece) > space.limits.value_bytes:  # checked before the padding is allocated
         return VALUE_TOO_LONG
-    value = value[:offset].ljust(offset, b"\0") + piece + value[offset + len(piece) :]
-    return update_string(space, argv[1], value, former, b"setrange") or len(value)
+    return overwrite(space, argv[1], former, offset, piece, b"setrange") or max(size, offset + len(piece))
 
 
 COMMANDS: Final = _string.commands

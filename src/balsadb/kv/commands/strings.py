@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.notifications import notify_expiry, update_string
+from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.prefetch import Headers, Need, Overwrite, Prefetch
 from balsadb.kv.commands.set_options import parse_options
+from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
 from balsadb.kv.protocol.features import PLAIN
@@ -107,13 +108,11 @@ def get(space: Keyspace, argv: list[bytes]) -> Reply:
 @_string.command("APPEND", 3, "2.0.0", "write denyoom fast", "1:RW insert", "key value")
 def append(space: Keyspace, argv: list[bytes]) -> Reply:
     """Append to a key's value, creating the key if needed, and return the new length."""
-    former = space.string(argv[1])
-    if former is not None and len(former[VALUE]) + len(argv[2]) > space.limits.value_bytes:
-        # Checked before concatenating, since a failed APPEND is not charged to the write budget for that
-        # work.
-        return VALUE_TOO_LONG
-    value = argv[2] if former is None else former[VALUE] + argv[2]
-    return update_string(space, argv[1], value, former, b"append") or len(value)
+    former = space.stored(argv[1])
+    size = len(string_of(former))
+    if former is not None and size + len(argv[2]) > space.limits.value_bytes:
+        return VALUE_TOO_LONG  # before copying, since a failed APPEND is not charged to the write budget
+    return overwrite(space, argv[1], former, size, argv[2], b"append") or size + len(argv[2])
 
 
 @_string.command("STRLEN", 2, "2.2.0", "readonly fast", "1:RO", "key", prefetch=Headers())

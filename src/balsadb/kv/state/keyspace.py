@@ -36,6 +36,7 @@ from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.state.user import AccountView, UsersView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
@@ -54,12 +55,16 @@ _REWRITTEN_SHARE: Final = 256
 """Rewriting a string within an entry is charged one byte for this many, which bounds the time for copying."""
 _COPIED_BYTES: Final = 4_096
 """Rewriting this many bytes of a string counts towards a script's limit like reading one item."""
+_EDITED_STRINGS: Final = 4
+"""An entry can edit this many strings of any length, so that a pipeline's first SETBIT doesn't end it."""
 
 
 def _noted(value: Value) -> object:
     """Return the form in which a value enters the running checksum (`kv.state.checksum`)."""
     if isinstance(value, bytes):
         return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
+    if isinstance(value, EditedString):
+        return value.size  # `Keyspace.edit` adds what has changed
     assert isinstance(value, Collection)
     return value.kind, value.count
 
@@ -233,7 +238,16 @@ class Keyspace(RecordSpace):
         if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
             cell = None
         self.observed.count(cell is not None)
-        return None if cell is None else header_of(cell.record())
+        return None if cell is None else header_of(cell.stored())
+
+    def stored(self, key: bytes) -> Record | None:
+        """Like `get`, but a long string may be an `EditedString`, which saves joining its pieces."""
+        self.meter.add(1)
+        cell = self.records.cell(self.name(key))
+        if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
+            cell = None
+        self.observed.count(cell is not None)
+        return None if cell is None else cell.stored()
 
     def string(self, key: bytes) -> StringRecord | None:
         """Return the record of a string, or None. Raises CommandFailed when the key holds something else."""
@@ -397,6 +411,38 @@ class Keyspace(RecordSpace):
         if refusal is not None:
             self.spent += reused
         return refusal
+
+    def edit(
+        self, key: bytes, value: String, former: Record | None, changes: list[tuple[int, bytes]]
+    ) -> ErrorReply | None:
+        """Like `update`, for a string that differs from `former` only by `changes`, as (offset, data).
+
+        The checksum covers only the changes, so that nothing reads the whole string.
+        """
+        if isinstance(value, bytes):
+            return self.update(key, value, former)
+        if self.level < ROBUST:
+            return self.update(key, value.joined(), former)
+        if len(key) > KEY_BYTES_MAX:
+            return KEY_TOO_LONG
+        if value.size > self.limits.value_bytes:
+            return VALUE_TOO_LONG
+        # The next command may have to join the pieces, and won't count that as its work.
+        if self.scripting:
+            self.look_in_tree(value.size // _COPIED_BYTES)
+        else:
+            self.meter.add(min(value.size // _COPIED_BYTES, self.meter.interval))
+        # The whole string stays in memory until a checkpoint, so an entry is charged for it once (rule S5).
+        held = value.size - (len(former[VALUE]) if former is not None and former[INDEX] == self.index else 0)
+        if not self.in_transaction:
+            held = min(held, self.limits.entry_bytes // _EDITED_STRINGS)
+        spent = self.spent + len(key) + max(held, sum([len(data) for _, data in changes]))
+        if spent > self.spent_max:
+            return OVER_BUDGET
+        self.spent = spent
+        self._set(self.name(key), value, 0 if former is None else deadline_of(former))
+        self.effects.append([(offset, _noted(data)) for offset, data in changes])
+        return None
 
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
         """Delete keys atomically, given their records or headers; return the error reply if that fails."""

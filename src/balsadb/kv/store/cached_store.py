@@ -20,6 +20,7 @@ import msgspec
 from balsadb.errors import InvariantError
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
+from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.expiry_index import ExpiryIndex
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, is_header
@@ -135,7 +136,10 @@ class CachedStore(Records):
         cell = table.shards[hashed >> SHARD_SHIFT & mask].get(key, _MISSING)
         if cell is _MISSING:
             cell = self._fetch(key)
-        return None if cell is None else cell.value
+        if cell is None:
+            return None
+        value = cell.value  # `Cell.joined`, inlined for GET
+        return cell.joined() if isinstance(value, EditedString) else value
 
     def peek(self, key: bytes) -> Cell | None:
         """Like `cell`, but if a long value is not in memory, cache and return the record without it."""
@@ -175,7 +179,7 @@ class CachedStore(Records):
         shard = table.shards[hashed >> SHARD_SHIFT & mask]
         former = shard.get(key, _MISSING)
         if former is not None and former.epoch == buffer.epoch:
-            # A transaction commits its copy of a page whose size is already in `changed_bytes`.
+            # A transaction's copy of a page, or an edited string, whose size is already in `changed_bytes`.
             if isinstance(value, Page):
                 buffer.changed_bytes -= min(value.size, len(former.value))
             former.value, former.index, former.position = value, index, position

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.pages import Value
 from balsadb.kv.store.records import Record
 from balsadb.util.compiled import mypyc_attr
@@ -26,6 +27,7 @@ class Cell:
 
     def __init__(self, value: Value, index: i64, position: i64, deadline_ms: i64, epoch: i64) -> None:
         self.value = value
+        """The value as stored. To read a string, use `joined` or `record`: it may be an `EditedString`."""
         self.index = index
         self.position = position
         self.deadline_ms = deadline_ms
@@ -38,8 +40,21 @@ class Cell:
         moves to a new cell, and this cell gets the page's encoded form (`Page.seal`).
         """
 
+    def joined(self) -> Value:
+        """Return the value; an `EditedString` is replaced by the equal `bytes` first."""
+        value = self.value
+        if isinstance(value, EditedString):
+            value = self.value = value.joined()
+        return value
+
     def record(self) -> Record:
-        """Return an immutable copy of the cell's fields."""
+        """Return an immutable copy of the cell's fields, in which a string is `bytes`."""
+        if isinstance(self.value, EditedString):
+            self.joined()
+        return self.stored()
+
+    def stored(self) -> Record:
+        """Like `record`, but a string may be an `EditedString`."""
         if self.deadline_ms:
             return self.value, self.index, self.position, self.deadline_ms
         return self.value, self.index, self.position

@@ -213,7 +213,7 @@ class Checkpoint:
 
 def _put(batch: Batch, name: bytes, cell: Cell) -> None:
     """Add a record to a write batch; for a page that can be patched, add only its patch."""
-    value = cell.value
+    value = cell.joined()
     if not isinstance(value, Page):
         batch.put(name, encode_record(cell.record()))
         return

@@ -67,7 +67,7 @@ class OverlayStore(Records):
     def value(self, key: bytes) -> Value | None:
         """Return the value of a key, or None."""
         cell = self.cell(key)
-        return None if cell is None else cell.value
+        return None if cell is None else cell.joined()
 
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
         """Set the record of a key."""
