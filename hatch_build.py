@@ -51,6 +51,7 @@ HOT = (
     "lua/runtime/host.py",
     "lua/runtime/loops.py",
     "lua/runtime/numbers.py",
+    "lua/runtime/patterns.py",
     "lua/runtime/replies.py",
     "lua/runtime/run.py",
     "lua/runtime/text_builder.py",
@@ -107,16 +108,15 @@ HOT = (
 """The modules that every command or log entry passes through, relative to src/balsadb."""
 COLD = {
     "kv/apply": "notifications",
-    "kv/commands": "acl bitmaps changes cluster config connection copy databases define describe dump "
-    "floats functions geo hyperloglog lcs memory raft sampling sentinel server sort "
+    "kv/commands": "acl changes cluster config connection copy databases define describe dump "
+    "functions lcs memory raft sampling sentinel server sort "
     "sorted_set_algebra stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes features hash_slots limits setting_types",
     "kv/state": "libraries",
     "kv/store": "memory_backend merge",
-    "kv/types": "geohash hyperloglog sphere",
     "raft": "handover invariants membership",
 }
-"""Modules in the HOT folders that don't show up in profiles and stay uncompiled. mypyc fails on `floats`."""
+"""Modules in the HOT folders that don't show up in profiles and stay uncompiled."""
 
 TRIAL = """
 import asyncio, hashlib, subprocess, sys
