@@ -29,7 +29,6 @@ from balsadb.errors import BalsaError
 from balsadb.version import is_compiled
 
 PR_SET_PDEATHSIG = 1
-CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 POLL_SECONDS = 0.02
 SYNC_PROBE_COUNT = 200
 SYNC_PROBE_BYTES = 4096
@@ -173,10 +172,11 @@ def run_output(command: list[str], seconds: float, **environment: str) -> str:
 
 def cpu_seconds(pid: int) -> float:
     """Return the CPU time that a process has used, over all its threads."""
-    # The process name, in parentheses, may contain spaces, so fields are counted from after it.
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    utime, stime = int(fields[11]), int(fields[12])
-    return (utime + stime) / CLOCK_TICKS
+    # The process's CPU clock counts nanoseconds, while /proc counts hundredths of a second.
+    clock = ctypes.c_int()
+    if number := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(number, os.strerror(number))
+    return time.clock_gettime(clock.value)
 
 
 # -- sockets ----------------------------------------------------------------------------------------------

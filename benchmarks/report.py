@@ -15,7 +15,7 @@ from rich.table import Table
 
 from loads import Result
 
-OURS, ETCD, REDIS = "BalsaDB", "etcd", "Redis"
+OURS, ETCD, REDIS, VALKEY = "BalsaDB", "etcd", "Redis", "Valkey"
 PLAIN = "plain BalsaDB"
 TABLE_WIDTH = 240
 """Wide enough for every column: output that goes to a file must not be folded to 80 columns."""
@@ -122,16 +122,18 @@ class Aim:
     p99_etcd: float | None = None
     """Maximum p99, as a fraction of etcd's."""
     times_redis: float | None = None
+    times_valkey: float | None = None
     rate: float | None = None
     """Minimum operations per second, regardless of the other systems."""
 
 
 AIMS = {
-    Cell("SET", 1): Aim(times_etcd=2),
-    Cell("SET", 64): Aim(times_etcd=4, p99_etcd=0.25),
+    Cell("SET", 1): Aim(times_etcd=2, times_valkey=1),
+    Cell("SET", 64): Aim(times_etcd=4, p99_etcd=0.25, times_valkey=2),
     Cell("SET", 256): Aim(times_etcd=3, p99_etcd=0.25),
     Cell("SET", 64, 16): Aim(times_redis=0.4),
-    Cell("GET", 64): Aim(times_etcd=6),
+    Cell("GET", 1): Aim(times_valkey=0.25),
+    Cell("GET", 64): Aim(times_etcd=6, times_valkey=0.8),
     Cell("GET", 64, 16): Aim(rate=200_000),
 }
 """The targets, keyed by the cell with clients at the leader. They also apply when clients are spread."""
@@ -152,6 +154,8 @@ def judge(findings: Findings, cells: Sequence[Cell]) -> Iterator[Verdict]:
             yield Verdict(cell.label, text, f"<= {aim.p99_etcd:g} x", share <= aim.p99_etcd)
         if aim.times_redis is not None and redis is not None:
             yield _at_least(cell.label, ours.result.rate / redis.result.rate, aim.times_redis, "x Redis")
+        if aim.times_valkey is not None and (valkey := findings.median(VALKEY, cell)) is not None:
+            yield _at_least(cell.label, ours.result.rate / valkey.result.rate, aim.times_valkey, "x Valkey")
         if aim.rate is not None:
             text = f"{ours.result.rate:,.0f}/s"
             yield Verdict(cell.label, text, f">= {aim.rate:,.0f}/s", ours.result.rate >= aim.rate)
@@ -191,6 +195,23 @@ def print_table(findings: Findings, cells: Sequence[Cell]) -> None:
         pairs = [(cell.label, findings.median(PLAIN, cell), findings.median(OURS, cell)) for cell in cells]
         rows = [[label, _rate(plain), _ratio(plain, ours), _latency(plain)] for label, plain, ours in pairs]
         print_rows("cell", [f"{PLAIN} op/s", f"x {OURS}", "p50/p99/p99.9 ms"], rows)
+    if VALKEY in findings.measured:
+        headings = [
+            f"{VALKEY} op/s",
+            f"{OURS} x {VALKEY}",
+            f"{PLAIN} x {VALKEY}",
+            "p50/p99/p99.9 ms",
+            "us/op",
+        ]
+        print_rows(
+            "cell", headings, [_valkey_row(findings, cell) for cell in cells if cell == cell.at_leader()]
+        )
+
+
+def _valkey_row(findings: Findings, cell: Cell) -> list[str]:
+    valkey = findings.median(VALKEY, cell)
+    ratios = [_ratio(findings.median(system, cell), valkey) for system in (OURS, PLAIN)]
+    return [cell.label, _rate(valkey), *ratios, _latency(valkey), _cpu(valkey)]
 
 
 def _row(findings: Findings, cell: Cell) -> list[str]:

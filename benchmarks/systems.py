@@ -1,4 +1,4 @@
-"""The systems that are compared: our cluster, an etcd cluster, and one Redis that syncs every write.
+"""The systems that are compared: our cluster, an etcd cluster, one Redis, and Valkey with replicas.
 
 Each can be paused (`sleep`) so that it uses no CPU while another is measured. `wake` resumes it and returns
 only when it serves again, because a cluster may first have to elect a leader.
@@ -18,7 +18,17 @@ from typing import Self
 
 import balsadb
 from balsadb.testing import LocalCluster
-from harness import Server, answers, cpu_seconds, free_ports, require_program, run_output, wait_for
+from harness import (
+    Server,
+    answers,
+    cpu_seconds,
+    free_ports,
+    pack_command,
+    require_program,
+    resp_calls,
+    run_output,
+    wait_for,
+)
 from lan import Lan, LanCluster
 
 START_SECONDS = 60.0
@@ -239,6 +249,24 @@ def _status(endpoint: str) -> dict[str, str] | None:
     return {"member_id": answer["header"]["member_id"], "leader": answer.get("leader", "0")}
 
 
+def _redis_version(program: str) -> str:
+    words = run_output([program, "--version"], 10.0).split()
+    return next((w.removeprefix("v=") for w in words if w.startswith("v=")), "unknown")
+
+
+def _redis_server(
+    program: str, directory: Path, lan: Lan | None, number: int, port: int
+) -> tuple[str, Server]:
+    """Return the address and the process, not yet started, of a Redis or Valkey that syncs every write."""
+    host, before = ("127.0.0.1", []) if lan is None else (lan.hosts[number - 1], lan.inside(number))
+    command = [*before, program, "--port", str(port), "--bind", host, "--protected-mode", "no"]
+    command += ["--dir", str(directory)]
+    command += ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
+    # An AOF rewrite during a measurement would be counted as the cost of the writes.
+    command += ["--auto-aof-rewrite-percentage", "0"]
+    return f"{host}:{port}", Server(Path(program).name, command, directory)
+
+
 class Redis(System):
     """A single Redis server with `appendfsync always`, and no replication."""
 
@@ -247,17 +275,8 @@ class Redis(System):
 
     def __init__(self, directory: Path, lan: Lan | None = None) -> None:
         program = require_program("redis-server", "redis-server")
-        words = run_output([program, "--version"], 10.0).split()
-        self.version = next((w.removeprefix("v=") for w in words if w.startswith("v=")), "unknown")
-        (port,) = free_ports(1)
-        host, before = ("127.0.0.1", []) if lan is None else (lan.hosts[0], lan.inside(1))
-        self.address = f"{host}:{port}"
-        command = [*before, program, "--port", str(port), "--bind", host, "--protected-mode", "no"]
-        command += ["--dir", str(directory)]
-        command += ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
-        # An AOF rewrite during a measurement would be counted as the cost of the writes.
-        command += ["--auto-aof-rewrite-percentage", "0"]
-        self.server = Server("redis-server", command, directory)
+        self.version = _redis_version(program)
+        self.address, self.server = _redis_server(program, directory, lan, 1, *free_ports(1))
 
     def start(self) -> None:
         self.server.start()
@@ -282,3 +301,60 @@ class Redis(System):
             return answers(self.address, "SET", "settled", "yes")
 
         wait_for(serving, START_SECONDS, "redis-server to serve")
+
+
+class Valkey(System):
+    """A Valkey primary with two replicas, all with `appendfsync always`.
+
+    Clients send `WAIT 1 0` behind each write. Reads at the primary are not linearizable: it asks no other
+    server whether it has been replaced, and it returns writes that no replica has yet.
+    """
+
+    name = "Valkey"
+    durability = "fsync has returned on the primary, and one of its 2 replicas has the write (WAIT 1 0)"
+
+    def __init__(self, program: str, directory: Path, lan: Lan | None = None) -> None:
+        program = str(Path(require_program(program, "valkey-server")).absolute())
+        self.version = _redis_version(program)
+        made = [
+            _redis_server(program, directory / f"server{number}", lan, number, port)
+            for number, port in enumerate(free_ports(3), 1)
+        ]
+        self.address = made[0][0]
+        self.servers = [server for _, server in made]
+        for server in self.servers:
+            # The servers are paused for minutes, which must not cause a full resynchronization.
+            server.command += ["--repl-timeout", "86400", "--repl-diskless-sync-delay", "0"]
+        for server in self.servers[1:]:
+            server.command += ["--replicaof", *self.address.split(":")]
+
+    def start(self) -> None:
+        for server in self.servers:
+            server.start()
+        self._serve()
+
+    def close(self) -> None:
+        for server in self.servers:
+            server.kill()
+
+    def sleep(self) -> None:
+        for server in self.servers:
+            server.signal(SIGSTOP)
+
+    def wake(self) -> None:
+        for server in self.servers:
+            server.signal(SIGCONT)
+        self._serve()
+
+    def pids(self) -> dict[str, list[int]]:
+        primary, *replicas = [server.pid for server in self.servers]
+        return {"leader": [primary], "follower": replicas}
+
+    def _serve(self) -> None:
+        def replicating() -> bool:
+            for server in self.servers:
+                server.check()
+            commands = [pack_command("SET", "settled", "yes"), pack_command("WAIT", "2", "500")]
+            return answers(self.address, "PING") and resp_calls(self.address, commands, START_SECONDS)[1] == 2
+
+        wait_for(replicating, START_SECONDS, "both replicas of Valkey to follow")

@@ -1,12 +1,12 @@
-"""Throughput and latency, compared in one run with etcd and with one Redis that syncs every write.
+"""Throughput and latency, compared in one run with etcd, one Redis, and Valkey with two replicas.
 
     python benchmarks/throughput.py --runs 3 --seconds 4 --json result.json
 
-Starts our cluster of three, an etcd cluster of three and one Redis on loopback, then loads one of them at a
-time while the others are stopped (SIGSTOP). Each load goes to all of them, one after the other, before the
-next load does, so that a machine that becomes slower or faster meanwhile does so for all. Numbers are
-medians over the runs, and are compared with the aims of report.py. See README.md beside this file for what
-is measured and what it does not say.
+Starts our cluster of three, an etcd cluster of three, one Redis and, with --valkey, a Valkey primary with two
+replicas on loopback. Then it loads one of them at a time while the others are stopped (SIGSTOP). Each load
+goes to all of them, one after the other, before the next load does, so that a machine that becomes slower or
+faster meanwhile does so for all. Numbers are medians over the runs, and are compared with the aims of
+report.py. See README.md beside this file for what is measured and what it does not say.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ import tempfile
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
 from balsadb.errors import BalsaError
 from harness import BenchError, Machine, cpu_seconds, run_main
 from lan import Lan
-from loads import KEYS, VALUE_BYTES, EtcdBench, Result, fill, load_resp
+from loads import COMMANDS, KEYS, VALUE_BYTES, EtcdBench, Result, fill, load_resp
 from report import PLAIN, Cell, Findings, Measurement, judge, print_table, print_verdicts
-from systems import Etcd, Ours, Redis, System
+from systems import Etcd, Ours, Redis, System, Valkey
 
 CLIENTS = (1, 64, 256)
 PIPELINED_CLIENTS, PIPELINE = 64, 16
@@ -109,6 +109,29 @@ class RedisBench(RespBench):
 
     def addresses(self, cell: Cell) -> list[str]:
         return [self.redis.address]
+
+
+class ValkeyBench(RespBench):
+    """Valkey's primary. A write and the WAIT behind it are sent together, and count as one operation."""
+
+    def __init__(self, system: Valkey, seconds: float) -> None:
+        super().__init__(system, seconds)
+        self.valkey = system
+
+    def prepare(self) -> None:
+        fill(self.valkey.address)
+
+    def addresses(self, cell: Cell) -> list[str]:
+        return [self.valkey.address]
+
+    def load(self, cell: Cell) -> Result:
+        if cell.operation != "SET":
+            return super().load(cell)
+        both = super().load(
+            replace(cell, operation=f"{COMMANDS['SET']} , WAIT 1 0", pipeline=2 * cell.pipeline)
+        )
+        steps = tuple((ms, count / 2) for ms, count in both.steps)
+        return replace(both, operations=both.operations // 2, rate=both.rate / 2, steps=steps)
 
 
 class EtcdClusterBench(Bench):
@@ -217,6 +240,9 @@ def start_all(stack: ExitStack, options: argparse.Namespace, directory: Path) ->
         benches.append(bench)
     if not options.skip_redis:
         benches.append(RedisBench(stack.enter_context(Redis(directory / "redis", lan)), options.seconds))
+    if options.valkey:
+        valkey = Valkey(options.valkey, directory / "valkey", lan)
+        benches.append(ValkeyBench(stack.enter_context(valkey), options.seconds))
     return benches
 
 
@@ -238,9 +264,12 @@ def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
         default=0,
         help="ms between machines, on a network made for it; needs root",
     )
-    parser.add_argument("--only", default="", help="only cells whose name holds this, such as 'SET 64'")
+    parser.add_argument(
+        "--only", nargs="+", default=[""], help="only cells whose name holds one of these, such as 'SET 64'"
+    )
     parser.add_argument("--no-spread", action="store_true", help="clients at our leader only")
     parser.add_argument("--plain", metavar="PYTHON", help="also the plain package of this Python")
+    parser.add_argument("--valkey", metavar="PROGRAM", help="also this valkey-server, with two replicas")
     for name in ("ours", "etcd", "redis"):
         parser.add_argument(f"--skip-{name}", action="store_true", help=f"leave {name} out")
     parser.add_argument(
@@ -257,7 +286,8 @@ def main() -> int:
     """Run the benchmark; the exit status is 1 when a cell failed or leadership moved."""
     options = parse_options()
     placements = ("leader",) if options.no_spread else ("leader", "spread")
-    cells = [cell for cell in plan(options.clients, placements, options.rates) if options.only in cell.label]
+    cells = plan(options.clients, placements, options.rates)
+    cells = [cell for cell in cells if any(part in cell.label for part in options.only)]
     with ExitStack() as stack:
         directory = Path(
             stack.enter_context(tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory))
@@ -277,7 +307,7 @@ def main() -> int:
     print(
         f"values of {VALUE_BYTES} bytes, {KEYS:,} keys, medians of {options.runs} runs of "
         f"{options.seconds:g} s, each after {options.rest:g} s of rest; reads of BalsaDB and etcd are "
-        "linearizable; 'x 16': 16 commands in flight a client"
+        "linearizable, those of Valkey are not; 'x 16': 16 commands in flight a client"
     )
     print_table(findings, shown)
     print_verdicts(list(judge(findings, shown)))

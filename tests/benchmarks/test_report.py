@@ -1,7 +1,7 @@
 """Aims, and who has met them."""
 
 from loads import Result
-from report import ETCD, OURS, REDIS, Cell, Findings, Measurement, judge
+from report import ETCD, OURS, REDIS, VALKEY, Cell, Findings, Measurement, judge
 
 
 def findings_of(*measured):
@@ -49,3 +49,11 @@ def test_a_rate_is_an_aim_by_itself():
     assert verdicts_of(findings_of((OURS, cell, 199_999.0, 1.0)), cell) == [
         ("GET 64 x 16 leader", ">= 200,000/s", False)
     ]
+
+
+def test_valkey_is_compared_only_with_clients_at_the_leader():
+    leader, spread = Cell("SET", 64), Cell("SET", 64, placement="spread")
+    findings = findings_of(
+        (OURS, leader, 199.0, 1.0), (OURS, spread, 199.0, 1.0), (VALKEY, leader, 100.0, 1.0)
+    )
+    assert verdicts_of(findings, leader, spread) == [("SET 64 leader", ">= 2 x", False)]
