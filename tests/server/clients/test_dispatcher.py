@@ -474,3 +474,11 @@ def test_a_client_that_wants_no_replies_hears_that_it_has_subscribed(dispatcher)
     assert [reply for _, reply in dispatch(dispatcher, "PING").literals] == []
     confirmation = b"*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"
     assert [reply for _, reply in dispatch(dispatcher, "SUBSCRIBE c").literals] == [confirmation]
+
+
+def test_stream_reads_stand_alone_only_with_block(dispatcher):
+    read = "XREADGROUP GROUP g c {} STREAMS x >"
+    group = dispatch(dispatcher, read.format(""), "XREAD STREAMS x 0", read.format("block 5"))
+    assert (group.taken, group.waits) == (2, False)
+    group = dispatch(dispatcher, read.format("block 5"), "GET k")
+    assert (group.taken, group.waits) == (1, True)

@@ -75,6 +75,11 @@ def _unchanged(reply: Reply) -> Reply:
     return reply
 
 
+def _may_block(command: Command, argv: list[bytes]) -> bool:
+    """Tell whether a blocking command may wait. XREAD and XREADGROUP without BLOCK can be pipelined."""
+    return command.group != b"stream" or any(word(argument) == b"BLOCK" for argument in argv)
+
+
 class Dispatcher:
     """Splits the commands of one connection into groups."""
 
@@ -134,7 +139,9 @@ class Dispatcher:
                 transactions.take(group, command, argv)
             elif command is _ONCE and (refusal := _refuse_once(argv)) is not None:
                 transactions.refuse(group, refusal, argv)
-            elif command.waits or (command is _ONCE and inner_name(argv) in _BLOCKING):
+            elif (command.waits and _may_block(command, argv)) or (
+                command is _ONCE and inner_name(argv) in _BLOCKING
+            ):
                 self._wait(group, command, argv)
             elif command.subcommands and self._needs_node(command, argv):
                 self._local(group, command, argv)
