@@ -105,6 +105,7 @@ def test_a_long_string_is_escaped_in_pieces():
         b"return ('x'):rep(2 ^ 28 + 1)",
         b"return table.concat({s, s, s, s, s}, ('x'):rep(2 ^ 26))",
         b"local t = {} for i = 1, 300 do t[i] = s end return cmsgpack.pack(t)",
+        b"return ('x'):rep(257):gsub('x', s)",
     ],
 )
 def test_a_string_has_a_limit(source):

@@ -378,7 +378,7 @@ class _Greedy(_Item):
                 return end
             reach -= 1
             if reach > at and (reach - at) % _SCAN_BYTES_MAX == 0:
-                match.run.host.worked(_SCAN_BYTES_MAX)  # backtracking was charged in advance, but takes time
+                match.run.pause()  # backtracking was charged in advance, but takes time
         return _FAILED
 
     def starters(self) -> tuple[bytes, int]:

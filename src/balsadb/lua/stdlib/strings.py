@@ -164,7 +164,7 @@ def gsub(
     bound = pattern.startswith(b"^")
     match = Match(run, text, compiled(run, pattern[bound:]))
     parts: list[bytes] = []
-    place = copied = count = 0
+    place = copied = count = grown = 0
     try:
         while count < most and match.search(place, bound):
             count += 1
@@ -172,6 +172,7 @@ def gsub(
             new = replace(match)
             parts += (text[copied:start], new)
             run.spend_bytes(start - copied + len(new) + 64)
+            grown += len(new) - (end - start)
             copied, place = end, end + (start == end)
             if bound:
                 break
@@ -179,6 +180,7 @@ def gsub(
         raise error(failed.text) from None
     parts.append(text[copied:])
     run.spend_bytes(len(parts[-1]))
+    run.check_string(len(text) + grown)
     return b"".join(parts), float(count)
 
 
