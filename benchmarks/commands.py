@@ -35,7 +35,7 @@ from harness import (
 )
 from report import Verdict, print_rows, print_verdicts
 from systems import Ours, Redis
-from workloads import EXPIRY, WORKLOADS, Workload
+from workloads import EXPIRY, TTL_SECONDS, WORKLOADS, Workload
 
 PIPELINE = 500
 FACTORS = (1, 10)
@@ -44,7 +44,7 @@ PATIENCE_SECONDS = 120.0
 QUIET_SECONDS = 0.03
 QUIET_SHARE = 0.2
 """A server has finished its background work when it takes less than this share of a core."""
-EXPIRY_POLL_SECONDS = 0.1
+EXPIRY_POLL_SECONDS = 0.2
 
 
 class Target:
@@ -87,23 +87,28 @@ class Target:
 
         wait_for(quiet, PATIENCE_SECONDS, "a server to become idle")
 
-    def cost(self, commands: list[bytes]) -> float:
-        """Return the CPU seconds that the server takes for the commands."""
+    def cost(self, commands: list[bytes], operations: int) -> float:
+        """Return the CPU seconds that the server takes for each operation of the commands."""
         before = cpu_seconds(self._pid)
         self.send(commands)
-        return cpu_seconds(self._pid) - before
+        return (cpu_seconds(self._pid) - before) / operations
 
     def expiry_cost(self, commands: list[bytes]) -> float:
-        """Return the CPU seconds that the server takes to write keys and to remove them when they expire."""
-        before = cpu_seconds(self._pid)
+        """Write keys with a TTL, and return the CPU seconds that the server takes to remove each."""
+        first_due = time.monotonic() + TTL_SECONDS
         self.send(commands)
+        time.sleep(max(0.0, first_due - EXPIRY_POLL_SECONDS - time.monotonic()))
+        left = self.send([pack_command("DBSIZE")])
+        if not isinstance(left, int) or not left:
+            raise BenchError("the keys expired before they could be counted")
+        before = cpu_seconds(self._pid)
 
         def removed() -> bool:
             time.sleep(EXPIRY_POLL_SECONDS)
             return self.send([pack_command("DBSIZE")]) == 0
 
         wait_for(removed, PATIENCE_SECONDS, "keys to expire")
-        return cpu_seconds(self._pid) - before
+        return (cpu_seconds(self._pid) - before) / left
 
 
 @dataclass(frozen=True)
@@ -135,8 +140,8 @@ def measure(targets: list[Target], workload: Workload, size: int, runs: int, sha
     for _ in range(runs):
         for target, found in zip(targets, seconds, strict=True):
             target.load(setup)
-            found.append(target.expiry_cost(work) if expires else target.cost(work))
-    ours, redis = [statistics.median(found) * 1e6 / count for found in seconds]
+            found.append(target.expiry_cost(work) if expires else target.cost(work, count))
+    ours, redis = [statistics.median(found) * 1e6 for found in seconds]
     say(f"{workload.name}, {size:,} {workload.unit}: {ours:.1f} us, Redis {redis:.1f} us")
     return Cost(workload.name, size, ours, redis)
 

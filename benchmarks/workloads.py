@@ -6,6 +6,7 @@ Commands are templates, whose words are separated by spaces:
     {i}         the number of the repetition
     {r}         a random number below the size
     {k}         a random number below KEYS
+    {s}         a random number below SKETCHES
     {bit}       a random bit offset in a string of that many bytes
     {value}     a string of that many bytes
     {line}      a string of 50 bytes
@@ -26,8 +27,10 @@ from typing import Final
 from harness import pack_command
 
 KEYS: Final = 1_000
+SKETCHES: Final = 10
 EXPIRY: Final = "expiry"
 """The name of the row that measures no command, but the removal of expired keys."""
+TTL_SECONDS: Final = 3
 
 
 @dataclass(frozen=True)
@@ -78,7 +81,7 @@ class _Fields(dict[str, object]):
     def __missing__(self, name: str) -> object:
         if name == "place":
             return f"{13 + 1.5 * self._random():.6f} {52 + 0.9 * self._random():.6f}"
-        return int(self._random() * {"r": self._size, "k": KEYS, "bit": 8 * self._size}[name])
+        return int(self._random() * {"r": self._size, "k": KEYS, "s": SKETCHES, "bit": 8 * self._size}[name])
 
 
 def _document(size: int) -> str:
@@ -88,7 +91,7 @@ def _document(size: int) -> str:
 _VALUES: Final = ((KEYS, "SET key:{i} {value}"),)
 _KEYS: Final = ((0, "SET key:{i} 10"),)
 _STRING: Final = ((1, "SET s {value}; SET t {value}"),)
-_SKETCHES: Final = ((20, "PFADD p{i} [{i}:{j}]"),)
+_SKETCHES: Final = ((SKETCHES, "PFADD p{i} [{i}:{j}]"),)
 _HASH: Final = ((1, "HSET h [field:{j} {j}]"),)
 _LIST: Final = ((1, "RPUSH l [{r}]"),)
 _SETS: Final = ((1, "SADD s [member:{j}]; SADD t [member:{r}]"),)
@@ -120,8 +123,9 @@ WORKLOADS: Final = (
     Workload("BITFIELD", 100_000, "bytes", 3_000, "BITFIELD s INCRBY u8 #{r} 1", _STRING),
     Workload("BITCOUNT", 100_000, "bytes", 300, "BITCOUNT s", _STRING, linear=True),
     Workload("BITOP", 100_000, "bytes", 200, "BITOP AND u s t", _STRING, linear=True),
-    Workload("PFADD", 1_000, "elements", 1_000, "PFADD p1 new:{r}:{i}", _SKETCHES),
+    Workload("PFADD", 1_000, "elements", 2_000, "PFADD p{s} new:{r}:{i}", _SKETCHES),
     Workload("PFCOUNT", 1_000, "elements", 2_000, "PFCOUNT p1", _SKETCHES),
+    Workload("PFADD, PFCOUNT", 1_000, "elements", 300, "PFADD p1 new:{r}:{i}; PFCOUNT p1", _SKETCHES),
     Workload("PFCOUNT of 7 keys", 1_000, "elements", 100, "PFCOUNT p1 p2 p3 p4 p5 p6 p7", _SKETCHES),
     Workload("HSET", 1_000, "fields", 10_000, "HSET h field:{r} {line}", _HASH),
     Workload("HGET", 1_000, "fields", 20_000, "HGET h field:{r}", _HASH),
@@ -156,12 +160,12 @@ WORKLOADS: Final = (
         linear=True,
     ),
     Workload("EXPIRE", 1_000, "keys", 10_000, "EXPIRE key:{r} 1{k}00", _KEYS),
-    Workload(EXPIRY, 10_000, "keys", 1, "SET key:{i} {line} PX 1500"),
+    Workload(EXPIRY, 20_000, "keys", 1, f"SET key:{{i}} {{line}} EX {TTL_SECONDS}"),
     Workload("KEYS", 1_000, "keys", 100, "KEYS key:*7", _KEYS, linear=True),
     Workload("DUMP", 100, "fields", 500, "DUMP h", _HASH, linear=True),
     Workload("MULTI", 1_000, "keys", 3_000, "MULTI; INCR key:{r}; SET key:{r} 1; EXEC", _KEYS),
     Workload("PUBLISH", 100, "bytes", 10_000, "PUBLISH channel {value}"),
-    Workload("EVAL", 1, "keys", 5_000, "EVAL {script} {n} [key:{k}] token", _VALUES, True, _RELEASE),
+    Workload("EVAL", 1, "keys", 1_000, "EVAL {script} {n} [key:{k}] token", _VALUES, True, _RELEASE),
     Workload("Lua loop", 1_000, "rounds", 500, "EVAL {script} 0 {n}", (), True, _LOOP),
     Workload("string.gmatch", 100, "words", 500, "EVAL {script} 1 text", _TEXT, True, _GMATCH),
     Workload("string.gsub", 100, "words", 200, "EVAL {script} 1 text", _TEXT, True, _GSUB),
