@@ -17,6 +17,7 @@ ENDLESS = {
     "while": b"while true do end",
     "for": b"for i = 1, 1e18 do end",
     "repeat": b"repeat until false",
+    "branch": b"local t while true do if not t or t[1] then t = {1, 2, 3, 4, 5, 6, 7, 8, 9} end end",
     "caught": b"while true do pcall(function () while true do end end) end",
     "doubling": b"local s = 'x' while true do s = s .. s end",
     "repetition": b"return string.rep('x', 2 ^ 28)",

@@ -45,6 +45,8 @@ class Library:
         `host` may suspend both. Raises LuaSyntaxError with the text of the error reply.
         """
         host = host or Host()
+        self.is_legacy = host.is_legacy()
+        """Whether the library was compiled for a legacy host. It must run only with hosts of that kind."""
         name, text = split_library(source)
         try:
             self._chunk = Chunk(text, b"@user_function", FUNCTION, host, LOADING)

@@ -24,9 +24,12 @@ class Script(Program):
         """Compile the script; `host` may suspend that. Raises LuaSyntaxError with the error reply's text."""
         super().__init__()
         self.sha = sha1(source, usedforsecurity=False).hexdigest().encode()
+        host = host or Host()
+        self.is_legacy = host.is_legacy()
+        """Whether the script was compiled for a legacy host. It must run only with hosts of that kind."""
         self.flags, text = _flags(source)
         try:
-            self._chunk = Chunk(text, b"@user_script", SCRIPT, host or Host())
+            self._chunk = Chunk(text, b"@user_script", SCRIPT, host)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling script (new function): " + error.text) from None
         items = self._chunk.items

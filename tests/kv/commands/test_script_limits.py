@@ -56,3 +56,16 @@ def test_a_script_that_was_compiled_at_level_4_is_too_long_when_the_log_is_repla
     fed.machine.restore(MemoryBackend(), metadata)
     fed.sequence = sequence
     assert "chunk has more than 131072 bytes" in fed.do(script)
+
+
+def test_a_long_branch_costs_nothing_unless_it_is_taken_from_level_4_on(fed):
+    body = (
+        b"if #redis.call('ECHO', '') > 0 then return {1, 2, 3, 4, 5, 6, 7, 8, 9} end return os.clock() * 5e6"
+    )
+    library = b"#!lua name=a\nredis.register_function('f', function () %b end)" % body
+    fed.do("RAFT.LEVEL 3")
+    sha, _ = fed.batch([b"SCRIPT", b"LOAD", body], [b"FUNCTION", b"LOAD", library])
+    calls = [b"EVALSHA", sha, b"0"], [b"EVAL", body, b"0"], "FCALL f 0"
+    before = fed.batch(*calls)
+    after = fed.batch("RAFT.LEVEL 4", *calls)[1:]
+    assert min(old - new for old, new in zip(before, after, strict=True)) > 100

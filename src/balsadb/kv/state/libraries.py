@@ -58,7 +58,7 @@ class Libraries:
         if kept is None:
             return None
         library = self._read.get(kept.source)
-        if library is None:
+        if library is None or library.is_legacy != host.is_legacy():
             library = self._read[kept.source] = Library(kept.source, host, kept)
         return _function_of(library, function)
 

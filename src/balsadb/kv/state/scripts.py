@@ -76,9 +76,11 @@ class Scripts:
     def read(self, source: bytes, host: Host) -> Script:
         """Return the compiled script for a source. Raises LuaSyntaxError."""
         script = self._read.get(source)
-        if script is None:
+        if script is None or script.is_legacy != host.is_legacy():
             sha = sha1(source, usedforsecurity=False).hexdigest().encode()
-            script = self._compiled.get(sha) or Script(source, host)
+            script = self._compiled.get(sha)
+            if script is None or script.is_legacy != host.is_legacy():
+                script = Script(source, host)
             self._read_size += len(source)
             if len(self._read) >= SCRIPTS_MAX or self._read_size > CURRENT.scripts_bytes:
                 self._read, self._read_size = {}, len(source)
@@ -91,7 +93,7 @@ class Scripts:
             # Checked first, since a dry run may have left an uncached script in `_compiled` (`for_trial`).
             return None
         script = self._compiled.get(sha)
-        if script is None:
+        if script is None or script.is_legacy != host.is_legacy():
             script = self._compiled[sha] = Script(self._sources[sha][0], host)
         return script
 
@@ -133,8 +135,6 @@ class Scripts:
     def load(self, plain: tuple[tuple[bytes, bool], ...]) -> None:
         """Replace all scripts with stored ones."""
         self.clear()
-        # The stored state may be at a lower feature level, at which a script that was compiled is too long.
-        self._read, self._read_size = {}, 0
         for source, loaded in plain:
             self._sources[sha1(source, usedforsecurity=False).hexdigest().encode()] = source, loaded
             self._size += len(source)

@@ -45,7 +45,10 @@ from balsadb.lua.runtime.values import FrozenTable, Value, get
 CALL_STEPS: Final = 4
 NEW_STEPS: Final = 12
 """Steps charged for creating a table or a closure."""
-_CONCATENATION_STEPS: Final = 20
+_CONCATENATION_STEPS: Final = 4
+_OPERAND_STEPS: Final = 2
+"""A concatenation costs `_CONCATENATION_STEPS`, plus this many for each `..`."""
+_LEGACY_CONCATENATION_STEPS: Final = 20
 _HEIGHT_MAX: Final = 12
 """Maximum nesting depth of one generated Python expression. Deeper ones are split with temporaries."""
 _ITEMS_AT_ONCE: Final = 50
@@ -267,7 +270,10 @@ class ExpressionWriter:
         while isinstance(rest, Binary) and rest.operator == b"..":
             nodes.append(rest.left)
             rest = rest.right
-        self.steps += _CONCATENATION_STEPS
+        if self.module.is_legacy:
+            self.steps += _LEGACY_CONCATENATION_STEPS
+        else:
+            self.steps += _CONCATENATION_STEPS + _OPERAND_STEPS * len(nodes)
         parts = [self.aligned(node, part) for part in self.values([*nodes, rest])]
         whole, name = Concatenation(node.line, *parts), self.module.temporary()
         self.line = node.line

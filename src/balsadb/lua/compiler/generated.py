@@ -43,7 +43,8 @@ class Module:
         self, known: Globals, are_fixed: bool, items: frozenset[bytes], pacer: Pacer, is_legacy: bool
     ) -> None:
         self.pacer = pacer
-        self._is_legacy = is_legacy
+        self.is_legacy = is_legacy
+        """Whether the limits and step counts are those below feature level 4."""
         self.known = known
         self.items = items
         """The names, out of KEYS and ARGV, that the script reads only with constant indexes. These are passed
@@ -65,15 +66,13 @@ class Module:
         if len(self.lines) - self._starts[-1] >= _PART_LINES:
             self._starts.append(len(self.lines))
         self.lines += lines
-        most = LEGACY_LINES_MAX if self._is_legacy else LINES_MAX
+        most = LEGACY_LINES_MAX if self.is_legacy else LINES_MAX
         if len(self.lines) > most:
             raise LuaSyntaxError(b"%d: chunk %b" % (lines[0][2].line, self.too_long(most)))
 
     def too_long(self, most: int) -> bytes:
         """Return the end of the error message for more than `most` lines."""
-        return b"is too long" + (
-            b"" if self._is_legacy else b" (more than %d lines of generated code)" % most
-        )
+        return b"is too long" + (b"" if self.is_legacy else b" (more than %d lines of generated code)" % most)
 
     def parts(self) -> Iterator[str]:
         """Yield the Python source in parts of whole functions, which can be compiled one at a time.

@@ -47,6 +47,8 @@ from balsadb.lua.runtime.operations import ELEMENT_STEPS
 
 _CASES_MAX: Final = 20
 """Maximum number of `elseif` branches that are nested in the generated code. Longer chains are split."""
+_BRANCH_STEPS_MAX: Final = 8
+"""A branch up to this cost is charged whether or not it is taken, which saves a statement at run time."""
 
 
 def write_module(module: Module, main: Function, outermost: Globals, name: bytes) -> None:
@@ -129,12 +131,17 @@ class FunctionWriter(ExpressionWriter):
             self.statement(statement)
 
     def inner(self, body: Sequence[Statement]) -> None:
-        """Emit an indented block, or `pass` if it is empty."""
+        """Emit a branch of an `if`, or `pass` if it is empty. A long one charges its own steps."""
         self.depth += 1
-        before = len(self.lines)
+        before, steps = len(self.lines), self.steps
         self.statements(body)
         if len(self.lines) == before:
             self.put("pass")
+        if self.steps - steps > _BRANCH_STEPS_MAX and not self.module.is_legacy:
+            self.lines.insert(
+                before, (self.depth, f"run.steps -= {self.steps - steps}", self.lines[before][2])
+            )
+            self.steps = steps
         self.depth -= 1
 
     def statement(self, node: Statement) -> None:
@@ -264,7 +271,7 @@ class FunctionWriter(ExpressionWriter):
         return name
 
     def cases(self, cases: Sequence[tuple[Node, list[Statement]]], otherwise: list[Statement]) -> None:
-        """Emit `if ... elseif ... else ...`, which is charged the steps of its most expensive branch."""
+        """Emit `if ... elseif ... else ...`, which is charged the most that `inner` adds for a branch."""
         depth, more, longest = self.depth, "", 0
         if len(cases) > _CASES_MAX:
             more = self.module.temporary()

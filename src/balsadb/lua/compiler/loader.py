@@ -38,7 +38,7 @@ class Chunk:
     ) -> None:
         """Compile `source`. Raises LuaSyntaxError.
 
-        `host` may suspend the compilation, and tells which limits apply.
+        `host` may suspend the compilation, and tells which limits and step counts apply.
         `outermost` has the globals of the top level, if they differ from those inside functions. `is_loaded`
         marks a chunk from `load` or `loadstring`.
         """
