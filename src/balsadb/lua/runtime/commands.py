@@ -21,7 +21,7 @@ from balsadb.lua.runtime.values import FALSE, Value
 _FALSE: Final = FALSE  # a local alias saves a lookup per use, even under mypyc
 _CALL_STEPS: Final = 4
 """The base cost of a command, in steps."""
-_CALL_ITEMS: Final = 2
+_CALL_ITEMS: Final = 10
 """A command also counts as reading this many elements, since it takes time but no memory in Lua."""
 _LEGACY_CALL_STEPS: Final = 40
 

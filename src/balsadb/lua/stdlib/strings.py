@@ -18,6 +18,8 @@ from balsadb.lua.stdlib.formats import format_
 
 _SPECIAL: Final = b"^$*+?.([%-"
 """A pattern without any of these characters is a literal string."""
+_SLICE_STEPS: Final = 4
+"""Steps charged for the positions of `string.byte` and `string.sub`."""
 
 
 def _place(position: int, length: int) -> int:
@@ -33,6 +35,7 @@ def byte(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value = A
     if len(found) >= 8_000 - 3:
         raise error(b"stack overflow (string slice too long)")
     run.spend(len(found))
+    run.surcharge(_SLICE_STEPS)
     return tuple(map(float, found))
 
 
@@ -85,6 +88,7 @@ def sub(run: Run, value: Value = ABSENT, first: Value = ABSENT, last: Value = AB
     end = length if last is ABSENT or last is None else _place(arguments.long(3, last), length)
     found = text[max(start, 1) - 1 : end]
     run.spend_bytes(len(found))
+    run.surcharge(_SLICE_STEPS)
     return found
 
 
