@@ -3,6 +3,9 @@
 An entry's *effects* are a list (`RecordSpace.effects`) with one item for each change to a key or to a
 collection's element. Pages are not included, so the layout of a B+-tree does not matter. The encoding of the
 effects is fixed by feature level 4: a node that records them differently counts as diverged.
+
+A long list is *folded* while the entry runs: its items are replaced by their checksum. That happens at a
+fixed length, and after each large element.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ _EXTEND: Final = google_crc32c.extend
 
 
 def _outline(value: object) -> object:
-    """Return what the checksum covers of a modified stream: its metadata at the end of the entry."""
+    """Return what the checksum covers of a modified stream: its metadata when the effects are encoded."""
     assert isinstance(value, Collection)
     return outline(value)
 
@@ -34,3 +37,13 @@ def extend(checksum: int, effects: list[object]) -> int:
     """
     extended: int = _EXTEND(checksum, _ENCODE(effects))
     return extended
+
+
+def fold(effects: list[object]) -> list[object]:
+    """Return a short list that stands for the effects so far."""
+    folded: list[object] = [extend(0, effects)]
+    for effect in reversed(effects):
+        if isinstance(effect, tuple) and isinstance(effect[-1], Collection):
+            folded.append(effect)  # the running command may still change this stream's metadata
+            break
+    return folded

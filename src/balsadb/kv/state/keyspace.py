@@ -24,6 +24,7 @@ from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSP
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
+from balsadb.kv.state import checksum
 from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.digests import Digests
@@ -35,7 +36,7 @@ from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.state.user import AccountView, UsersView
 from balsadb.kv.store.cell import Cell
-from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
 from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
@@ -190,6 +191,8 @@ class Keyspace(RecordSpace):
         assert isinstance(inner.records, OverlayStore)
         inner.records.merge(self.meter)
         self.effects += inner.effects
+        if len(self.effects) >= EFFECTS_MAX:
+            self.fold_effects()
         self.databases.take(inner.databases)
         self.observed.take(inner.observed)
         self.libraries = inner.libraries
@@ -203,6 +206,10 @@ class Keyspace(RecordSpace):
         inner.records.discard()
         inner.observed.discard()
         inner.effects.clear()
+
+    def fold_effects(self) -> None:
+        """Replace the items of `effects` by their checksum."""
+        self.effects[:] = checksum.fold(self.effects) if self.level >= ROBUST else []
 
     def recover(self) -> None:
         """Reset the per-command state after a command has raised an exception."""
@@ -334,6 +341,8 @@ class Keyspace(RecordSpace):
         self.observed.note(name, self.position)
         self.records.write(name, value, self.index, self.position, deadline_ms)
         self.effects.append((self.database, self.key(name), _noted(value), deadline_ms))
+        if len(self.effects) >= EFFECTS_MAX:
+            self.fold_effects()
 
     def _release(self, value: Value, successor: Value | None = None) -> None:
         """Delete the pages of a removed collection, in constant time.
@@ -469,6 +478,8 @@ class Keyspace(RecordSpace):
         self.meter.add(1)
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
+        if len(self.effects) >= EFFECTS_MAX:
+            self.fold_effects()
         self.observed.note(name, self.position)
         value = record[VALUE]
         if isinstance(value, Collection):
@@ -556,6 +567,8 @@ class Keyspace(RecordSpace):
 
     def _note_owned(self, key: bytes, collection: Collection) -> None:
         """Add a collection's key to the entry's checksum input, ahead of the changes to its items."""
+        if len(self.effects) >= EFFECTS_MAX:
+            self.fold_effects()  # before appending, since a new stream has no metadata to encode yet
         self.effects.append(
             (self.database, key, collection if collection.kind == STREAM else collection.kind)
         )

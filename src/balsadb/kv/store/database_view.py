@@ -5,7 +5,7 @@ This is all that a collection's B+-trees need. Commands use the subclass in `kv.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.errors import CommandFailed, reply_too_long, too_many_items
@@ -21,6 +21,9 @@ from balsadb.kv.store.work_meter import WorkMeter
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
+
+EFFECTS_MAX: Final = 1_024
+"""`RecordSpace.effects` is folded when it has this many items. Part of the checksum's format."""
 
 
 class RecordSpace:
@@ -105,6 +108,10 @@ class RecordSpace:
         """Raise CommandFailed if a reply of `size` bytes is too long."""
         if size > self.limits.reply_bytes:
             raise CommandFailed(reply_too_long(self.limits.reply_bytes))
+
+    def fold_effects(self) -> None:
+        """Shrink `effects` to bound its memory. All replicas must call this at the same points."""
+        self.effects.clear()
 
     def look(self, items: int) -> None:
         """Count items that a command reads, as work and towards a script's limit."""

@@ -340,7 +340,8 @@ class Collection(Page):
         """Number of pages, not counting the roots."""
         self.item_bytes = UNKNOWN
         """Total size of the items in all trees, for MEMORY USAGE. `UNKNOWN` if the collection has no pages,
-        or has had pages since before feature level `features.ROBUST`."""
+        has had pages since before feature level `features.ROBUST`, or has dropped pages without reading
+        them."""
         self.extra = _NOTHING
         """Type-specific metadata. Only streams have any."""
         self.size = size
