@@ -109,8 +109,7 @@ HOT = (
 COLD = {
     "kv/apply": "notifications",
     "kv/commands": "acl changes cluster config connection copy databases define describe dump "
-    "functions lcs memory raft sampling sentinel server sort "
-    "sorted_set_algebra stream_info subcommands transactions value_copies wait",
+    "functions lcs memory raft sentinel server stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes features hash_slots limits setting_types",
     "kv/state": "libraries",
     "kv/store": "memory_backend merge",

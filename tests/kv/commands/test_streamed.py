@@ -115,4 +115,4 @@ def test_a_long_read_is_aborted_before_it_reads_a_range_or_meets_a_limit(filled,
 def test_an_item_is_half_a_unit_of_work(filled, command):
     meter = WorkMeter(None, 0)
     read(filled, command, meter=meter)
-    assert 0.4 * SIZE < meter.units < 0.6 * SIZE
+    assert 0.4 * SIZE < meter.units < 0.65 * SIZE

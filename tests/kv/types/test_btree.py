@@ -5,9 +5,11 @@ import random
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store.pages import HASH, LIST, Branch, Collection, Leaf
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.store.pages import HASH, ITEM_BYTES, LIST, UNKNOWN, Branch, Collection, Leaf, make_branch
 from balsadb.kv.store.records import decode_record, encode_record
 from balsadb.kv.types.btree import ABSENT, BRANCH_ITEMS, LEAF_ITEMS, Tree
+from balsadb.kv.types.sizes import size_of
 
 KEY = b"key"
 
@@ -151,3 +153,68 @@ def test_record_of_a_collection_comes_back():
         assert encode_record(again) == encode_record(record)
         assert len(again[0]) == len(record[0]), f"{name!r} is measured otherwise when it is read"
         assert isinstance(again[0], Collection | Leaf | Branch)
+
+
+def small_pages(monkeypatch):
+    monkeypatch.setattr("balsadb.kv.types.btree.LEAF_ITEMS", 4)
+    monkeypatch.setattr("balsadb.kv.types.btree.BRANCH_ITEMS", 4)
+
+
+@pytest.mark.parametrize("kind", [HASH, LIST])
+def test_extending_gives_the_pages_steps_and_effects_of_single_inserts(kind):
+    rng = random.Random(1)
+    values = [b"v" * rng.choice([1] * 200 + [3_000, 20_000]) for _ in range(9_000)]
+    keys = [b"%05d" % number for number in range(len(values))] if kind == HASH else []
+    found = []
+    for at_once in (True, False):
+        machine, space = machine_and_space()
+        space.set_level(ROBUST)
+        tree = Tree(space, space.own(KEY, kind))
+        if at_once:
+            tree.extend(keys[:70], values[:70])
+            tree.extend(keys[70:], values[70:])
+        for at, value in enumerate([] if at_once else values):
+            tree.put(keys[at], value) if keys else tree.insert(at, value)
+        found.append((machine.digest(), space.tree_looked, space.legacy_looked, space.effects))
+    assert found[0] == found[1]
+
+
+@pytest.mark.patches
+@pytest.mark.parametrize("kind", [HASH, LIST])
+@pytest.mark.parametrize("value_bytes", [1, 7_000])
+def test_ranges_of_any_length_are_removed(kind, value_bytes, monkeypatch):
+    small_pages(monkeypatch)
+    rng = random.Random(2)
+    for _ in range(4):
+        _, space = machine_and_space()
+        space.set_level(ROBUST)
+        collection = space.own(KEY, kind)
+        tree = Tree(space, collection)
+        model = [b"%04d" % number + bytes(value_bytes) for number in range(400)]
+        tree.extend([value[:4] for value in model] if kind == HASH else [], model)
+        while model:
+            position = rng.choice((0, rng.randrange(len(model))))
+            count = rng.choice((len(model) - position, rng.randint(1, len(model) - position)))
+            tree.remove(position, count)
+            del model[position : position + count]
+            check(space, collection)
+            assert tree.value_range() == model
+            size = len(model) * (ITEM_BYTES + 4 + value_bytes + (4 if kind == HASH else 0))
+            is_exact = value_bytes == 1 and collection.pages
+            assert collection.item_bytes in ((size,) if is_exact else (size, UNKNOWN))
+            if isinstance(root := collection.roots[0], Branch):
+                assert root.size == make_branch(root.numbers, root.firsts, root.counts).size
+
+
+def test_a_long_removal_does_not_read_the_leaves_that_it_drops():
+    _, space = machine_and_space()
+    space.set_level(ROBUST)
+    collection = space.own(KEY, LIST)
+    tree = Tree(space, collection)
+    tree.extend([], [b"%d" % number for number in range(30_000)])
+    space.legacy_looked = 0  # counts the pages that are read
+    tree.remove(10, 29_000)
+    assert space.legacy_looked < 20
+    assert tree.value_range(9, 2) == [b"9", b"29010"]
+    assert size_of(space, collection, 64) == pytest.approx(1_000 * (ITEM_BYTES + 5), rel=0.1)
+    check(space, collection)

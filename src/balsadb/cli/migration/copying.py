@@ -215,9 +215,9 @@ def _comparable(content: Content) -> Any:
         case Elements():
             return content.elements if content.kind == LIST else set(content.elements)
         case Scores():
-            return content.scores
+            return dict(content.pairs)
         case Fields():
-            return content.values, content.deadlines
+            return dict(content.pairs), content.deadlines
         case Entries():
             return content.entries, stream_groups.comparable(content)
         case _:

@@ -145,10 +145,10 @@ def read(kind: str, ask: Ask, key: bytes) -> Content:
         value.stream.entries = [(stream_groups.parse_id(item[0]), list(item[1:])) for item in items]
         return value.stream
     if kind == "zset":
-        return Scores({member: float(score) for score, member in items})
+        return Scores(list({member: float(score) for score, member in items}.items()))
     if kind == "hash":
         expiring = {field: int(time) for field, _, time in items if time}
-        return Fields({field: value for field, value, _ in items}, expiring)
+        return Fields(list({field: value for field, value, _ in items}.items()), expiring)
     elements = [element for (element,) in items]
     return Elements(LIST, elements) if kind == "list" else Elements(SET, list(dict.fromkeys(elements)))
 
@@ -159,10 +159,10 @@ def of_content(content: Content) -> Value:
         case Elements():
             return Value("list" if content.kind == LIST else "set", zip(content.elements))
         case Scores():
-            return Value("zset", ((repr(score).encode(), member) for member, score in content.scores.items()))
+            return Value("zset", ((repr(score).encode(), member) for member, score in content.pairs))
         case Fields():
             times = {field: b"%d" % time for field, time in content.deadlines.items()}
-            return Value("hash", ((*pair, times.get(pair[0], b"")) for pair in content.values.items()))
+            return Value("hash", ((*pair, times.get(pair[0], b"")) for pair in content.pairs))
         case Entries():
             return Value("stream", ((show_id(id), *fields) for id, fields in content.entries), content)
         case _:

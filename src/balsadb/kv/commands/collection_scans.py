@@ -21,6 +21,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.btree import Tree
+from balsadb.kv.types.long_lists import release
 
 COUNT: Final = 10
 COUNT_MAX: Final = 1_024
@@ -103,4 +104,5 @@ def _matching(space: Keyspace, items: list[tuple[bytes, Any]], glob: Glob) -> li
         space.meter.add(1 + len(item[0]) // MATCHED_BYTES)
         if glob.matches(item[0]):
             found.append(item)
+    release(space.meter, items)
     return found

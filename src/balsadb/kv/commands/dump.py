@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
@@ -10,6 +11,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, invalid_expire_time
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
@@ -19,9 +21,11 @@ from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection, Value
 from balsadb.kv.store.records import VALUE
+from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
-from balsadb.kv.types.sorted_sets import TREES, SortedSet
+from balsadb.kv.types.long_lists import derive, release, sort, total_length
+from balsadb.kv.types.sorted_sets import BY_MEMBER, TREES, SortedSet
 from balsadb.kv.types.streams import (
     FIRST,
     LAST,
@@ -43,7 +47,34 @@ _FREQUENCY_MAX: Final = 255
 def dump_(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return a key's value serialized in Redis' format, for RESTORE."""
     record = space.get(argv[1])
-    return None if record is None else dump(_content(space, record[VALUE]))
+    if record is None:
+        return None
+    content = _content(space, record[VALUE])
+    payload = dump(content, space.meter)
+    _release(space.meter, content)
+    return payload
+
+
+def _release(meter: WorkMeter, content: Content) -> None:
+    """Free a value's elements in slices (rule B4)."""
+    if isinstance(content, Elements):
+        release(meter, content.elements)
+    elif isinstance(content, (Scores, Fields)):
+        release(meter, content.pairs)
+    elif isinstance(content, Entries):
+        release(meter, content.entries)
+        for group in content.groups:
+            _empty(meter, group.pending)
+            for consumer in group.consumers:
+                release(meter, consumer.pending)
+    if isinstance(content, Fields):
+        _empty(meter, content.deadlines)
+
+
+def _empty(meter: WorkMeter, items: dict[bytes, Any]) -> None:
+    while items:
+        items.popitem()
+        meter.add(1)
 
 
 def _content(space: Keyspace, value: Value) -> Content:
@@ -57,12 +88,15 @@ def _content(space: Keyspace, value: Value) -> Content:
     if value.kind == SET:
         return Elements(SET, tree.key_range())
     if value.kind == SORTED_SET:
-        return Scores(dict(tree.item_range()))
+        return Scores(tree.item_range())
     if value.kind == HASH:
         found = Hash(space, value)
-        values = dict(found.items())
-        deadlines = {field: found.deadline(field) or 0 for field in values} if found.expires else {}
-        return Fields(values, {field: at - space.ahead_ms for field, at in deadlines.items() if at})
+        pairs = found.items()
+        if not found.expires:
+            return Fields(pairs, {})
+        return Fields(
+            pairs, {field: at - space.ahead_ms for field, _ in pairs if (at := found.deadline(field))}
+        )
     return stream_content(space, Stream(space, value), _few_items)
 
 
@@ -81,8 +115,11 @@ def stream_content(
         group = stream.find_group(name)
         assert group is not None
         found = ReadingGroup(group.name, group.delivered, group.entries_read)
-        for id, (_, delivered_ms, times) in items(group.pending):
+        pending = items(group.pending)
+        for id, (_, delivered_ms, times) in pending:
             found.pending[id] = delivered_ms - space.ahead_ms, times
+            space.meter.add(1)
+        release(space.meter, pending)
         for consumer in group.consumers:
             ids = group.of_consumer(consumer.name, FIRST, LAST, consumer.pending_count)
             seen_ms = consumer.seen_ms - space.ahead_ms
@@ -110,7 +147,7 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
     if ttl < 0:
         return _BAD_TTL
     try:
-        content = load_payload(payload, space.level)
+        content = load_payload(payload, space.level, space.limits, space.meter)
     except BadPayloadError:
         return _BAD_FORMAT
     deadline = 0
@@ -120,6 +157,7 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
             return invalid_expire_time(b"restore")
     existed = space.header(key) is not None
     store(space, key, content, deadline)
+    _release(space.meter, content)
     if not space.is_due(deadline):
         space.notify(events.GENERIC, b"restore", key, new=True)
     elif existed:
@@ -144,26 +182,22 @@ def _options(argv: list[bytes]) -> set[bytes]:
 
 
 def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
-    """Store a deserialized value under a key. `deadline` is its expiry time, or 0 for no expiry."""
+    """Store a deserialized value under a key. `deadline` is its expiry time, or 0 for no expiry.
+
+    The elements of `content` may be reordered or removed.
+    """
     if isinstance(content, bytes) or space.is_due(deadline):
         value = content if isinstance(content, bytes) else b""
         refusal = space.replace(key, value, deadline, space.header(key))
         if refusal is not None:
             raise CommandFailed(refusal)
         return
-    space.spend(2 * len(key) + _size(content))
+    space.spend(2 * len(key) + _size(space.meter, content))
     space.drop(key)
     if isinstance(content, Elements):
-        tree = Tree(space, space.own(key, content.kind))
-        for element in content.elements:
-            if content.kind == SET:
-                tree.add(element)
-            else:
-                tree.insert(len(tree), element)
+        _store_elements(space, key, content)
     elif isinstance(content, Scores):
-        ranking = SortedSet(space, space.own(key, SORTED_SET, TREES))
-        for member, score in content.scores.items():
-            ranking.put(member, score)
+        SortedSet(space, space.own(key, SORTED_SET, TREES)).fill(content.pairs)
     elif isinstance(content, Fields):
         _store_hash(space, key, content)
     else:
@@ -174,22 +208,41 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
         space.replace(key, record[VALUE], deadline, record)
 
 
-def _size(content: Content) -> int:
+def _size(meter: WorkMeter, content: Content) -> int:
     """Return the bytes that storing a collection charges to the log entry's write budget."""
     if isinstance(content, Elements):
-        return sum(map(len, content.elements))
+        return total_length(meter, content.elements)
     if isinstance(content, Scores):
-        return 2 * sum(map(len, content.scores))
+        return 2 * total_length(meter, content.pairs, 0)
     if isinstance(content, Fields):
-        return sum(map(len, content.values)) + sum(map(len, content.values.values()))
+        return total_length(meter, content.pairs, 0) + total_length(meter, content.pairs, 1)
     assert isinstance(content, Entries)
-    return sum([len(word) for _, words in content.entries for word in words])
+    size = 0
+    for _, words in content.entries:
+        size += total_length(meter, words)
+        meter.add(1)
+    return size
+
+
+def _store_elements(space: Keyspace, key: bytes, content: Elements) -> None:
+    tree = Tree(space, space.own(key, content.kind))
+    if content.kind == LIST:
+        tree.extend([], content.elements)
+    elif space.level >= ROBUST:
+        content.elements = sort(space.meter, content.elements)
+        tree.extend(content.elements, [])
+    else:  # the order of insertion decides the pages, which must stay the same
+        for element in content.elements:
+            tree.add(element)
 
 
 def _store_hash(space: Keyspace, key: bytes, content: Fields) -> None:
-    collection = space.own(key, HASH)
-    found = Hash(space, collection)
-    for field, value in content.values.items():
+    found = Hash(space, space.own(key, HASH))
+    if space.level >= ROBUST and not content.deadlines:
+        content.pairs = sort(space.meter, content.pairs, BY_MEMBER)
+        found.tree.fill(content.pairs)
+        return
+    for field, value in content.pairs:
         date_ms = content.deadlines.get(field)
         found.put(field, value, 0 if date_ms is None else max(1, date_ms + space.ahead_ms))
     space.schedule_field_expiry(key, found.next_deadline)
@@ -199,8 +252,7 @@ def _store_stream(space: Keyspace, key: bytes, content: Entries) -> None:
     collection = space.own(key, STREAM)
     begin(collection)
     stream, ahead_ms = Stream(space, collection), space.ahead_ms
-    for id, fields in content.entries:
-        stream.add(id, fields)
+    stream.entries.fill(content.entries)
     stream.last, stream.deleted, stream.added = content.last, content.deleted, content.added
     for found in content.groups:
         read = stream.count_up_to(found.delivered) if found.read == UNTOLD else found.read
@@ -209,9 +261,15 @@ def _store_stream(space: Keyspace, key: bytes, content: Entries) -> None:
         assert group is not None
         for consumer in found.consumers:
             active_ms = -1 if consumer.active_ms < 0 else consumer.active_ms + ahead_ms
-            times = [(id, found.pending[id][0] + ahead_ms, found.pending[id][1]) for id in consumer.pending]
+            times = derive(space.meter, consumer.pending, partial(_deliveries, found, ahead_ms))
             group.restore_consumer(consumer.name, consumer.seen_ms + ahead_ms, active_ms, times)
+            release(space.meter, times)
+            space.meter.add(1)
     collection.measure()
+
+
+def _deliveries(group: ReadingGroup, ahead_ms: int, ids: list[bytes]) -> list[tuple[bytes, int, int]]:
+    return [(id, group.pending[id][0] + ahead_ms, group.pending[id][1]) for id in ids]
 
 
 COMMANDS: Final = _generic.commands

@@ -21,8 +21,9 @@ from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, Collection
-from balsadb.kv.types.btree import SLICE_ITEMS, Show
+from balsadb.kv.types.btree import Show, keys_of
 from balsadb.kv.types.hashes import Hash, field_deadline, field_value
+from balsadb.kv.types.long_lists import convert, release, total_length
 
 _hash = Family("hash")
 _NOT_AN_INTEGER: Final = ErrorReply(b"ERR hash value is not an integer")
@@ -44,7 +45,7 @@ def find(space: Keyspace, key: bytes) -> Hash | None:
 
 def own(space: Keyspace, argv: list[bytes]) -> tuple[Hash, Collection]:
     """Charge a command's arguments to the log entry's write budget, and return the key's hash for writing."""
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     collection = space.own(argv[1], HASH)
     return Hash(space, collection), collection
 
@@ -119,6 +120,7 @@ def hmget(space: Keyspace, argv: list[bytes]) -> Reply:
         value = None if found is None else found.get(field)
         values.append(value)
         size += len(value or b"")
+        space.meter.add(1)
         space.check_reply(size)
     return values
 
@@ -190,11 +192,7 @@ def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     check_range(space, len(found), b"HKEYS", b"HSCAN")
     # `all_keys` skips the values, whose size may exceed the reply limit.
     fields: list[Any] = found.tree.all_keys(0, len(found))
-    size = 0
-    for start in range(0, len(fields), SLICE_ITEMS):
-        size += sum(len(field) for field in fields[start : start + SLICE_ITEMS])
-        space.meter.add(8)
-    space.check_reply(size)
+    space.check_reply(total_length(space.meter, fields))
     return fields
 
 
@@ -279,18 +277,24 @@ def hrandfield(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return one or more random fields; a negative count allows repeats."""
     count, with_values = take_drawing(argv, b"WITHVALUES")
     found = find(space, argv[1])
-    pairs: list[tuple[Reply, Reply]] = []
+    pairs: list[tuple[Any, Any]] = []
     if found is not None and len(found) < len(found.tree):  # some fields have expired but are still stored
         space.check_items(len(found.tree), b"HRANDFIELD", b"HSCAN")
         items = found.items()
-        pairs += draw(space, items.__getitem__, len(items), count)
+        pairs = draw(space, items.__getitem__, len(items), count)
+        release(space.meter, items)
     elif found is not None:
         tree = found.tree
         drawn = draw(space, tree.at if with_values else lambda at: (tree.at(at)[0], None), len(tree), count)
-        pairs += [(field, field_value(stored) if with_values else None) for field, stored in drawn]
+        pairs = convert(space.meter, drawn, _without_deadlines) if with_values else drawn
     if count is None:
-        return pairs[0][0] if pairs else None
-    return Pairs(pairs) if with_values else [field for field, _ in pairs]
+        first: Reply = pairs[0][0] if pairs else None
+        return first
+    return Pairs(pairs) if with_values else convert(space.meter, pairs, keys_of)
+
+
+def _without_deadlines(items: list[tuple[bytes, Any]]) -> list[tuple[bytes, bytes]]:
+    return [(field, field_value(stored)) for field, stored in items]
 
 
 @_hash.command(
@@ -309,10 +313,12 @@ def hscan(space: Keyspace, argv: list[bytes]) -> Reply:
     then, items = scan_tree(space, space.collection(argv[1], HASH), cursor, options)
     found: list[Reply] = []
     for field, stored in items:
+        space.meter.add(1)
         if isinstance(stored, bytes):
             found += [field] if options.no_values else [field, stored]
         elif not space.is_due(field_deadline(stored)):
             found += [field] if options.no_values else [field, field_value(stored)]
+    release(space.meter, items)
     return [then, found]
 
 
@@ -404,6 +410,7 @@ def _tell(unit_ms: int, relative: bool, space: Keyspace, argv: list[bytes]) -> R
     found, fields = find(space, argv[1]), _take_fields(argv, 2)
     replies: list[Reply] = []
     for field in fields:
+        space.meter.add(1)
         deadline = None if found is None else found.deadline(field)
         if not deadline:
             replies.append(-2 if deadline is None else -1)

@@ -13,6 +13,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import TYPE_NAMES, Collection, Value
 from balsadb.kv.store.records import VALUE
+from balsadb.kv.types.long_lists import SLICE_ITEMS
 
 _generic = Family("generic", level=PLAIN)
 
@@ -32,7 +33,12 @@ def delete(space: Keyspace, argv: list[bytes]) -> Reply:
     if space.events:
         for key in former:
             space.notify(events.GENERIC, b"del", key)
-    return len(former)
+            space.meter.add(1)
+    count = len(former)
+    while len(former) > SLICE_ITEMS:  # freeing all values at once could not be suspended
+        former.popitem()
+        space.meter.add(1)
+    return count
 
 
 @_generic.command("EXISTS", -2, "1.0.0", "readonly fast", "1..-1:RO", "key [key ...]", prefetch=Headers())

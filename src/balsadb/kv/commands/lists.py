@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
@@ -17,6 +17,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST
 from balsadb.kv.types.btree import Tree, looks_at, show_values
+from balsadb.kv.types.long_lists import SLICE_ITEMS, skip, total_length
 
 _list = Family("list")
 
@@ -46,14 +47,17 @@ def push(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
 
 
 def _insert(space: Keyspace, key: bytes, elements: list[bytes], left: bool) -> int:
-    space.spend(len(key) + sum(len(element) for element in elements))
+    space.spend(len(key) + total_length(space.meter, elements))
     tree = Tree(space, space.own(key, LIST))
-    for element in elements:
-        tree.insert(0 if left else len(tree), element)
+    if left:
+        for element in elements:
+            tree.insert(0, element)
+    else:
+        tree.extend([], elements)
     return len(tree)
 
 
-def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
+def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[Any]:
     """Pop up to `count` elements from an existing list; return them in the order popped."""
     space.spend(len(key))
     found: list[bytes] = []
@@ -68,7 +72,9 @@ def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[bytes]:
         found = [tree.take(0 if left else len(tree) - 1)]
     space.notify(events.LIST, b"lpop" if left else b"rpop", key)
     space.settle(key, collection)
-    return found if left else found[::-1]
+    if not left:
+        found.reverse()
+    return found
 
 
 # ------------------------------------------------------------------- the ends
@@ -153,8 +159,8 @@ def _pop(space: Keyspace, argv: list[bytes], left: bool) -> Reply:
         space.check_items(min(count, len(tree)), argv[0].upper(), b"a smaller count")
     if not count:
         return []
-    found = pop(space, argv[1], count, left)
-    return found[0] if len(argv) == 2 else list(found)
+    found: list[Reply] = pop(space, argv[1], count, left)
+    return found[0] if len(argv) == 2 else found
 
 
 @_list.command(
@@ -220,8 +226,9 @@ def lmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Pop elements from the first non-empty list, and return the list's key and the elements."""
     keys, left, count = take_mpop(space, argv, 1)
     for key in keys:
+        space.meter.add(1)
         if find(space, key) is not None:
-            return [key, list(pop(space, key, count, left))]
+            return [key, pop(space, key, count, left)]
     return NullArray()
 
 
@@ -256,6 +263,7 @@ def take_mpop(
 def _pop_or_wait(left: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     timeout_ms = take_timeout(argv[-1])
     for key in argv[1:-1]:
+        space.meter.add(1)
         if find(space, key) is not None:
             return [key, pop(space, key, 1, left)[0]]
     return space.block(timeout_ms, NullArray())
@@ -394,9 +402,7 @@ def _keep(space: Keyspace, key: bytes, tree: Tree, start: int, count: int) -> No
     elif size - count > count and (kept := _few(tree, start, count)):
         # Most of the list is removed: drop the whole list in constant time, and insert the kept elements
         # again.
-        tree = Tree(space, space.renew(key, LIST))
-        for element in kept:
-            tree.insert(len(tree), element)
+        Tree(space, space.renew(key, LIST)).extend([], kept)
     else:
         space.check_removal(size - count, b"LTRIM", b"smaller steps")
         tree = Tree(space, space.own(key, LIST))
@@ -406,8 +412,10 @@ def _keep(space: Keyspace, key: bytes, tree: Tree, start: int, count: int) -> No
 
 def _few(tree: Tree, start: int, count: int) -> list[bytes]:
     """Return a range of elements, or an empty list if the range is too large for one command to rewrite."""
+    space = tree.space
     try:
-        return tree.value_range(start, count) if count <= tree.space.limits.items else []
+        most = SLICE_ITEMS if space.level >= ROBUST else space.limits.items
+        return tree.value_range(start, count) if count <= most else []
     except CommandFailed:
         return []
 
@@ -415,11 +423,13 @@ def _few(tree: Tree, start: int, count: int) -> list[bytes]:
 # ------------------------------------------------------------------- by value
 
 
-def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int) -> list[int]:
+def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int) -> list[Any]:
     """Return up to `most` indexes of `element` among a list's first (`backwards`: last) `passed` elements."""
     found: list[int] = []
     size = len(tree)
     passed = min(passed, size)
+    if backwards and tree.space.level >= ROBUST:
+        return _last_places(tree, element, most, size - passed)
     start = size - passed if backwards else 0
     for _, values in tree.chunks(start, passed):
         if element in values:
@@ -429,7 +439,26 @@ def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int)
         start += len(values)
     compared = found[most - 1] + 1 if not backwards and 0 < most <= len(found) else passed
     tree.count_looked(compared * looks_at(len(element)))
-    return found[::-1][:most] if backwards else found[:most]
+    if backwards:
+        found.reverse()
+    del found[most:]
+    return found
+
+
+def _last_places(tree: Tree, element: bytes, most: int, first: int) -> list[int]:
+    """Return the last `most` indexes of `element` from index `first` on, the highest first."""
+    found: list[int] = []
+    start = len(tree)
+    for _, values in tree.chunks_backwards():
+        start -= len(values)
+        if element in values:
+            places = range(len(values) - 1, max(0, first - start) - 1, -1)
+            found += [start + at for at in places if values[at] == element]
+        if len(found) >= most or start <= first:
+            break
+    del found[most:]
+    tree.count_looked((len(tree) - (found[-1] if len(found) == most else first)) * looks_at(len(element)))
+    return found
 
 
 def _check_passed(space: Keyspace, count: int, command: bytes, instead: bytes) -> None:
@@ -447,16 +476,27 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
     if space.level < ROBUST:
         _check_passed(space, len(tree), b"LREM", b"a shorter list")
     places = _places(tree, argv[3], abs(count) or len(tree), count < 0, len(tree))
-    space.check_removal(len(places), b"LREM", b"a count")
+    removed = len(places)
+    space.check_removal(removed, b"LREM", b"a count")
     if places:
         space.spend(len(argv[1]))
         collection = space.own(argv[1], LIST)
-        tree = Tree(space, collection)
-        for place in sorted(places, reverse=True):
-            tree.remove(place)
+        if count < 0:
+            places.reverse()
+        _remove_places(Tree(space, collection), places)
         space.notify(events.LIST, b"lrem", argv[1])
         space.settle(argv[1], collection)
-    return len(places)
+    return removed
+
+
+def _remove_places(tree: Tree, places: list[int]) -> None:
+    """Remove the elements at ascending indexes, and empty `places`."""
+    longest = SLICE_ITEMS if tree.space.level >= ROBUST else 1
+    while places:
+        place, count = places.pop(), 1
+        while count < longest and places and places[-1] == place - 1:
+            place, count = places.pop(), count + 1
+        tree.remove(place, count)
 
 
 @_list.command("LINSERT", 5, "2.2.0", "write denyoom", "1:RW insert", "key BEFORE | AFTER pivot element")
@@ -500,15 +540,16 @@ def lpos(space: Keyspace, argv: list[bytes]) -> Reply:
         else:
             passed = take_count(values[0], _NEGATIVE_MAXLEN)
     tree = find(space, argv[1])
-    found: list[int] = []
+    found: list[Reply] = []
     if tree is not None:
         passed = min(passed or len(tree), len(tree))
         _check_passed(space, passed, b"LPOS", b"a small MAXLEN")
         most = abs(rank) - 1 + (1 if count < 0 else count or len(tree))
-        found = _places(tree, argv[2], most, rank < 0, passed)[abs(rank) - 1 :]
+        found = _places(tree, argv[2], most, rank < 0, passed)
+        skip(space.meter, found, abs(rank) - 1)
     if count < 0:
         return found[0] if found else None
-    return list(found)
+    return found
 
 
 COMMANDS: Final = _list.commands

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
-from balsadb.kv.types.btree import Tree
+from balsadb.kv.types.btree import ABSENT, Tree
+from balsadb.kv.types.long_lists import move, release, total_length
 
 HELD_BYTES_MAX: Final = 256 * 1024
 """Limit on the total size of the input sets' root records that a command keeps referenced. Further inputs are
@@ -52,3 +54,47 @@ def find_operands(space: Keyspace, keys: list[bytes], kinds: tuple[int, ...]) ->
         size += collection.size
         operands.append(Operand(space, key, collection, size <= HELD_BYTES_MAX))
     return operands
+
+
+class Union:
+    """Collects the items of all inputs of a union, within the reply limit."""
+
+    __slots__ = ("_part", "_seen", "_size", "_space", "items")
+
+    def __init__(self, space: Keyspace, part: int = -1) -> None:
+        """The items are members, or tuples with the member at index `part`."""
+        self._space, self._part = space, part
+        self.items: list[Any] = []
+        """The items in the order of their inputs, with duplicates."""
+        self._size = 0
+        self._seen: set[bytes] = set()
+        """The members so far. Only below feature level 4, where duplicates don't count towards the limit."""
+
+    def add(self, items: list[Any]) -> None:
+        """Take all items of one input out of a list. Raises CommandFailed at the reply limit."""
+        space, part = self._space, self._part
+        if space.level >= ROBUST:
+            self._size += total_length(space.meter, items, part)
+        else:
+            new = {item if part < 0 else item[part] for item in items} - self._seen
+            self._size += sum(len(member) for member in new)
+            self._seen |= new
+        move(space.meter, items, self.items)
+        if self._size > space.limits.reply_bytes:
+            release(space.meter, self.items)
+            space.check_reply(self._size)
+
+
+def without(items: list[Any], others: list[Operand | None], command: bytes, part: int = -1) -> list[Any]:
+    """Return the members, or with `part` their tuples, that are in none of `others`. `items` is used up."""
+    lookups = 0
+    for other in others:
+        if other is not None:
+            lookups += len(items)
+            tree = other.tree()
+            tree.space.check_lookups(lookups, command)
+            kept = [item for item in items if tree.get(item if part < 0 else item[part]) is ABSENT]
+            tree.space.meter.add(1)
+            release(tree.space.meter, items)
+            items = kept
+    return items

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from typing import Final
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
+
+OPTIONS_MAX: Final = 262_144
+"""More options than this, which must be repetitions, are a syntax error. Parsing them can't be suspended."""
 
 
 def each_option(
@@ -18,11 +22,12 @@ def each_option(
     The error is raised only when the iteration reaches that option, so the leftmost error is reported, as in
     Redis.
     """
-    at = 0
+    at = seen = 0
     while at < len(words):
         name = words[at][:NAME_BYTES_MAX].upper()
         count = counts.get(name, -1)
-        if count < 0 or at + count >= len(words):
+        seen += 1
+        if count < 0 or at + count >= len(words) or seen > OPTIONS_MAX:
             raise CommandFailed(SYNTAX_ERROR if error is None else error(words[at]))
         yield name, words[at + 1 : at + 1 + count]
         at += 1 + count

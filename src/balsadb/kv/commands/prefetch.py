@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from enum import IntEnum
+from typing import Final
 
 from balsadb.kv.commands.arguments import slice_bounds
 from balsadb.kv.protocol.numbers import integer
@@ -16,6 +17,9 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST, SORTED_SET, Collection
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import has_deadlines
+
+_ARGUMENTS_MAX: Final = 8_192
+"""Pages are prefetched for this many arguments of a command, because the search can't be suspended."""
 
 
 class Need(IntEnum):
@@ -84,7 +88,7 @@ class Items(Prefetch):
             return None
         tree = Tree(space, collection)
         found: list[bytes] = []
-        for key in argv[2 :: self._step]:
+        for key in argv[2 : _ARGUMENTS_MAX : self._step]:
             leaf = tree.look_ahead(key)
             if isinstance(leaf, bytes):
                 found.append(leaf)
@@ -109,7 +113,7 @@ class Members(Prefetch):
             return None
         members, ranks = Tree(space, collection, 0), Tree(space, collection, 1)
         found: list[bytes] = []
-        for place in range(1 + self._step, len(argv), self._step):
+        for place in range(1 + self._step, min(len(argv), _ARGUMENTS_MAX), self._step):
             member = argv[place]
             leaf = members.look_ahead(member)
             if isinstance(leaf, bytes):

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_negatable
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.rng import Rng
 from balsadb.kv.store.pages import weight
+from balsadb.kv.store.work_meter import WorkMeter
 
 _COUNT_MAX: Final = 2**62 - 1
+_AT_ONCE_MAX: Final = 4_096
+"""From feature level 4 on, a larger sample without replacement is drawn in buckets of about this size."""
 _OUT_OF_RANGE: Final = ErrorReply(b"ERR value is out of range")
 
 
@@ -37,10 +42,11 @@ def draw(
         found.append(item_at(place))
         total += len(found[-1][0]) + weight(found[-1][1])
         space.check_reply(total)
+        space.meter.add(1)
     return found
 
 
-def _places(space: Keyspace, size: int, count: int | None) -> list[int]:
+def _places(space: Keyspace, size: int, count: int | None) -> Iterable[int]:
     if not size or count == 0:
         return []
     chance = space.rng()
@@ -50,6 +56,37 @@ def _places(space: Keyspace, size: int, count: int | None) -> list[int]:
         raise CommandFailed(
             ErrorReply(b"ERR no more than %d elements are drawn at a time" % space.limits.items)
         )
-    if count > 0:
+    if count < 0:
+        return _repeating(chance, size, -count)
+    if count >= size:
+        return range(size)
+    if count <= _AT_ONCE_MAX or space.level < ROBUST:
         return chance.some(size, count)
-    return [chance.below(size) for _ in range(-count)]
+    return _many(space.meter, chance, size, count)
+
+
+def _repeating(chance: Rng, size: int, count: int) -> Iterator[int]:
+    for _ in range(count):
+        yield chance.below(size)
+
+
+def _many(meter: WorkMeter, chance: Rng, size: int, count: int) -> Iterator[int]:
+    """Yield `count` distinct random numbers below `size` in ascending order, with no large set or sort."""
+    # Drawing those that are left out keeps the share of repeated draws below one half.
+    inverted = count > size // 2
+    missing = size - count if inverted else count
+    width = _AT_ONCE_MAX * size // count
+    buckets: list[set[int]] = [set() for _ in range(0, size, width)]
+    while missing:
+        place = chance.below(size)
+        bucket = buckets[place // width]
+        missing -= place not in bucket
+        bucket.add(place)
+        meter.add(1)
+    for start in range(0, size, width):
+        bucket = buckets[start // width]
+        if inverted:
+            yield from [place for place in range(start, min(start + width, size)) if place not in bucket]
+        else:
+            yield from sorted(bucket)
+        bucket.clear()

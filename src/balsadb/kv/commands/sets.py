@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_count, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_stored
-from balsadb.kv.commands.operands import Operand, find_operands
+from balsadb.kv.commands.operands import Operand, Union, find_operands, without
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.range_replies import check_range, range_reply
@@ -18,7 +18,8 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET
-from balsadb.kv.types.btree import ABSENT, Tree, looks_at, show_keys
+from balsadb.kv.types.btree import ABSENT, Tree, keys_of, looks_at, show_keys
+from balsadb.kv.types.long_lists import convert, release, sort, total_length
 
 _set = Family("set")
 
@@ -33,8 +34,8 @@ def find(space: Keyspace, key: bytes) -> Tree | None:
     return None if collection is None else Tree(space, collection)
 
 
-def _members(members: list[bytes]) -> SetReply:
-    return SetReply(list(members))
+def _members(members: list[Any]) -> SetReply:
+    return SetReply(members)
 
 
 @_set.command(
@@ -42,7 +43,7 @@ def _members(members: list[bytes]) -> SetReply:
 )
 def sadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add members and return how many of them are new."""
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     new = space.is_new(argv[1])
     tree = Tree(space, space.own(argv[1], SET))
     added = sum([tree.add(member) for member in argv[2:]])
@@ -64,7 +65,7 @@ def srem(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove members and return how many of them were present."""
     if find(space, argv[1]) is None:
         return 0
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     collection = space.own(argv[1], SET)
     tree = Tree(space, collection)
     gone = sum([tree.pop(member) is not ABSENT for member in argv[2:]])
@@ -124,7 +125,7 @@ def smove(space: Keyspace, argv: list[bytes]) -> Reply:
         return 0
     if source != destination:
         space.check_room(destination, 0)
-        space.spend(sum(len(word) for word in argv))
+        space.spend(total_length(space.meter, argv))
         collection = space.own(source, SET)
         Tree(space, collection).pop(member)
         space.notify(events.SET, b"srem", source)
@@ -150,9 +151,9 @@ def spop(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return None if count is None else SetReply([])
-    members = [member for member, _ in draw(space, tree.at, len(tree), count)]
+    members: list[bytes] = convert(space.meter, draw(space, tree.at, len(tree), count), keys_of)
     if members:
-        space.spend(len(argv[1]) + sum(map(len, members)))
+        space.spend(len(argv[1]) + total_length(space.meter, members))
         collection = space.own(argv[1], SET)
         tree = Tree(space, collection)
         for member in members:
@@ -172,7 +173,7 @@ def srandmember(space: Keyspace, argv: list[bytes]) -> Reply:
     count, _ = take_drawing(argv, b"")
     tree = find(space, argv[1])
     drawn = [] if tree is None else draw(space, tree.at, len(tree), count)
-    members: list[Reply] = [member for member, _ in drawn]
+    members: list[Reply] = convert(space.meter, drawn, keys_of)
     if count is None:
         return members[0] if members else None
     return members
@@ -192,7 +193,7 @@ def sscan(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return some members, and a cursor for the next ones."""
     cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:])
     then, items = scan_tree(space, space.collection(argv[1], SET), cursor, options)
-    return [then, [member for member, _ in items]]
+    return [then, convert(space.meter, items, keys_of)]
 
 
 # ---------------------------------------------------------------- several sets
@@ -212,7 +213,8 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
     present = _present(space, keys)
     if len(present) < len(keys):
         return []
-    smallest, *others = sorted(present, key=lambda one: one.count)
+    present = sort(space.meter, present, lambda one: one.count)
+    smallest, others = present[0], present[1:]
     space.check_items(smallest.count, command, b"smaller sets")
     found: list[bytes] = []
     lookups = size = passed = 0
@@ -235,7 +237,8 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
             needed = chunk[: chunk.index(found[most - 1]) + 1]
             passed += sum(looks_at(len(member)) for member in needed) + min(smallest.count, _PASSED_BEYOND)
             space.tree_looked = before + min(passed * len(present), space.limits.lookups)
-            return found[:most]
+            del found[most:]
+            return found
         passed += sum(looks_at(len(member)) for member in chunk)
     space.tree_looked += passed
     return found
@@ -244,14 +247,17 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
 def _union(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
     present = _present(space, keys)
     space.check_items(sum([one.count for one in present]), command, b"SSCAN of each set")
-    found: set[bytes] = set()
-    size = 0
+    union = Union(space)
     for one in present:
-        new = [member for member in one.tree().key_range() if member not in found]
-        found.update(new)
-        size += sum(len(member) for member in new)
-        space.check_reply(size)
-    return sorted(found)
+        union.add(one.tree().key_range())
+    members = sort(space.meter, union.items)
+    found: list[bytes] = []
+    for member in members:
+        if not found or member != found[-1]:
+            found.append(member)
+        space.meter.add(1)
+    release(space.meter, members)
+    return found
 
 
 def _diff(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
@@ -260,18 +266,6 @@ def _diff(space: Keyspace, keys: list[bytes], command: bytes) -> list[bytes]:
         return []
     space.check_items(first.count, command, b"smaller sets")
     return without(first.tree().key_range(), others, command)
-
-
-def without(members: list[bytes], others: list[Operand | None], command: bytes) -> list[bytes]:
-    """Return those of `members` that are in none of the sets `others`."""
-    lookups = 0
-    for other in others:
-        if other is not None:
-            lookups += len(members)
-            tree = other.tree()
-            tree.space.check_lookups(lookups, command)
-            members = [member for member in members if tree.get(member) is ABSENT]
-    return members
 
 
 @_set.command("SINTER", -2, "1.0.0", "readonly", "1..-1:RO access", "key [key ...]", tips=_UNSORTED)
@@ -299,7 +293,10 @@ def sintercard(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the size of the intersection of sets, counting up to an optional limit."""
     keys = take_keys(argv)
     limit = take_limit(argv, 2 + len(keys))
-    return len(_inter(space, keys, limit or 2**62, b"SINTERCARD"))
+    members = _inter(space, keys, limit or 2**62, b"SINTERCARD")
+    count = len(members)
+    release(space.meter, members)
+    return count
 
 
 def take_keys(argv: list[bytes]) -> list[bytes]:
@@ -321,15 +318,18 @@ def take_limit(argv: list[bytes], start: int) -> int:
 
 
 def store(space: Keyspace, key: bytes, members: list[bytes], event: bytes) -> int:
-    """Replace a key with a set of distinct members, or delete it if there are none; return their number."""
-    space.spend(len(key) + sum(map(len, members)))
+    """Replace a key with a set, or delete it if that is empty; return its size.
+
+    `members` must be distinct and sorted, and is emptied.
+    """
+    count = len(members)
+    space.spend(len(key) + total_length(space.meter, members))
     existed = space.drop(key)
     if members:
-        tree = Tree(space, space.own(key, SET))
-        for member in members:
-            tree.add(member)
-    notify_stored(space, events.SET, event, key, existed, len(members))
-    return len(members)
+        Tree(space, space.own(key, SET)).extend(members, [])
+        release(space.meter, members)
+    notify_stored(space, events.SET, event, key, existed, count)
+    return count
 
 
 _STORED: Final = "1:RW update; 2..-1:RO access"

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from functools import partial
-from typing import Final, TypeAlias
+from operator import itemgetter
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
@@ -19,7 +20,8 @@ from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
-from balsadb.kv.types.sorted_sets import SortedSet
+from balsadb.kv.types.long_lists import convert, derive, release, skip, sort, total_length
+from balsadb.kv.types.sorted_sets import SortedSet, show_names
 
 _sorting = Family("generic", "dangerous")
 
@@ -40,7 +42,7 @@ def _elements(space: Keyspace, key: bytes, command: bytes) -> list[bytes]:
         return tree.value_range()
     if collection.kind == SET:
         return tree.key_range()
-    return [member for member, _ in SortedSet(space, collection).by_rank(0, len(tree))]
+    return SortedSet(space, collection).ranks.read(0, None, show_names)
 
 
 def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
@@ -62,9 +64,12 @@ def _look_up(space: Keyspace, pattern: bytes, element: bytes) -> bytes | None:
     return value if isinstance(value, bytes) else None
 
 
-def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
+def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) -> list[Any]:
     """Resolve every BY or GET pattern for every element."""
     space.check_lookups(len(elements) * len(patterns), b"SORT")
+    if patterns == [b"#"]:
+        space.check_reply(total_length(space.meter, elements))
+        return derive(space.meter, elements, list)
     found: list[bytes | None] = []
     size = 0
     for element in elements:
@@ -72,6 +77,7 @@ def _look_all_up(space: Keyspace, patterns: list[bytes], elements: list[bytes]) 
             found.append(_look_up(space, pattern, element))
             size += len(found[-1] or b"")
             space.check_reply(size)
+            space.meter.add(1)
     return found
 
 
@@ -105,39 +111,41 @@ class _Order:
                     self.target = values[0]
 
     def bring(self, space: Keyspace, elements: list[bytes]) -> list[bytes]:
-        """Return the elements in the order that the options ask for."""
+        """Return the elements in the order that the options ask for. `elements` is used up."""
+        meter = space.meter
         if self.by is not None and b"*" not in self.by:
-            return elements[::-1] if self.backwards else elements
-        weights = _look_all_up(space, [b"#" if self.by is None else self.by], elements)
-        keys = self._texts(weights) if self.alpha else _numbers(weights, elements)
-        places = sorted(range(len(elements)), key=keys.__getitem__, reverse=self.backwards)
-        return [elements[place] for place in places]
+            if self.backwards:
+                elements.reverse()
+            return elements
+        pairs = _look_all_up(space, [b"#" if self.by is None else self.by], elements)
+        weigh = self._text if self.alpha else _number
+        for at, element in enumerate(elements):
+            pairs[at] = weigh(pairs[at]), element
+            meter.add(1)
+        release(meter, elements)
+        # Reversing before and after a stable sort keeps ties in their order.
+        if self.backwards:
+            pairs.reverse()
+        # The element breaks a tie between numbers, but not between strings.
+        pairs = sort(meter, pairs, itemgetter(0) if self.alpha else None)
+        if self.backwards:
+            pairs.reverse()
+        return convert(meter, pairs, lambda some: [element for _, element in some])
 
-    def _texts(self, weights: list[bytes | None]) -> list[_Key]:
-        """Return the sort keys for ALPHA: missing values come first, and ties keep their order.
+    def _text(self, weight: bytes | None) -> bytes:
+        """Return the sort key for ALPHA. Missing values come first.
 
         Without STORE, strings are compared only up to the first NUL byte, because Redis then compares them as
         C strings.
         """
-        if self.target is None:
-            weights = [None if weight is None else weight.partition(b"\0")[0] for weight in weights]
-        return [(0.0, b"") if weight is None else (1.0, weight) for weight in weights]
+        if weight is None:
+            return b""
+        return b"+" + (weight.partition(b"\0")[0] if self.target is None else weight)
 
 
-_Key: TypeAlias = tuple[float, bytes]
-
-
-def _numbers(weights: list[bytes | None], elements: list[bytes]) -> list[_Key]:
-    """Return numeric sort keys, with the element as the tie-breaker."""
-    return [
-        (0.0 if weight is None else _number(weight), element)
-        for weight, element in zip(weights, elements, strict=True)
-    ]
-
-
-def _number(text: bytes) -> float:
-    """Parse a number as strtod does: skip leading whitespace and stop at a NUL. An empty string is 0."""
-    text = text.partition(b"\0")[0]
+def _number(text: bytes | None) -> float:
+    """Parse a number as strtod does: skip leading whitespace and stop at a NUL. Nothing at all is 0."""
+    text = (text or b"").partition(b"\0")[0]
     number = parse_score(text.lstrip()) if text else 0.0
     # Reject a number that overflows to infinity, but accept a literal `inf`.
     if number is None or (math.isinf(number) and b"n" not in text.lower()):
@@ -157,23 +165,28 @@ def _sort(may_store: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     order = _Order(space, argv[2:], may_store)
     found = order.bring(space, _elements(space, argv[1], argv[0].upper()))
     start = max(0, order.start)
-    found = found[start : start + order.count if order.count >= 0 else None]
+    if order.count >= 0:
+        release(space.meter, found, start + order.count)
+    skip(space.meter, found, start)
     replies = _look_all_up(space, order.gets or [b"#"], found)
+    release(space.meter, found)
     if order.target is None:
-        return list(replies)
-    return _store(space, order.target, [reply or b"" for reply in replies])
+        return replies
+    return _store(
+        space, order.target, convert(space.meter, replies, lambda some: [one or b"" for one in some])
+    )
 
 
 def _store(space: Keyspace, key: bytes, elements: list[bytes]) -> int:
     """Replace a key with a list, or delete the key if there are no elements; return their number."""
-    space.spend(len(key) + sum(len(element) for element in elements))
+    count = len(elements)
+    space.spend(len(key) + total_length(space.meter, elements))
     existed = space.drop(key)
     if elements:
-        tree = Tree(space, space.own(key, LIST))
-        for element in elements:
-            tree.insert(len(tree), element)
-    notify_stored(space, events.LIST, b"sortstore", key, existed, len(elements))
-    return len(elements)
+        Tree(space, space.own(key, LIST)).extend([], elements)
+        release(space.meter, elements)
+    notify_stored(space, events.LIST, b"sortstore", key, existed, count)
+    return count
 
 
 _ORDER: Final = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]"

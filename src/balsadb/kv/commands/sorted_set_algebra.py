@@ -5,20 +5,22 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.operands import Operand, find_operands
+from balsadb.kv.commands.operands import Operand, Union, find_operands, without
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.commands.sets import take_limit, without
+from balsadb.kv.commands.sets import take_limit
 from balsadb.kv.commands.sorted_sets import reply_scored, store
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.kv.protocol.scores import score_prefix
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET, SORTED_SET
 from balsadb.kv.types.btree import ABSENT
+from balsadb.kv.types.long_lists import convert, derive, release, sort
+from balsadb.kv.types.sorted_sets import BY_MEMBER, BY_SCORE
 
 _zset = Family("sorted-set")
 
@@ -61,34 +63,47 @@ class _Input:
 
     def scored_members(self) -> _Scored:
         """Return all members with their weighted scores."""
-        if self.operand is None:
-            return []
-        tree = self.operand.tree()
-        if self.scored:
-            return [(member, self._weigh(score)) for member, score in tree.item_range()]
-        return [(member, self._weigh(1.0)) for member in tree.key_range()]
+        return [] if self.operand is None else self.operand.tree().read(0, None, self._show)
+
+    def _show(self, members: list[bytes], scores: list[Any]) -> _Scored:
+        if not self.scored or self.weight != 1.0:
+            scores = [self._weigh(score) for score in scores or [1.0] * len(members)]
+        return list(zip(members, scores, strict=True))
 
 
 def _inputs(space: Keyspace, keys: list[bytes]) -> list[_Input]:
-    return [_Input(operand) for operand in find_operands(space, keys, (SET, SORTED_SET))]
+    operands = find_operands(space, keys, (SET, SORTED_SET))
+    return convert(space.meter, operands, lambda some: [_Input(operand) for operand in some])
+
+
+def _sizes(space: Keyspace, inputs: list[_Input]) -> list[int]:
+    return derive(space.meter, inputs, lambda some: [len(one) for one in some])
 
 
 def _union(space: Keyspace, inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
-    found: dict[bytes, float] = {}
-    size = 0
+    union, meter = Union(space, 0), space.meter
     for one in inputs:
-        for member, score in one.scored_members():
-            size += 0 if member in found else len(member)
-            found[member] = aggregate(found[member], score) if member in found else score
-        space.check_reply(size)
-    return list(found.items())
+        union.add(one.scored_members())
+        meter.add(1)
+    # The sort is stable, so a member's scores are aggregated in the order of the inputs.
+    pairs = sort(meter, union.items, BY_MEMBER)
+    found: _Scored = []
+    for pair in pairs:
+        if found and found[-1][0] == pair[0]:
+            found[-1] = pair[0], aggregate(found[-1][1], pair[1])
+        else:
+            found.append(pair)
+        meter.add(1)
+    release(meter, pairs)
+    return found
 
 
 def _inter(space: Keyspace, inputs: list[_Input], aggregate: _Aggregate) -> _Scored:
-    smallest = min(inputs, key=len)
+    sizes = _sizes(space, inputs)
+    candidates = inputs[sizes.index(min(sizes))].scored_members()
     found: _Scored = []
     lookups = 0
-    for member, _ in smallest.scored_members():
+    for member, _ in candidates:
         space.check_lookups(lookups, b"ZINTER")
         total: float | None = None
         for one in inputs:
@@ -100,13 +115,13 @@ def _inter(space: Keyspace, inputs: list[_Input], aggregate: _Aggregate) -> _Sco
         else:
             assert total is not None
             found.append((member, total))
+    release(space.meter, candidates)
     return found
 
 
 def _diff(space: Keyspace, inputs: list[_Input], _: _Aggregate) -> _Scored:
-    scores = dict(inputs[0].scored_members())
-    left = without(list(scores), [one.operand for one in inputs[1:]], b"ZDIFF")
-    return [(member, scores[member]) for member in left]
+    others = derive(space.meter, inputs[1:], lambda some: [one.operand for one in some])
+    return without(inputs[0].scored_members(), others, b"ZDIFF", 0)
 
 
 _HOW: Final = {b"ZUNION": _union, b"ZINTER": _inter, b"ZDIFF": _diff}
@@ -127,7 +142,7 @@ def _combine(
 ) -> tuple[_Scored, bool]:
     """Run ZUNION, ZINTER or ZDIFF, whose `numkeys` is `argv[at]`.
 
-    Return the (member, score) pairs sorted by score, and whether WITHSCORES was given.
+    Return the (member, score) pairs sorted by member, and whether WITHSCORES was given.
     """
     name = command.lower() + (b"store" if storing else b"")
     keys = _take_keys(argv, at, name)
@@ -140,25 +155,31 @@ def _combine(
         if option == b"WEIGHTS":
             for one, word in zip(inputs, values, strict=True):
                 one.weight = take_score(word, _BAD_WEIGHT)
+                space.meter.add(1)
         elif option == b"WITHSCORES":
             with_scores = True
         elif values[0].upper() in _AGGREGATES:
             aggregate = _AGGREGATES[values[0].upper()]
         else:
             raise CommandFailed(SYNTAX_ERROR)
-    looked = sum(map(len, inputs)) if command == b"ZUNION" else min(map(len, inputs))
-    space.check_items(len(inputs[0]) if command == b"ZDIFF" else looked, name.upper(), b"smaller sets")
+    sizes = _sizes(space, inputs)
+    looked = sum(sizes) if command == b"ZUNION" else sizes[0] if command == b"ZDIFF" else min(sizes)
+    space.check_items(looked, name.upper(), b"smaller sets")
     members = _HOW[command](space, inputs, aggregate)
-    return sorted(members, key=lambda item: score_prefix(item[1]) + item[0]), with_scores
+    release(space.meter, inputs)
+    return members, with_scores
 
 
 def _tell(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     members, with_scores = _combine(command, space, argv, 1, False)
-    return reply_scored(members, with_scores)
+    return reply_scored(space, sort(space.meter, members, BY_SCORE), with_scores)
 
 
 def _store(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
-    return store(space, argv[1], _combine(command, space, argv, 2, True)[0], argv[0].lower())
+    members, _ = _combine(command, space, argv, 2, True)
+    if space.level < ROBUST:  # older versions insert in this order, which decides the pages
+        members = sort(space.meter, members, BY_SCORE)
+    return store(space, argv[1], members, argv[0].lower())
 
 
 for _command, _since, _what in (
@@ -196,8 +217,10 @@ def zintercard(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the size of the intersection of sorted sets, counting up to an optional limit."""
     inputs = _inputs(space, _take_keys(argv, 1, b"zintercard"))
     limit = take_limit(argv, 2 + len(inputs))
-    space.check_items(min(map(len, inputs)), b"ZINTERCARD", b"smaller sets")
-    found = len(_inter(space, inputs, _add))
+    space.check_items(min(_sizes(space, inputs)), b"ZINTERCARD", b"smaller sets")
+    members = _inter(space, inputs, _add)
+    found = len(members)
+    release(space.meter, members)
     return min(found, limit) if limit else found
 
 

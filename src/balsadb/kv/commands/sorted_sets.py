@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_score, take_timeout
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
@@ -19,10 +19,11 @@ from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
-from balsadb.kv.protocol.scores import parse_score
+from balsadb.kv.protocol.scores import SCORE_BYTES, parse_score
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SORTED_SET, Collection
-from balsadb.kv.types.btree import show_keys
+from balsadb.kv.types.btree import keys_of, show_keys
+from balsadb.kv.types.long_lists import convert, derive, release, total_length
 from balsadb.kv.types.sorted_sets import TREES, SortedSet, show_names, show_scored
 from balsadb.util.doubles import shortest
 
@@ -39,6 +40,11 @@ _LIMIT_ALONE: Final = ErrorReply(
 )
 _SCORES_BYLEX: Final = ErrorReply(b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
 _OPTIONS: Final = frozenset({b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"})
+_REBUILT_AFTER: Final = 16_384
+_REBUILT_MAX: Final = 262_144
+_REBUILT_BYTES_MAX: Final = 32 * 1024 * 1024
+"""A removal of at least `_REBUILT_AFTER` members that leaves few, at most `_REBUILT_MAX` of this total
+length, drops all pages unread and inserts those again. Any other removal updates both trees."""
 _OLDER_RANGE_OPTIONS: Final = {b"WITHSCORES": 0, b"LIMIT": 2}
 _RANGE_OPTIONS: Final = {b"WITHSCORES": 0, b"LIMIT": 2, b"REV": 0, b"BYSCORE": 0, b"BYLEX": 0}
 
@@ -55,9 +61,9 @@ def own(space: Keyspace, key: bytes) -> tuple[SortedSet, Collection]:
     return SortedSet(space, collection), collection
 
 
-def reply_scored(found: list[tuple[bytes, float]], with_scores: bool) -> Reply:
-    """Format members as a reply, with or without their scores."""
-    return Pairs(list(found)) if with_scores else [member for member, _ in found]
+def reply_scored(space: Keyspace, found: list[Any], with_scores: bool) -> Reply:
+    """Format (member, score) pairs as a reply, with or without the scores. `found` is used up."""
+    return Pairs(found) if with_scores else convert(space.meter, found, keys_of)
 
 
 # -------------------------------------------------------------------- members
@@ -80,6 +86,7 @@ def zadd(space: Keyspace, argv: list[bytes]) -> Reply:
     at = 2
     while at < len(argv) and argv[at].upper() in _OPTIONS:
         options.add(argv[at].upper())
+        space.meter.add(1)
         at += 1
     return _add(space, argv, at, options)
 
@@ -91,13 +98,14 @@ def _take_pairs(words: list[bytes]) -> list[tuple[float, bytes]]:
 def _set_scores(space: Keyspace, argv: list[bytes], pairs: list[tuple[float, bytes]]) -> int:
     """Run a ZADD that has no options."""
     new = space.collection(argv[1], SORTED_SET) is None  # raises WRONGTYPE before the write budget is charged
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     ranking, _ = own(space, argv[1])
     added, changed = 0, False
     for score, member in pairs:
         old = ranking.put(member, score)
         added += old is None
         changed = changed or old is None or old != score
+    release(space.meter, pairs)
     if changed:
         space.notify(events.SORTED_SET, b"zadd", argv[1], new)
     return added
@@ -108,14 +116,14 @@ def _add(space: Keyspace, argv: list[bytes], at: int, options: set[bytes]) -> Re
     if not words or len(words) % 2:
         return SYNTAX_ERROR
     if not options:
-        return _set_scores(space, argv, _take_pairs(words))
+        return _set_scores(space, argv, derive(space.meter, words, _take_pairs))
     if {b"NX", b"XX"} <= options:
         return _NX_AND_XX
     if len(options & {b"GT", b"LT", b"NX"}) > 1:
         return _GT_LT_NX
     if b"INCR" in options and len(words) > 2:
         return _ONE_PAIR
-    pairs = _take_pairs(words)
+    pairs: list[tuple[float, bytes]] = derive(space.meter, words, _take_pairs)
     former = find(space, argv[1])
     if former is None and b"XX" in options:
         return None if b"INCR" in options else 0
@@ -123,7 +131,7 @@ def _add(space: Keyspace, argv: list[bytes], at: int, options: set[bytes]) -> Re
         score = 0.0 if former is None else former.score(pairs[0][1]) or 0.0
         if math.isnan(score + pairs[0][0]):
             return _NAN
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     ranking, _ = own(space, argv[1])
     added = changed = 0
     reply: float | None = None
@@ -143,6 +151,7 @@ def _add(space: Keyspace, argv: list[bytes], at: int, options: set[bytes]) -> Re
             ranking.put(member, score)
             added += old is None
             changed += old is not None
+    release(space.meter, pairs)
     if added or changed:
         space.notify(events.SORTED_SET, b"zincr" if b"INCR" in options else b"zadd", argv[1], former is None)
     if b"INCR" in options:
@@ -163,7 +172,7 @@ def zrem(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove members and return how many of them were present."""
     if find(space, argv[1]) is None:
         return 0
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     ranking, collection = own(space, argv[1])
     gone = sum([ranking.pop(member) is not None for member in argv[2:]])
     if gone:
@@ -315,7 +324,9 @@ class _Range:
         start, count = self._bounds(ranking, command)
         by_name = self.by == b"BYLEX"
         found = ranking.members.item_range(start, count) if by_name else ranking.by_rank(start, count)
-        return found[::-1] if self.backwards else found
+        if self.backwards:
+            found.reverse()
+        return found
 
     def reply(self, ranking: SortedSet, command: bytes) -> Reply:
         """Run the query and return its reply."""
@@ -356,13 +367,17 @@ def zrange(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the members in a rank, score or lexicographic range."""
     asked = _Range(argv[2], argv[3], argv[4:])
     ranking = find(space, argv[1])
-    return reply_scored([], asked.with_scores) if ranking is None else asked.reply(ranking, b"ZRANGE")
+    return reply_scored(space, [], asked.with_scores) if ranking is None else asked.reply(ranking, b"ZRANGE")
 
 
 def _older_range(by: bytes, backwards: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     asked = _Range(argv[2], argv[3], argv[4:], by, backwards)
     ranking = find(space, argv[1])
-    return reply_scored([], asked.with_scores) if ranking is None else asked.reply(ranking, argv[0].upper())
+    return (
+        reply_scored(space, [], asked.with_scores)
+        if ranking is None
+        else asked.reply(ranking, argv[0].upper())
+    )
 
 
 for _name, _by, _backwards, _since, _syntax in (
@@ -405,15 +420,14 @@ def zrangestore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]], event: bytes) -> int:
-    """Replace a key with a sorted set, or delete the key if there are no members; return their number."""
-    space.spend(len(key) + sum([len(member) + 8 for member, _ in members]))
+    """Replace a key with a sorted set, or delete it if that is empty; return its size. Uses `members` up."""
+    count = len(members)
+    space.spend(len(key) + total_length(space.meter, members, 0) + SCORE_BYTES * count)
     existed = space.drop(key)
     if members:
-        ranking, _ = own(space, key)
-        for member, score in members:
-            ranking.put(member, score)
-    notify_stored(space, events.SORTED_SET, event, key, existed, len(members))
-    return len(members)
+        own(space, key)[0].fill(members)
+    notify_stored(space, events.SORTED_SET, event, key, existed, count)
+    return count
 
 
 @_zset.command("ZCOUNT", 4, "2.0.0", "readonly fast", "1:RO access", "key min max")
@@ -437,22 +451,28 @@ def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
     if count and space.level >= ROBUST:
         _remove_range(space, argv, start, count, by_name=False)
     elif count:
-        space.spend(sum(len(word) for word in argv))
+        space.spend(total_length(space.meter, argv))
         _cut_out(space, argv[1], start, count, argv[0].lower())
     return count
 
 
 def _remove_range(space: Keyspace, argv: list[bytes], start: int, count: int, by_name: bool) -> None:
     """Remove any number of members without holding them in memory; all of them in constant time."""
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     key = argv[1]
-    if count == len(find(space, key) or ()):
+    seen = find(space, key)
+    assert seen is not None
+    left = len(seen) - count
+    rebuilds = count >= _REBUILT_AFTER and 0 < left <= min(_REBUILT_MAX, count // 4)
+    if not left:
         space.drop(key)
-        space.notify(events.SORTED_SET, argv[0].lower(), key)
-        space.notify(events.GENERIC, b"del", key)
+    elif rebuilds and (kept := seen.outside(start, count, by_name, _REBUILT_BYTES_MAX)):
+        SortedSet(space, space.renew(key, SORTED_SET, TREES)).fill(kept)
     else:
         own(space, key)[0].remove_range(start, count, by_name)
-        space.notify(events.SORTED_SET, argv[0].lower(), key)
+    space.notify(events.SORTED_SET, argv[0].lower(), key)
+    if not left:
+        space.notify(events.GENERIC, b"del", key)
 
 
 def _cut_out(space: Keyspace, key: bytes, start: int, count: int, event: bytes) -> list[tuple[bytes, float]]:
@@ -497,7 +517,7 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
     if count and space.level >= ROBUST:
         _remove_range(space, argv, start, count, by_name=True)
     elif count:
-        space.spend(sum(len(word) for word in argv))
+        space.spend(total_length(space.meter, argv))
         members = ranking.members.key_range(start, count)
         ranking, collection = own(space, argv[1])
         for member in members:
@@ -510,11 +530,13 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
 # ------------------------------------------------------- popping and sampling
 
 
-def pop(space: Keyspace, key: bytes, count: int, lowest: bool) -> list[tuple[bytes, float]]:
+def pop(space: Keyspace, key: bytes, count: int, lowest: bool) -> list[Any]:
     """Pop up to `count` of the lowest or highest members of an existing sorted set."""
     space.spend(len(key))
     found = _cut_out(space, key, 0 if lowest else -count, count, b"zpopmin" if lowest else b"zpopmax")
-    return found if lowest else found[::-1]
+    if not lowest:
+        found.reverse()
+    return found
 
 
 def _pop(lowest: bool, space: Keyspace, argv: list[bytes]) -> Reply:
@@ -525,7 +547,7 @@ def _pop(lowest: bool, space: Keyspace, argv: list[bytes]) -> Reply:
         return []
     space.check_items(min(count, len(find(space, argv[1]) or ())), argv[0].upper(), b"a smaller count")
     found = pop(space, argv[1], count, lowest)
-    return [found[0][0], found[0][1]] if len(argv) == 2 else Pairs(list(found))
+    return [found[0][0], found[0][1]] if len(argv) == 2 else Pairs(found)
 
 
 for _name, _lowest in (("ZPOPMIN", True), ("ZPOPMAX", False)):
@@ -553,14 +575,20 @@ def zmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Pop members from the first non-empty sorted set, and return the set's key and the members."""
     keys, lowest, count = take_mpop(space, argv, 1, (b"MIN", b"MAX"))
     for key in keys:
+        space.meter.add(1)
         if find(space, key) is not None:
-            return [key, [[member, score] for member, score in pop(space, key, count, lowest)]]
+            return [key, convert(space.meter, pop(space, key, count, lowest), _arrays)]
     return NullArray()
+
+
+def _arrays(pairs: list[tuple[bytes, float]]) -> list[Reply]:
+    return [[member, score] for member, score in pairs]
 
 
 def _pop_or_wait(lowest: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     timeout_ms = take_timeout(argv[-1])
     for key in argv[1:-1]:
+        space.meter.add(1)
         if find(space, key) is not None:
             [(member, score)] = pop(space, key, 1, lowest)
             return [key, member, score]
@@ -614,7 +642,7 @@ def zrandmember(space: Keyspace, argv: list[bytes]) -> Reply:
         found = draw(space, ranking.members.at, len(ranking), count)
     if count is None:
         return found[0][0] if found else None
-    return reply_scored(found, with_scores)
+    return reply_scored(space, found, with_scores)
 
 
 @_zset.command(
@@ -631,7 +659,13 @@ def zscan(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return some members with their scores, and a cursor for the next ones."""
     cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:])
     then, items = scan_tree(space, space.collection(argv[1], SORTED_SET), cursor, options)
-    return [then, [word for member, score in items for word in (member, shortest(score))]]
+    words = derive(space.meter, items, _words)
+    release(space.meter, items)
+    return [then, words]
+
+
+def _words(pairs: list[tuple[bytes, float]]) -> list[bytes]:
+    return [word for member, score in pairs for word in (member, shortest(score))]
 
 
 COMMANDS: Final = _zset.commands

@@ -9,14 +9,16 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.stream_reading import no_group, see_consumer
-from balsadb.kv.commands.streams import find, own, take_id, take_interval
+from balsadb.kv.commands.streams import find, own, take_id, take_ids, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, shown
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
+from balsadb.kv.types.long_lists import SLICE_ITEMS, derive, release, total_length
 from balsadb.kv.types.streams import (
     FIRST,
     LAST,
@@ -96,7 +98,7 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
         id = _group_id(former, argv[4])
         if group is not None:
             return _BUSY
-        space.spend(sum(len(word) for word in argv))
+        space.spend(total_length(space.meter, argv))
         own(space, key).make_group(wanted, id, read)
         space.notify(events.STREAM, b"xgroup-create", key, former is None)
         return OK
@@ -107,7 +109,7 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     id = FIRST
     if name == b"SETID":
         id = {b"-": FIRST, b"+": LAST}.get(argv[4]) or _group_id(former, argv[4])
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     stream = own(space, key)
     group = stream.find_group(wanted)
     assert group is not None
@@ -154,10 +156,12 @@ def xack(space: Keyspace, argv: list[bytes]) -> Reply:
     stream = find(space, argv[1])
     if stream is None or stream.find_group(argv[2]) is None:
         return 0
-    ids = [take_id(word) for word in argv[3:]]
-    space.spend(sum(len(word) for word in argv))
+    ids = derive(space.meter, argv[3:], take_ids)
+    space.spend(total_length(space.meter, argv))
     found = _own_group(space, argv[1], argv[2])
-    return 0 if found is None else sum([found[1].acknowledge(id) for id in ids])
+    count = 0 if found is None else sum([found[1].acknowledge(id) for id in ids])
+    release(space.meter, ids)
+    return count
 
 
 @_stream.command(
@@ -199,19 +203,31 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
     if bounds is None:
         return []
     replies: list[Reply] = []
-    if len(words) > 3:
-        ids = group.of_consumer(words[3], *bounds, space.limits.items)
-    else:
-        start, behind = pending.rank(bounds[0]), next_id(bounds[1])
-        end = len(pending) if behind is None else pending.rank(behind)
-        ids = pending.all_keys(start, min(space.limits.items, max(0, end - start)))
-    for id in ids:
-        if len(replies) == count:
+    first, last = bounds
+    left = space.limits.items
+    while left:
+        # Older versions read all ids first, which counts towards a script's limit.
+        step = left if space.level < ROBUST else min(left, SLICE_ITEMS, SLICE_ITEMS if idle_ms else count)
+        ids = _pending_ids(group, words[3] if len(words) > 3 else None, first, last, step)
+        for id in ids:
+            if len(replies) == count:
+                break
+            who, delivered_ms, times = pending.get(id)
+            if space.now_ms - delivered_ms >= idle_ms:
+                replies.append([show_id(id), who, max(0, space.now_ms - delivered_ms), times])
+        if len(replies) == count or len(ids) < step or ids[-1] == last:
             break
-        who, delivered_ms, times = pending.get(id)
-        if space.now_ms - delivered_ms >= idle_ms:
-            replies.append([show_id(id), who, max(0, space.now_ms - delivered_ms), times])
+        first, left = next_id(ids[-1]) or LAST, left - step
     return replies
+
+
+def _pending_ids(group: Group, consumer: bytes | None, first: bytes, last: bytes, count: int) -> list[bytes]:
+    """Return up to `count` pending ids of a group or of one consumer, from `first` to `last` inclusive."""
+    if consumer is not None:
+        return group.of_consumer(consumer, first, last, count)
+    start, behind = group.pending.rank(first), next_id(last)
+    end = len(group.pending) if behind is None else group.pending.rank(behind)
+    return group.pending.all_keys(start, min(count, max(0, end - start)))
 
 
 # ------------------------------------------------------------------- claiming
@@ -237,6 +253,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
     ids: list[bytes] = []
     while at < len(argv) and (id := parse_id(argv[at], 0)) is not None:
         ids.append(id)
+        space.meter.add(1)
         at += 1
     now_ms = space.log_time_ms
     delivered_ms, times, force, just_id, last = now_ms, -1, False, False, FIRST
@@ -256,7 +273,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             last = take_id(values[0])
     if not just_id:
         _check_claimed(space, argv[1], ids)
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     found = _own_group(space, argv[1], argv[2])
     if found is None:
         return no_group(argv[1], argv[2])
@@ -279,6 +296,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         group.deliver(id, argv[3], min(delivered_ms, now_ms), count)
         consumer.active_ms = now_ms
         replies.append(show_id(id) if just_id else [show_id(id), list(fields)])
+    release(space.meter, ids)
     return replies
 
 
@@ -316,7 +334,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             count = take_integer(values[0], _BAD_COUNT)
             if not 0 < count <= space.limits.items:
                 return _BAD_COUNT
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     found = _own_group(space, argv[1], argv[2])
     if found is None:
         return no_group(argv[1], argv[2])
@@ -348,6 +366,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         group.deliver(id, argv[3], now_ms, times + (not just_id))
         consumer.active_ms = now_ms
         claimed.append(show_id(id) if just_id else [show_id(id), list(fields)])
+    release(space.meter, looked)
     return [show_id(then or FIRST), claimed, deleted]
 
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.commands.streams import find, show_entries
+from balsadb.kv.commands.streams import find, show_stored
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.types.long_lists import release
 from balsadb.kv.types.streams import (
     FIRST,
     LAST,
@@ -89,16 +91,14 @@ def _figures(stream: Stream) -> list[tuple[Reply, Reply]]:
 def _describe(stream: Stream) -> Reply:
     size = len(stream)
     ends = (
-        [show_entries(stream.entries.item_range(place, 1))[0] for place in (0, size - 1)]
-        if size
-        else [None, None]
+        [stream.entries.read(place, 1, show_stored)[0] for place in (0, size - 1)] if size else [None, None]
     )
     pairs: list[tuple[Reply, Reply]] = [(b"groups", len(stream.group_names)), (b"first-entry", ends[0])]
     return MapReply([*_figures(stream), *pairs, (b"last-entry", ends[1])])
 
 
 def _describe_fully(space: Keyspace, stream: Stream, count: int) -> Reply:
-    entries = show_entries(stream.entries.item_range(0, count))
+    entries = stream.entries.read(0, count, show_stored)
     groups: list[Reply] = []
     for name in sorted(stream.group_names):
         group = stream.find_group(name)
@@ -130,15 +130,15 @@ def _describe_group(stream: Stream, group: Group) -> Reply:
 
 
 def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: int) -> Reply:
-    pending: list[Reply] = []
-    for id, (who, delivered_ms, times) in group.pending.item_range(0, count):
-        pending.append([show_id(id), who, _date(space, delivered_ms), times])
+    pending = group.pending.read(0, count, partial(_show_pending, space))
     consumers: list[Reply] = []
     for consumer in _sorted_consumers(group):
         own: list[Reply] = []
-        for id in group.of_consumer(consumer.name, FIRST, LAST, count):
+        ids = group.of_consumer(consumer.name, FIRST, LAST, count)
+        for id in ids:
             _, delivered_ms, times = group.pending.get(id)
             own.append([show_id(id), _date(space, delivered_ms), times])
+        release(space.meter, ids)
         consumers.append(
             MapReply(
                 [
@@ -152,6 +152,13 @@ def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: 
         )
     pairs = [*_progress(stream, group), (b"pel-count", len(group.pending))]
     return MapReply([(b"name", group.name), *pairs, (b"pending", pending), (b"consumers", consumers)])
+
+
+def _show_pending(space: Keyspace, ids: list[bytes], stored: list[Any]) -> list[Reply]:
+    return [
+        [show_id(id), who, _date(space, delivered_ms), times]
+        for id, (who, delivered_ms, times) in zip(ids, stored, strict=True)
+    ]
 
 
 def _date(space: Keyspace, log_time_ms: int) -> int:

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.options import each_option
+from balsadb.kv.commands.options import OPTIONS_MAX, each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, wrong_arity
@@ -14,6 +14,7 @@ from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import STREAM, Collection
+from balsadb.kv.types.long_lists import derive, release, total_length
 from balsadb.kv.types.streams import (
     FIRST,
     LAST,
@@ -82,6 +83,11 @@ def take_id(word: bytes, missing: int = 0) -> bytes:
     return id
 
 
+def take_ids(words: list[bytes]) -> list[bytes]:
+    """Parse stream ids."""
+    return [take_id(word) for word in words]
+
+
 def show_entries(found: list[Entry]) -> list[Reply]:
     """Format entries for a reply."""
     return [[show_id(id), list(fields)] for id, fields in found]
@@ -103,6 +109,8 @@ class _Options:
         """Whether XADD creates a missing stream; False with NOMKSTREAM."""
         at = 2
         while at < len(argv):
+            if at > OPTIONS_MAX:
+                raise CommandFailed(SYNTAX_ERROR)
             option, more = argv[at].upper(), at + 1 < len(argv)
             if option in (b"MAXLEN", b"MINID") and more:
                 at = self._take_threshold(option, argv, at + 1)
@@ -182,7 +190,7 @@ def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
     id = _choose_id(space, FIRST if former is None else former.last, wanted)
     if former is not None and options.trims:
         space.check_removal(options.count(former, id), b"XADD", b"XTRIM in smaller steps")
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     stream = own(space, argv[1])
     stream.add(id, fields)
     space.notify(events.STREAM, b"xadd", argv[1], former is None)
@@ -252,10 +260,11 @@ def xdel(space: Keyspace, argv: list[bytes]) -> Reply:
     """Delete entries and return how many of them were present."""
     if find(space, argv[1]) is None:
         return 0
-    ids = [take_id(word) for word in argv[2:]]
-    space.spend(sum(len(word) for word in argv))
+    ids = derive(space.meter, argv[2:], take_ids)
+    space.spend(total_length(space.meter, argv))
     stream = own(space, argv[1])
     deleted = sum([stream.delete(id) for id in ids])
+    release(space.meter, ids)
     if deleted:
         space.notify(events.STREAM, b"xdel", argv[1])
     return deleted
@@ -342,7 +351,7 @@ def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
         return ErrorReply(
             b"ERR The entries_added specified in XSETID is smaller than the target stream length"
         )
-    space.spend(sum(len(word) for word in argv))
+    space.spend(total_length(space.meter, argv))
     stream = own(space, argv[1])
     stream.last = id
     stream.added = added if added >= 0 else stream.added

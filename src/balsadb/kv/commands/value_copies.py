@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import Branch, Collection, Node, Value
 from balsadb.kv.store.records import VALUE, deadline_of
+from balsadb.kv.store.work_meter import UNIT_BYTES
+from balsadb.kv.types.long_lists import release
+
+_PAGE_UNITS: Final = 8
+"""Units of work for reading or copying a page."""
 
 
 def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: bool) -> bool:
@@ -43,9 +50,11 @@ def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
     selected = space.database
     space.select(database)
     for number, node in pages:
+        space.meter.add(_PAGE_UNITS)
         space.write_page(page_name(space.generation, copy.collection_id, number), node.copy())
     space.count_pages(len(pages))
     space.select(selected)
+    release(space.meter, pages)
     return copy
 
 
@@ -60,6 +69,7 @@ def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
         node = record[VALUE]
         assert not isinstance(node, bytes | Collection)
         size += len(node)
+        space.meter.add(_PAGE_UNITS + len(node) // UNIT_BYTES)
         if size > space.limits.change_bytes:
             text = (
                 b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"

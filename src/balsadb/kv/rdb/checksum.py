@@ -15,6 +15,8 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import Final
 
+from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
+
 _REFLECTED: Final = 0x95AC9329AC4BC9B5
 """The CRC polynomial without x^64, bit-reversed: its highest power is in the lowest bit."""
 _DISTANCES: Final = (6254, 6468, 6696, 6723, 6937, 6947, 7694, 8097)
@@ -27,6 +29,8 @@ _STRETCH: Final = 6248
 `_DISTANCES`."""
 _SHORT: Final = _STRETCH + _DISTANCES[-1]
 """An input with fewer bits than this is not folded; its CRC is computed with the lookup table alone."""
+_PIECE_BYTES: Final = 512 * 1024
+"""How much is folded at a time."""
 
 
 def _row(index: int) -> int:
@@ -38,8 +42,17 @@ def _row(index: int) -> int:
 _TABLE: Final = [_row(index) for index in range(256)]
 
 
-def checksum(data: bytes, before: int = 0) -> int:
+def checksum(data: bytes | memoryview, before: int = 0, meter: WorkMeter | None = None) -> int:
     """Return the CRC-64 of `data`. To continue a CRC, pass that of the preceding bytes as `before`."""
+    for start in range(0, len(data), _PIECE_BYTES):
+        piece = data[start : start + _PIECE_BYTES]
+        before = _extend(piece, before)
+        if meter is not None:
+            meter.add(8 * len(piece) // UNIT_BYTES)
+    return before
+
+
+def _extend(data: bytes | memoryview, before: int) -> int:
     rest, size = _shorten(int.from_bytes(data, "little") ^ before, 8 * len(data) + 64)
     text = rest.to_bytes(size // 8, "little")
     found = 0

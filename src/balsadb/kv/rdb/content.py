@@ -20,19 +20,21 @@ class Elements:
 class Scores:
     """The decoded content of a sorted set."""
 
-    __slots__ = ("scores",)
+    __slots__ = ("pairs",)
 
-    def __init__(self, scores: dict[bytes, float]) -> None:
-        self.scores = scores
+    def __init__(self, pairs: list[tuple[bytes, float]]) -> None:
+        self.pairs = pairs
+        """Distinct members with their scores. Not a dict, whose growth would stall a node (rule B4)."""
 
 
 class Fields:
     """The decoded content of a hash."""
 
-    __slots__ = ("deadlines", "values")
+    __slots__ = ("deadlines", "pairs")
 
-    def __init__(self, values: dict[bytes, bytes], deadlines: dict[bytes, int]) -> None:
-        self.values = values
+    def __init__(self, pairs: list[tuple[bytes, bytes]], deadlines: dict[bytes, int]) -> None:
+        self.pairs = pairs
+        """Distinct fields with their values."""
         self.deadlines = deadlines
         """Wall-clock expiry times of the fields that have one."""
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import struct
+from io import BytesIO
 from typing import Final
 
+from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.loading import VALKEY_HASH
 from balsadb.kv.rdb.packed import write_listpack
-from balsadb.kv.rdb.payload import VALKEY_VERSION, seal, write_length, write_string
+from balsadb.kv.rdb.payload import VALKEY_VERSION, write_length, write_string
 from balsadb.kv.store.pages import LIST
+from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 from balsadb.kv.types.streams import FIRST, Entry, split_id
 
 OLDEST_VERSION: Final = 9
@@ -27,10 +30,35 @@ _STREAM_NODE_ENTRIES: Final = 100
 """Entries per stream node, as in Redis."""
 
 
-def dump(content: Content) -> bytes:
+class _Output:
+    """A growing payload, which is never copied as a whole."""
+
+    __slots__ = ("buffer", "meter")
+
+    def __init__(self, meter: WorkMeter | None) -> None:
+        self.buffer = BytesIO()
+        self.meter = meter or WorkMeter()
+
+    def add(self, *parts: bytes) -> None:
+        """Append bytes that are already encoded."""
+        self.meter.add(1 + self.buffer.write(b"".join(parts)) // UNIT_BYTES)
+
+    def string(self, text: bytes) -> None:
+        """Append a string."""
+        self.buffer.write(write_length(len(text)))
+        self.meter.add(1 + self.buffer.write(text) // UNIT_BYTES)
+
+
+def dump(content: Content, meter: WorkMeter | None = None) -> bytes:
     """Return the DUMP payload of a value."""
     version = VERSION_WITH_DEADLINES if isinstance(content, Fields) and content.deadlines else VERSION
-    return seal(encode(content, version), version)
+    out = _Output(meter)
+    _value(out, content, version, False)
+    out.add(version.to_bytes(2, "little"))
+    with out.buffer.getbuffer() as body:
+        crc = checksum(body, 0, meter)
+    out.add(crc.to_bytes(8, "little"))
+    return out.buffer.getvalue()
 
 
 def encode(content: Content, version: int, is_tight: bool = False) -> bytes:
@@ -38,95 +66,100 @@ def encode(content: Content, version: int, is_tight: bool = False) -> bytes:
 
     `is_tight` selects the listpack variant of Redis 8.8 and Valkey 9.1 (`packed.DISPUTED_SIZES`).
     """
+    out = _Output(None)
+    _value(out, content, version, is_tight)
+    return out.buffer.getvalue()
+
+
+def _value(out: _Output, content: Content, version: int, is_tight: bool) -> None:
     if isinstance(content, bytes):
-        parts = [bytes([_STRING]), write_string(content)]
+        out.add(bytes([_STRING]))
+        out.string(content)
     elif isinstance(content, Elements):
-        kind = _LIST if content.kind == LIST else _SET
-        parts = [bytes([kind]), write_length(len(content.elements)), *map(write_string, content.elements)]
+        out.add(bytes([_LIST if content.kind == LIST else _SET]), write_length(len(content.elements)))
+        for element in content.elements:
+            out.string(element)
     elif isinstance(content, Scores):
-        parts = [bytes([_SORTED_SET]), write_length(len(content.scores))]
-        for member, score in content.scores.items():
-            parts += [write_string(member), _DOUBLE.pack(score)]
-    elif isinstance(content, Fields):
-        parts = _valkey_fields(content) if version == VALKEY_VERSION else _fields(content)
+        out.add(bytes([_SORTED_SET]), write_length(len(content.pairs)))
+        for member, score in content.pairs:
+            out.string(member)
+            out.add(_DOUBLE.pack(score))
+    elif isinstance(content, Entries):
+        _stream(out, content, version >= VERSION, is_tight)
+    elif version == VALKEY_VERSION:
+        _valkey_fields(out, content)
     else:
-        parts = _stream(content, version >= VERSION, is_tight)
-    return b"".join(parts)
+        _fields(out, content)
 
 
 def _time(time_ms: int) -> bytes:
     return max(0, time_ms).to_bytes(8, "little")
 
 
-def _fields(content: Fields) -> list[bytes]:
+def _fields(out: _Output, content: Fields) -> None:
     deadlines = content.deadlines
-    if not deadlines:
-        parts = [bytes([_HASH]), write_length(len(content.values))]
-        for field, value in content.values.items():
-            parts += [write_string(field), write_string(value)]
-        return parts
-    first = min(deadlines.values())
-    parts = [bytes([_EXPIRING_HASH]), _time(first), write_length(len(content.values))]
-    for field, value in content.values.items():
-        later = deadlines[field] - first + 1 if field in deadlines else 0
-        parts += [write_length(later), write_string(field), write_string(value)]
-    return parts
+    first = min(deadlines.values(), default=0)
+    out.add(bytes([_EXPIRING_HASH]) + _time(first) if deadlines else bytes([_HASH]))
+    out.add(write_length(len(content.pairs)))
+    for field, value in content.pairs:
+        if deadlines:
+            out.add(write_length(deadlines[field] - first + 1 if field in deadlines else 0))
+        out.string(field)
+        out.string(value)
 
 
-def _valkey_fields(content: Fields) -> list[bytes]:
-    parts = [bytes([VALKEY_HASH]), write_length(len(content.values))]
-    for field, value in content.values.items():
-        date = _time(content.deadlines[field]) if field in content.deadlines else b"\xff" * 8
-        parts += [write_string(field), write_string(value), date]
-    return parts
+def _valkey_fields(out: _Output, content: Fields) -> None:
+    out.add(bytes([VALKEY_HASH]), write_length(len(content.pairs)))
+    for field, value in content.pairs:
+        out.string(field)
+        out.string(value)
+        out.add(_time(content.deadlines[field]) if field in content.deadlines else b"\xff" * 8)
 
 
-def _stream(content: Entries, has_counters: bool, is_tight: bool) -> list[bytes]:
+def _stream(out: _Output, content: Entries, has_counters: bool, is_tight: bool) -> None:
     entries = content.entries
     starts = range(0, len(entries), _STREAM_NODE_ENTRIES)
-    parts = [bytes([_STREAM if has_counters else _OLD_STREAM]), write_length(len(starts))]
+    out.add(bytes([_STREAM if has_counters else _OLD_STREAM]), write_length(len(starts)))
     for start in starts:
-        parts += [
-            write_string(entries[start][0]),
-            _node(entries[start : start + _STREAM_NODE_ENTRIES], is_tight),
-        ]
-    parts += [write_length(len(entries)), _id(content.last)]
+        out.string(entries[start][0])
+        out.string(_node(entries[start : start + _STREAM_NODE_ENTRIES], is_tight, out.meter))
+    out.add(write_length(len(entries)), _id(content.last))
     if has_counters:
-        parts += [_id(entries[0][0] if entries else FIRST), _id(content.deleted), write_length(content.added)]
-    parts.append(write_length(len(content.groups)))
+        out.add(_id(entries[0][0] if entries else FIRST), _id(content.deleted), write_length(content.added))
+    out.add(write_length(len(content.groups)))
     for group in content.groups:
-        parts += _group(group, has_counters)
-    return parts
+        _group(out, group, has_counters)
 
 
 def _id(id: bytes) -> bytes:
     return b"".join(map(write_length, split_id(id)))
 
 
-def _node(entries: list[Entry], is_tight: bool) -> bytes:
+def _node(entries: list[Entry], is_tight: bool, meter: WorkMeter) -> bytes:
     """Return the listpack of a stream node, with each id stored relative to the node's first id."""
     millis, number = split_id(entries[0][0])
     shared = entries[0][1][::2]
     words: list[bytes | int] = [len(entries), 0, len(shared), *shared, 0]
     for id, pairs in entries:
         own_millis, own_number = split_id(id)
+        meter.add(1 + len(pairs) // 8)
         begin = len(words)
         same = pairs[::2] == shared
         words += [2 if same else 0, own_millis - millis, own_number - number]
         words += pairs[1::2] if same else [len(pairs) // 2, *pairs]
         words.append(len(words) - begin)
-    return write_string(write_listpack(words, is_tight))
+    return write_listpack(words, is_tight, meter)
 
 
-def _group(group: ReadingGroup, has_counters: bool) -> list[bytes]:
-    parts = [write_string(group.name), _id(group.delivered)]
+def _group(out: _Output, group: ReadingGroup, has_counters: bool) -> None:
+    out.add(write_string(group.name), _id(group.delivered))
     if has_counters:
-        parts.append(write_length(group.read & (1 << 64) - 1))
-    parts.append(write_length(len(group.pending)))
+        out.add(write_length(group.read & (1 << 64) - 1))
+    out.add(write_length(len(group.pending)))
     for id, (delivered_ms, times) in group.pending.items():
-        parts += [id, _time(delivered_ms), write_length(times)]
-    parts.append(write_length(len(group.consumers)))
+        out.add(id, _time(delivered_ms), write_length(times))
+    out.add(write_length(len(group.consumers)))
     for consumer in group.consumers:
-        parts += [write_string(consumer.name), _time(consumer.seen_ms), write_length(len(consumer.pending))]
-        parts += consumer.pending
-    return parts
+        out.add(write_string(consumer.name), _time(consumer.seen_ms), write_length(len(consumer.pending)))
+        for id in consumer.pending:
+            out.add(id)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from balsadb.kv.protocol.errors import CommandFailed, too_many_items
 from balsadb.kv.protocol.features import ROBUST
-from balsadb.kv.protocol.limits import Limits
+from balsadb.kv.protocol.limits import CURRENT, VALUE_BYTES_MAX, Limits
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.modules import KEY_METADATA, skip_key_metadata
@@ -16,6 +16,8 @@ from balsadb.kv.rdb.packed import read_intset, read_listpack, read_ziplist, read
 from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal, version_of
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
 from balsadb.kv.store.pages import LIST, SET
+from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.types.long_lists import derive, has_duplicates, release, sort
 from balsadb.kv.types.streams import FIRST, Entry, make_id, split_id
 
 DEADLINE_MAX: Final = 2**46 - 1
@@ -26,6 +28,8 @@ _PLAIN_NODE: Final = 1
 _DELETED, _SAME_FIELDS = 1, 2
 """Flags of an entry in a stream's listpack."""
 _GROUPS_MAX: Final = 4_096
+_PACKED_MAX: Final = VALUE_BYTES_MAX // 2
+"""The most elements that RESTORE unpacks: as many as the longest payload can hold without compression."""
 _UNKNOWN: Final = 2**64 - 1
 VALKEY_HASH: Final = 22
 """The RDB type byte of a Valkey hash with field expiry, the only type that Valkey adds. Release candidates of
@@ -39,13 +43,17 @@ NOBODY: Final = b""
 in Redis' XPENDING."""
 
 
-def load_payload(payload: bytes, level: int) -> Content:
+def load_payload(payload: bytes, level: int, limits: Limits, meter: WorkMeter) -> Content:
     """Decode a DUMP payload within the limits of RESTORE. Raises CommandFailed or BadPayloadError."""
-    body = unseal(payload, level)
+    body = unseal(payload, level, meter)
     kind = body[0] if body else 0
     if kind >= VALKEY_HASH and (kind == VALKEY_HASH) != (version_of(payload) == VALKEY_VERSION):
         raise BadPayloadError("an unknown type")
-    return read(Reader(body, level=level))
+    reader = Reader(body, limits, level)
+    reader.meter = meter
+    if level >= ROBUST:
+        reader.string_max, reader.packed_room = limits.value_bytes, _PACKED_MAX
+    return read(reader)
 
 
 def load_whole(payload: bytes) -> Content:
@@ -55,7 +63,7 @@ def load_whole(payload: bytes) -> Content:
 
 def load(body: bytes) -> Content:
     """Decode a DUMP payload whose version and checksum have been stripped. Raises BadPayloadError."""
-    return read(Reader(body))
+    return read(Reader(body, CURRENT))
 
 
 def read(reader: Reader) -> Content:
@@ -89,8 +97,10 @@ def _check(reader: Reader, count: int) -> None:
         raise CommandFailed(too_many_items(b"RESTORE", reader.items_max, b"the commands of its type"))
 
 
-def _listpack(reader: Reader) -> list[bytes]:
-    return read_listpack(reader.string(), reader.level)
+def _check_packed(reader: Reader, count: int) -> None:
+    """Check the number of elements of a value in a compact encoding, which older versions don't."""
+    if reader.level >= ROBUST:
+        _check(reader, count)
 
 
 def _number(word: bytes) -> int:
@@ -110,21 +120,22 @@ def _bounded(value: int, most: int) -> int:
 
 
 def _list(reader: Reader) -> Content:
-    return _elements(LIST, [reader.string() for _ in range(_count(reader))])
+    return _elements(reader, LIST, [reader.string() for _ in range(_count(reader))])
 
 
-def _elements(kind: int, elements: list[bytes]) -> Content:
-    if not elements or (kind == SET and len(set(elements)) < len(elements)):
+def _elements(reader: Reader, kind: int, elements: list[bytes]) -> Content:
+    if not elements or (kind == SET and has_duplicates(reader.meter, elements)):
         raise BadPayloadError("nothing, or twice the same")
+    _check_packed(reader, len(elements))
     return Elements(kind, elements)
 
 
 def _quicklist(reader: Reader) -> Content:
     found: list[bytes] = []
     for _ in range(reader.length()):
-        found += read_ziplist(reader.string())
+        found += read_ziplist(reader)
         _check(reader, len(found))
-    return _elements(LIST, found)
+    return _elements(reader, LIST, found)
 
 
 def _quicklist2(reader: Reader) -> Content:
@@ -133,13 +144,13 @@ def _quicklist2(reader: Reader) -> Content:
         if reader.length() == _PLAIN_NODE:
             found.append(reader.string())
         else:
-            found += _listpack(reader)
+            found += read_listpack(reader)
         _check(reader, len(found))
-    return _elements(LIST, found)
+    return _elements(reader, LIST, found)
 
 
 def _set(reader: Reader) -> Content:
-    return _elements(SET, [reader.string() for _ in range(_count(reader))])
+    return _elements(reader, SET, [reader.string() for _ in range(_count(reader))])
 
 
 # ------------------------------------------------------- sorted sets and hashes
@@ -150,68 +161,84 @@ def _sorted_set(reader: Reader, score: Callable[[Reader], float]) -> Content:
     for _ in range(_count(reader)):
         member = reader.string()
         scores.append((member, score(reader)))
-    return _scores(scores)
+    return _scores(reader, scores)
 
 
-def _scores(pairs: list[tuple[bytes, float]]) -> Content:
-    scores = dict(pairs)
-    if not pairs or len(scores) < len(pairs) or any(math.isnan(score) for _, score in pairs):
+def _scores(reader: Reader, pairs: list[tuple[bytes, float]]) -> Content:
+    meter = reader.meter
+    invalid = derive(meter, pairs, lambda some: [score for _, score in some if math.isnan(score)][:1])
+    if not pairs or invalid or has_duplicates(meter, pairs, 0):
         raise BadPayloadError("nothing, twice the same, or no number")
-    return Scores(scores)
+    _check_packed(reader, len(pairs))
+    return Scores(pairs)
 
 
-def _packed_scores(words: list[bytes]) -> Content:
-    return _scores([(member, float(score)) for member, score in zip(words[::2], words[1::2], strict=True)])
+def _pairs(reader: Reader, words: list[bytes], value: Callable[[bytes], Any]) -> list[tuple[bytes, Any]]:
+    """Return each word at an even index with the `value` of the next one, and empty `words`."""
+    pairs = derive(
+        reader.meter, words, lambda some: list(zip(some[::2], map(value, some[1::2]), strict=True))
+    )
+    release(reader.meter, words)
+    return pairs
+
+
+def _packed_scores(reader: Reader, words: list[bytes]) -> Content:
+    return _scores(reader, _pairs(reader, words, float))
 
 
 def _hash(reader: Reader) -> Content:
-    return _packed_fields([reader.string() for _ in range(2 * _count(reader))])
+    return _fields(reader, [(reader.string(), reader.string()) for _ in range(_count(reader))], {})
 
 
-def _packed_fields(words: list[bytes]) -> Content:
-    return _fields(dict(zip(words[::2], words[1::2], strict=True)), len(words) // 2)
+def _packed_fields(reader: Reader, words: list[bytes]) -> Content:
+    return _fields(reader, _pairs(reader, words, bytes), {})
 
 
-def _fields(values: dict[bytes, bytes], count: int, deadlines: dict[bytes, int] | None = None) -> Content:
-    if not count or len(values) < count:
+def _fields(reader: Reader, pairs: list[tuple[bytes, bytes]], deadlines: dict[bytes, int]) -> Content:
+    if not pairs or has_duplicates(reader.meter, pairs, 0):
         raise BadPayloadError("nothing, or twice the same")
-    return Fields(values, deadlines or {})
+    _check_packed(reader, len(pairs))
+    return Fields(pairs, deadlines)
 
 
 def _expiring_hash(reader: Reader) -> Content:
     first_ms = reader.number(8)
-    values: dict[bytes, bytes] = {}
+    pairs: list[tuple[bytes, bytes]] = []
     deadlines: dict[bytes, int] = {}
-    count = _count(reader)
-    for _ in range(count):
+    for _ in range(_count(reader)):
         later_ms, field = reader.length(), reader.string()
-        values[field] = reader.string()
+        pairs.append((field, reader.string()))
         if later_ms:
             deadlines[field] = _bounded(first_ms + later_ms - 1, DEADLINE_MAX)
-    return _fields(values, count, deadlines)
+    return _fields(reader, pairs, deadlines)
 
 
 def _valkey_hash(reader: Reader) -> Content:
-    values: dict[bytes, bytes] = {}
+    pairs: list[tuple[bytes, bytes]] = []
     deadlines: dict[bytes, int] = {}
-    count = _count(reader)
-    for _ in range(count):
+    for _ in range(_count(reader)):
         field = reader.string()
-        values[field] = reader.string()
+        pairs.append((field, reader.string()))
         date_ms = reader.number(8)
         if date_ms != _UNKNOWN:
             # Later times are capped at `DEADLINE_MAX`, which is in the year 4199.
             deadlines[field] = min(_bounded(date_ms, INTEGER_MAX), DEADLINE_MAX)
-    return _fields(values, count, deadlines)
+    return _fields(reader, pairs, deadlines)
 
 
 def _packed_expiring_hash(reader: Reader) -> Content:
     reader.take(8)  # skip the earliest expiry time of the fields
-    words = _listpack(reader)
-    values = dict(zip(words[::3], words[1::3], strict=True))
-    times = zip(words[::3], words[2::3], strict=True)
-    deadlines = {field: _bounded(_number(time), DEADLINE_MAX) for field, time in times}
-    return _fields(values, len(words) // 3, {field: time for field, time in deadlines.items() if time})
+    words = read_listpack(reader)
+    pairs: list[tuple[bytes, bytes]] = []
+    deadlines: dict[bytes, int] = {}
+    for at in range(0, len(words), 3):
+        reader.meter.add(1)
+        field, value, time = words[at : at + 3]
+        pairs.append((field, value))
+        if date_ms := _bounded(_number(time), DEADLINE_MAX):
+            deadlines[field] = date_ms
+    release(reader.meter, words)
+    return _fields(reader, pairs, deadlines)
 
 
 # --------------------------------------------------------------------- streams
@@ -223,15 +250,14 @@ def _stream(version: int, reader: Reader) -> Content:
         first = reader.string()
         if len(first) != _ID_BYTES:
             raise BadPayloadError("an id of another size")
-        entries += _entries(split_id(first), _listpack(reader), reader.level)
+        entries += _entries(split_id(first), read_listpack(reader), reader)
         _check(reader, len(entries))
     count, last = reader.length(), _id(reader)
     deleted, added = FIRST, count
     if version > 1:
         _id(reader)  # skip the id of the stream's first entry
         deleted, added = _id(reader), _bounded(reader.length(), INTEGER_MAX)
-    ids = [id for id, _ in entries]
-    if count != len(entries) or ids != sorted(set(ids)) or (ids and ids[-1] > last):
+    if count != len(entries) or not _ascends(reader.meter, entries) or (entries and entries[-1][0] > last):
         raise BadPayloadError("entries are missing or in another order")
     stream = Entries(entries, last, deleted, added)
     groups = reader.length()
@@ -244,6 +270,16 @@ def _stream(version: int, reader: Reader) -> Content:
     if version > 3:
         skip_producers(reader)
     return stream
+
+
+def _ascends(meter: WorkMeter, entries: list[Entry]) -> bool:
+    previous = b""
+    for id, _ in entries:
+        if id <= previous:
+            return False
+        previous = id
+        meter.add(1)
+    return True
 
 
 def skip_producers(reader: Reader) -> None:
@@ -263,17 +299,18 @@ def _id(reader: Reader) -> bytes:
     return make_id(reader.length(), reader.length())
 
 
-def _entries(first: tuple[int, int], words: list[bytes], level: int) -> list[Entry]:
+def _entries(first: tuple[int, int], words: list[bytes], reader: Reader) -> list[Entry]:
     """Return the entries of a stream node's listpack, which begins with field names that they may share."""
     count, shared = _number(words[0]) + _number(words[1]), _bounded(_number(words[2]), len(words))
     fields = words[3 : 3 + shared]
     at = 4 + shared
     found: list[Entry] = []
     for _ in range(count):
+        reader.meter.add(1 + shared // 8)
         flags = _number(words[at])
         millis, number = first[0] + _number(words[at + 1]), first[1] + _number(words[at + 2])
         # A difference of 2^63 or more from the node's first id is stored as a negative number.
-        if level >= ROBUST:
+        if reader.level >= ROBUST:
             millis, number = millis & _UNKNOWN, number & _UNKNOWN
         id = make_id(_bounded(millis, _UNKNOWN), _bounded(number, _UNKNOWN))
         at += 3
@@ -300,37 +337,47 @@ def _group(version: int, reader: Reader, stream: Entries) -> ReadingGroup:
         number = reader.length()
         read = -1 if number == _UNKNOWN else _bounded(number, INTEGER_MAX)
     group = ReadingGroup(name, delivered, read)
+    left: dict[bytes, None] = {}
     for _ in range(_count(reader)):
         id = reader.take(_ID_BYTES)
         delivered_ms = _bounded(reader.number(8), DEADLINE_MAX)
         group.pending[id] = delivered_ms, _bounded(reader.length(), INTEGER_MAX)
-    left = set(group.pending)
+        left[id] = None
     for _ in range(reader.length()):
         name, seen_ms = reader.string(), _bounded(reader.number(8), DEADLINE_MAX)
         active_ms = reader.number(8) if version > 2 else seen_ms
         active_ms = -1 if active_ms == _UNKNOWN else _bounded(active_ms, DEADLINE_MAX)
         ids = [reader.take(_ID_BYTES) for _ in range(reader.length())]
-        if not left.issuperset(ids) or len(set(ids)) < len(ids):
-            raise BadPayloadError("an entry is pending with two consumers, or with none")
-        left.difference_update(ids)
+        _take_pending(reader.meter, left, ids)
         group.consumers.append(Consumer(name, seen_ms, active_ms, ids))
     released = [reader.take(_ID_BYTES) for _ in range(reader.length())] if version > 4 else []
     if released:
-        if sorted(released) != sorted(left):
-            raise BadPayloadError("other entries are released than those without a consumer")
-        left.clear()
-        _give_to_nobody(group, released)
-    if left or len({consumer.name for consumer in group.consumers}) < len(group.consumers):
+        _take_pending(reader.meter, left, released)
+        _give_to_nobody(reader.meter, group, released)
+    if left or has_duplicates(reader.meter, derive(reader.meter, group.consumers, _names)):
         raise BadPayloadError("an entry is pending without a consumer, or a consumer is there twice")
     return group
 
 
-def _give_to_nobody(group: ReadingGroup, ids: list[bytes]) -> None:
+def _names(consumers: list[Consumer]) -> list[bytes]:
+    return [consumer.name for consumer in consumers]
+
+
+def _take_pending(meter: WorkMeter, left: dict[bytes, None], ids: list[bytes]) -> None:
+    """Remove ids from those that have no consumer yet."""
+    for id in ids:
+        if id not in left:
+            raise BadPayloadError("an entry is pending with two consumers, or with none")
+        del left[id]
+        meter.add(1)
+
+
+def _give_to_nobody(meter: WorkMeter, group: ReadingGroup, ids: list[bytes]) -> None:
     for consumer in group.consumers:
         if consumer.name == NOBODY:
-            consumer.pending = sorted(consumer.pending + ids)
+            consumer.pending = sort(meter, consumer.pending + ids)
             return
-    group.consumers.append(Consumer(NOBODY, 0, -1, sorted(ids)))
+    group.consumers.append(Consumer(NOBODY, 0, -1, sort(meter, ids)))
 
 
 _LOADERS: Final[dict[int, Callable[[Reader], Content]]] = {
@@ -340,18 +387,18 @@ _LOADERS: Final[dict[int, Callable[[Reader], Content]]] = {
     3: lambda reader: _sorted_set(reader, Reader.old_double),
     4: _hash,
     5: lambda reader: _sorted_set(reader, Reader.double),
-    9: lambda reader: _packed_fields(read_zipmap(reader.string())),
-    10: lambda reader: _elements(LIST, read_ziplist(reader.string())),
-    11: lambda reader: _elements(SET, read_intset(reader.string())),
-    12: lambda reader: _packed_scores(read_ziplist(reader.string())),
-    13: lambda reader: _packed_fields(read_ziplist(reader.string())),
+    9: lambda reader: _packed_fields(reader, read_zipmap(reader)),
+    10: lambda reader: _elements(reader, LIST, read_ziplist(reader)),
+    11: lambda reader: _elements(reader, SET, read_intset(reader)),
+    12: lambda reader: _packed_scores(reader, read_ziplist(reader)),
+    13: lambda reader: _packed_fields(reader, read_ziplist(reader)),
     14: _quicklist,
     15: lambda reader: _stream(1, reader),
-    16: lambda reader: _packed_fields(_listpack(reader)),
-    17: lambda reader: _packed_scores(_listpack(reader)),
+    16: lambda reader: _packed_fields(reader, read_listpack(reader)),
+    17: lambda reader: _packed_scores(reader, read_listpack(reader)),
     18: _quicklist2,
     19: lambda reader: _stream(2, reader),
-    20: lambda reader: _elements(SET, _listpack(reader)),
+    20: lambda reader: _elements(reader, SET, read_listpack(reader)),
     21: lambda reader: _stream(3, reader),
     VALKEY_HASH: _valkey_hash,
     24: _expiring_hash,

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
+from balsadb.kv.store.work_meter import WorkMeter
 
-_ELEMENTS_MAX: Final = 3 * LEGACY.items
-"""Maximum number of elements in one listpack, ziplist or zipmap. A hash field takes up to three."""
+_LEGACY_ELEMENTS_MAX: Final = 3 * LEGACY.items
+"""Maximum number of elements in one listpack or ziplist below feature level 4. A hash field takes three."""
 _LISTPACK_HEADER: Final = 6
 _ZIPLIST_HEADER: Final = 10
 _END: Final = b"\xff"
@@ -24,20 +25,27 @@ form.
 """
 
 
-def read_listpack(data: bytes, level: int = NEWEST) -> list[bytes]:
-    """Return the elements of a listpack."""
+def _most(reader: Reader) -> int:
+    return reader.packed_room if reader.level >= ROBUST else _LEGACY_ELEMENTS_MAX
+
+
+def read_listpack(reader: Reader) -> list[bytes]:
+    """Read a string that holds a listpack, and return its elements."""
+    data, level, meter, most = reader.string(), reader.level, reader.meter, _most(reader)
     end = len(data) - 1
     if end < _LISTPACK_HEADER or int.from_bytes(data[:4], "little") != len(data) or data[end:] != _END:
         raise BadPayloadError("a listpack has another size")
     found: list[bytes] = []
     at = _LISTPACK_HEADER
-    while at < end and len(found) <= _ELEMENTS_MAX:
+    while at < end and len(found) <= most:
+        meter.add(1)
         start, (element, at) = at, _element(data, at)
         found.append(element)
         size = at - start
         at += _back_bytes(size, size in DISPUTED_SIZES and level >= ROBUST and data[at] != 0)
     if at != end or int.from_bytes(data[4:6], "little") not in (len(found), _MANY):
         raise BadPayloadError("a listpack has another number of elements")
+    reader.packed_room -= len(found)
     return found
 
 
@@ -84,18 +92,20 @@ def has_disputed_size(text: bytes) -> bool:
     return len(text) + 5 in DISPUTED_SIZES
 
 
-def write_listpack(elements: list[bytes | int], is_tight: bool = False) -> bytes:
+def write_listpack(elements: list[bytes | int], is_tight: bool, meter: WorkMeter) -> bytes:
     """Encode a listpack; with `is_tight`, in the variant of Redis 8.8 and Valkey 9.1 (`DISPUTED_SIZES`)."""
-    parts: list[bytes] = []
+    body = bytearray()
     for element in elements:
+        meter.add(1)
         part = _number(element) if isinstance(element, int) else _text(element)
         size = len(part)
         digits = [size >> 7 * place & 0x7F for place in range(_back_bytes(size, is_tight))]
         back = [digit | 0x80 for digit in digits[:-1]]
-        parts += [part, bytes([digits[-1], *back[::-1]])]
-    body = b"".join(parts)
+        body += part
+        body += bytes([digits[-1], *back[::-1]])
     size = _LISTPACK_HEADER + len(body) + len(_END)
-    return size.to_bytes(4, "little") + min(len(elements), _MANY).to_bytes(2, "little") + body + _END
+    count = min(len(elements), _MANY)
+    return b"".join([size.to_bytes(4, "little"), count.to_bytes(2, "little"), body, _END])
 
 
 def _number(value: int) -> bytes:
@@ -115,14 +125,16 @@ def _text(value: bytes) -> bytes:
     return b"\xf0" + len(value).to_bytes(4, "little") + value
 
 
-def read_ziplist(data: bytes) -> list[bytes]:
-    """Return the elements of a ziplist, the compact encoding of Redis before 7.0."""
+def read_ziplist(reader: Reader) -> list[bytes]:
+    """Read a string that holds a ziplist, the compact encoding of Redis before 7.0; return its elements."""
+    data, meter, most = reader.string(), reader.meter, _most(reader)
     end = len(data) - 1
     if end < _ZIPLIST_HEADER or int.from_bytes(data[:4], "little") != len(data) or data[end:] != _END:
         raise BadPayloadError("a ziplist has another size")
     found: list[bytes] = []
     at = _ZIPLIST_HEADER
-    while at < end and len(found) <= _ELEMENTS_MAX:
+    while at < end and len(found) <= most:
+        meter.add(1)
         at += 5 if data[at] == 0xFE else 1
         if at >= end:
             raise BadPayloadError("a ziplist ends too early")
@@ -130,6 +142,7 @@ def read_ziplist(data: bytes) -> list[bytes]:
         found.append(element)
     if at != end or int.from_bytes(data[8:10], "little") not in (len(found), _MANY):
         raise BadPayloadError("a ziplist has another number of elements")
+    reader.packed_room -= len(found)
     return found
 
 
@@ -149,21 +162,26 @@ def _old_element(data: bytes, at: int) -> tuple[bytes, int]:
     return _integer(data, at + 1, size)
 
 
-def read_intset(data: bytes) -> list[bytes]:
-    """Return the members of an intset, as decimal strings."""
+def read_intset(reader: Reader) -> list[bytes]:
+    """Read a string that holds an intset, and return its members as decimal strings."""
+    data = reader.string()
     size, count = int.from_bytes(data[:4], "little"), int.from_bytes(data[4:8], "little")
     if size not in (2, 4, 8) or not count or len(data) != _INTSET_HEADER + size * count:
         raise BadPayloadError("a set of integers has another size")
-    places = range(_INTSET_HEADER, len(data), size)
-    return [b"%d" % int.from_bytes(data[at : at + size], "little", signed=True) for at in places]
+    found: list[bytes] = []
+    for at in range(_INTSET_HEADER, len(data), size):
+        reader.meter.add(1)
+        found.append(b"%d" % int.from_bytes(data[at : at + size], "little", signed=True))
+    return found
 
 
-def read_zipmap(data: bytes) -> list[bytes]:
-    """Return the fields and values of a zipmap, the encoding of small hashes in Redis before 2.6."""
-    reader = Reader(data)
+def read_zipmap(outer: Reader) -> list[bytes]:
+    """Read a string that holds a zipmap, the encoding of small hashes in Redis before 2.6."""
+    reader = Reader(outer.string())
+    reader.meter = outer.meter
     reader.take(1)  # skip the field count, which is valid only for few fields
     found: list[bytes] = []
-    while (size := reader.number(1)) != _END[0] and len(found) <= _ELEMENTS_MAX:
+    while (size := reader.number(1)) != _END[0] and len(found) <= _most(outer):
         size = reader.number(4) if size == 0xFE else size
         unused = reader.number(1) if len(found) % 2 else 0
         found.append(reader.take(size))

@@ -8,6 +8,7 @@ from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import NEWEST, ROBUST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.checksum import checksum
+from balsadb.kv.store.work_meter import WorkMeter
 
 VERSION_MAX: Final = 14
 """The RDB version of Redis 8.8, the newest that is read. Like Redis, RESTORE refuses later versions."""
@@ -36,11 +37,11 @@ def is_known(version: int, level: int = NEWEST) -> bool:
     return version <= VERSION_MAX or version == VALKEY_VERSION
 
 
-def unseal(payload: bytes, level: int = NEWEST) -> bytes:
+def unseal(payload: bytes, level: int = NEWEST, meter: WorkMeter | None = None) -> bytes:
     """Strip a payload's footer. Raises CommandFailed for a wrong checksum or an unknown RDB version."""
     if len(payload) < _FOOTER_BYTES or not is_known(version_of(payload), level):
         raise CommandFailed(_BAD_PAYLOAD)
-    if checksum(payload[:-8]) != int.from_bytes(payload[-8:], "little"):
+    if checksum(memoryview(payload)[:-8], 0, meter) != int.from_bytes(payload[-8:], "little"):
         raise CommandFailed(_BAD_PAYLOAD)
     return payload[:-_FOOTER_BYTES]
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import LEGACY, Limits
+from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 
 UNLIMITED: Final = 2**62
 """Disables a limit of `Reader`. The limits protect a node in RESTORE; import and export need none."""
@@ -27,7 +28,7 @@ class BadPayloadError(ValueError):
 class Reader:
     """Reads a DUMP payload from front to back."""
 
-    __slots__ = ("_at", "_data", "_room", "items_max", "level")
+    __slots__ = ("_at", "_data", "_room", "items_max", "level", "meter", "packed_room", "string_max")
 
     def __init__(self, data: bytes, limits: Limits = LEGACY, level: int = NEWEST) -> None:
         self._data = data
@@ -39,6 +40,11 @@ class Reader:
         self.level = level
         """The feature level. At a lower level, payloads that older versions refuse must be refused here too,
         so that replicas agree."""
+        self.string_max = UNLIMITED
+        """Maximum length of one decompressed string."""
+        self.packed_room = UNLIMITED
+        """Remaining budget for the elements of all listpacks and other compact encodings."""
+        self.meter = WorkMeter()
 
     @property
     def at_end(self) -> bool:
@@ -47,6 +53,7 @@ class Reader:
 
     def take(self, size: int) -> bytes:
         """Read the next `size` bytes."""
+        self.meter.add(1 + size // UNIT_BYTES)
         end = self._at + size
         if end > len(self._data):
             raise BadPayloadError("it ends too early")
@@ -94,9 +101,9 @@ class Reader:
             raise BadPayloadError("an unknown form of a string")
         packed, size = self.length(), self.length()
         self._room -= size
-        if self._room < 0:
+        if self._room < 0 or size > self.string_max:
             raise BadPayloadError("its strings are too large")
-        return unpack(self.take(packed), size)
+        return unpack(self.take(packed), size, self.meter)
 
     def skip_string(self) -> None:
         """Skip a string without decompressing it."""
@@ -125,12 +132,13 @@ class Reader:
         return float(self.take(size))
 
 
-def unpack(data: bytes, size: int) -> bytes:
+def unpack(data: bytes, size: int, meter: WorkMeter) -> bytes:
     """Decompress LZF data, which must yield exactly `size` bytes."""
     found = bytearray()
     at = 0
     try:
         while at < len(data) and len(found) <= size:
+            meter.add(1)
             control = data[at]
             at += 1
             if control < 32:

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeAlias
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.features import ROBUST
-from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import (
     ITEM_BYTES,
@@ -35,6 +35,7 @@ from balsadb.kv.store.pages import (
     weight,
 )
 from balsadb.kv.store.work_meter import UNIT_BYTES
+from balsadb.kv.types.long_lists import SLICE_ITEMS, release
 from balsadb.util.compiled import mypyc_attr
 
 LEAF_ITEMS: Final = 64
@@ -47,16 +48,20 @@ _REMOVED_A_LOOK: Final = 16
 """Removing this many adjacent items counts as one item read towards a script's step limit."""
 _LEAF_UNITS: Final = 8
 """Units of work (`WorkMeter`) for reading or removing the items of one leaf."""
-SLICE_ITEMS: Final = 1_024
 SLICE_BYTES: Final = 128 * 1024
 """A long range is processed in slices. A slice ends with the leaf that takes it to `SLICE_ITEMS` items or to
 this size."""
 _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
 """In a script, a large item counts as this many extra item reads for every `_LARGE_BYTES` of its size."""
+_FOLDED_BYTES: Final = 4_096
+"""The effects are folded after an item above this size, so that they never hold many large items."""
+_MEASURED_BYTES: Final = 1024 * 1024
+"""A removal of about this size or less reads its leaves, to keep `Collection.item_bytes` exact."""
 ROOT: Final = b""
 """Stands for the storage key of a tree's root, which has none: it is inside the collection's record."""
 
+_EFFECTS_MAX: Final = EFFECTS_MAX  # module-level alias: mypyc looks up an imported name on every use
 _PUT: Final = -1
 _INSERT: Final = -2
 _REMOVE: Final = -3
@@ -93,6 +98,11 @@ def show_values(_: list[bytes], values: list[Any]) -> list[Any]:
 def show_items(keys: list[bytes], values: list[Any]) -> list[tuple[bytes, Any]]:
     """The `Show` of (key, value) pairs."""
     return list(zip(keys, values or [None] * len(keys), strict=True))
+
+
+def keys_of(pairs: list[tuple[bytes, Any]]) -> list[bytes]:
+    """Return the keys of (key, value) pairs."""
+    return [key for key, _ in pairs]
 
 
 def looks_at(size: int) -> int:
@@ -163,6 +173,15 @@ class Tree:
             start += taken
             count -= taken
 
+    def chunks_backwards(self) -> Iterator[tuple[list[bytes], list[Any]]]:
+        """Like `chunks`, for all items from the last leaf to the first. The lists must not be modified."""
+        end = len(self)
+        while end > 0:
+            leaf, _ = self._find(end - 1)
+            yield leaf.keys, leaf.values
+            self.space.meter.add(_LEAF_UNITS + leaf.size // _LARGE_BYTES)
+            end -= leaf.count
+
     def slices(self, start: int, count: int, backwards: bool) -> Iterator[tuple[list[bytes], list[Any]]]:
         """Yield (keys, values) for `count` existing items from position `start` on, one slice at a time.
 
@@ -191,12 +210,12 @@ class Tree:
         """Count item reads towards a script's step limit. `count` must not depend on the page layout."""
         self.space.look_in_tree(count)
 
-    def all_keys(self, start: int, count: int) -> list[bytes]:
+    def all_keys(self, start: int, count: int, show: Show = show_keys) -> list[bytes]:
         """Return the keys of up to `count` items from position `start` on, ignoring the reply limit."""
         self._announce(max(0, min(count, len(self) - start)))
         found: list[bytes] = []
-        for keys, _ in self.chunks(start, count):
-            found += keys
+        for keys, values in self.chunks(start, count):
+            found += show(keys, values)
         return found
 
     def key_range(self, start: int = 0, count: int | None = None) -> list[bytes]:
@@ -236,6 +255,7 @@ class Tree:
             if size > space.limits.reply_bytes and taken:
                 if partly:
                     break
+                release(space.meter, found)
                 space.check_reply(size)  # fail before the whole range is loaded into memory
             if taken - shown >= SLICE_ITEMS:
                 found += show(keys, values)
@@ -262,8 +282,8 @@ class Tree:
         """
         self.space.tree_looked += count
         units = count * 3 // 8
-        if count > LEAF_ITEMS and self._collection.item_bytes != UNKNOWN:
-            units += (self._collection.item_bytes // len(self) - ITEM_BYTES) * count // UNIT_BYTES
+        if count > LEAF_ITEMS:
+            units += self._estimate(count) // UNIT_BYTES
         self.space.meter.add(units)
 
     def _find(self, position: int) -> tuple[Leaf, int]:
@@ -311,7 +331,7 @@ class Tree:
 
         Setting a sorted set member to its current score writes nothing.
         """
-        self.space.effects.append((_PUT, key, value))
+        self._note((_PUT, key, value), len(key) + weight(value))
         path, name, leaf = self._path_to(key)
         at = bisect_left(leaf.keys, key)
         if at == len(leaf.keys) or leaf.keys[at] != key:
@@ -327,7 +347,7 @@ class Tree:
         at = bisect_left(leaf.keys, key)
         if at < len(leaf.keys) and leaf.keys[at] == key:
             return False
-        self.space.effects.append((_PUT, key, None))
+        self._note((_PUT, key, None), len(key))
         self._insert(path, name, at, key, None)
         return True
 
@@ -338,7 +358,7 @@ class Tree:
         if at == len(leaf.keys) or leaf.keys[at] != key:
             return ABSENT
         value = leaf.values[at] if leaf.values else None
-        self.space.effects.append((_REMOVE, key, 1))
+        self._note((_REMOVE, key, 1), len(key))
         self._cut_out(path, name, at, 1)
         return value
 
@@ -346,14 +366,14 @@ class Tree:
         """Insert a list item before `position`, which may be the length of the list."""
         self.space.look_in_tree(1)
         path, name, _, at = self._path_at(position)
-        self.space.effects.append((_INSERT, position, value))
+        self._note((_INSERT, position, value), len(value))
         self._insert(path, name, at, None, value)
 
     def replace(self, position: int, value: Any) -> Any:
         """Set the value of the item at a position; return the old value."""
         self.space.look_in_tree(1)
         path, name, _, at = self._path_at(position)
-        self.space.effects.append((_PUT, position, value))
+        self._note((_PUT, position, value), weight(value))
         return self._replace(path, name, at, value)
 
     def take(self, position: int) -> Any:
@@ -363,22 +383,109 @@ class Tree:
         self.space.look_in_tree(1)
         # Older versions charge a script for two descents: to read the item and to remove it.
         self.space.legacy_looked += 1 + len(path)
-        self.space.effects.append((_REMOVE, position, 1))
+        self._note((_REMOVE, position, 1), 0)
         self._cut_out(path, name, at, 1)
         return value
 
     def remove(self, position: int, count: int = 1) -> None:
         """Remove `count` items, starting at a position."""
         self.count_looked(max(0, count) // _REMOVED_A_LOOK)
-        self.space.effects.append((_REMOVE, position, count))
+        self._note((_REMOVE, position, count), 0)
+        by_pages = count > LEAF_ITEMS and self.space.level >= ROBUST
+        if by_pages and self._estimate(count) > _MEASURED_BYTES:
+            self._collection.item_bytes = UNKNOWN
         while count > 0:
             path, name, leaf, at = self._path_at(position)
             some = min(count, leaf.count - at)
-            self._cut_out(path, name, at, some)
             count -= some
+            if by_pages and path:
+                count -= self._drop_following(path, count)
+            self._cut_out(path, name, at, some)
             self.space.meter.add(_LEAF_UNITS)
+        root = self._collection.roots[self._which]
+        if by_pages and isinstance(root, Branch):
+            self._lower(root)
+
+    def extend(self, keys: list[bytes], values: list[Any]) -> None:
+        """Append items, whose keys must be sorted and greater than all others. One list may be empty.
+
+        The pages and the step count are the same as if the items were inserted one by one, but this takes
+        only one descent for each leaf.
+        """
+        space = self.space
+        count, done, length = len(keys) or len(values), 0, len(self)
+        while done < count:
+            path, name, _, at = self._path_at(length + done)
+            leaf = self._own_leaf(name)
+            size, patchable = leaf.size, leaf.patchable
+            first, overfull = done, False
+            while done < count and not overfull:
+                key, value, before = keys[done] if keys else None, values[done] if values else None, leaf.size
+                leaf.insert(at, key, value)
+                space.tree_looked += 1 if key is None else looks_at(len(key))
+                effect: object = (_INSERT, length + done, value) if key is None else (_PUT, key, value)
+                self._note(effect, leaf.size - before - ITEM_BYTES)
+                at += 1
+                done += 1
+                overfull = at > LEAF_ITEMS or leaf.size > NODE_BYTES
+            added = done - first
+            self._edited(name, leaf, size, patchable)
+            if name and added > LEAF_ITEMS // 4:
+                space.count_whole(leaf)
+            space.legacy_looked += (added - 1) * len(path)
+            for parent, place in path:
+                self._own_branch(parent).counts[place] += added
+            if overfull:
+                self._split(path, name, at - 1)
+            space.meter.add(1 + added // 4)
+
+    def fill(self, pairs: list[tuple[bytes, Any]]) -> None:
+        """Like `extend`, for (key, value) pairs."""
+        for start in range(0, len(pairs), SLICE_ITEMS):
+            some = pairs[start : start + SLICE_ITEMS]
+            self.extend(keys_of(some), [value for _, value in some])
 
     # ------------------------------------------------------------------- inside
+
+    def _note(self, effect: object, size: int) -> None:
+        """Add a change of an item of `size` bytes to the running checksum."""
+        space = self.space
+        space.effects.append(effect)
+        if size > _FOLDED_BYTES or len(space.effects) >= _EFFECTS_MAX:
+            space.fold_effects()
+            space.meter.add(size // UNIT_BYTES)
+
+    def _estimate(self, count: int) -> int:
+        """Estimate the size of `count` items from the collection's size; 0 if that is not tracked."""
+        size = self._collection.item_bytes
+        return 0 if size == UNKNOWN else size * count // len(self)
+
+    def _drop_following(self, path: _Path, most: int) -> int:
+        """Free the siblings after a leaf that hold at most `most` items; return the number of their items.
+
+        The siblings are not read, unless the collection tracks its size.
+        """
+        name, place = path[-1]
+        branch = self._own_branch(name)
+        start = end = place + 1
+        count = 0
+        while end < len(branch.counts) and count + branch.counts[end] <= most:
+            count += branch.counts[end]
+            child = self._child(branch, end)
+            if self._collection.item_bytes != UNKNOWN:
+                self._collection.item_bytes -= self._page(child).size - PAGE_BYTES
+            self._drop(child)
+            self.space.meter.add(2)
+            end += 1
+        if count:
+            branch.patchable = False
+            separators = sum(len(first) for first in branch.firsts[start:end])
+            self._grow(name, branch, -ITEM_BYTES * (end - start) - separators)
+            del branch.numbers[start:end], branch.counts[start:end], branch.firsts[start:end]
+            branch.names = branch.names[:start] + branch.names[end:]
+            for parent, at in path[:-1]:
+                self._own_branch(parent).counts[at] -= count
+        return count
 
     def _path_to(self, key: bytes) -> tuple[_Path, bytes, Leaf]:
         self.space.look_in_tree(looks_at(len(key)))

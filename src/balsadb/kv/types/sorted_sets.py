@@ -6,15 +6,21 @@ is the score, in 8 order-preserving bytes (`kv.protocol.scores`), followed by th
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import Any, Final
 
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.scores import SCORE_BYTES, score_of, score_prefix
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.btree import ABSENT, Tree
+from balsadb.kv.types.long_lists import convert, release, sort
 
 TREES: Final = 2
+BY_MEMBER: Final = itemgetter(0)
+BY_SCORE: Final = itemgetter(1)
+"""`BY_MEMBER` and this are the sort keys of (member, score) pairs."""
 
 
 def show_names(rank_keys: list[bytes], _: list[Any]) -> list[bytes]:
@@ -25,6 +31,10 @@ def show_names(rank_keys: list[bytes], _: list[Any]) -> list[bytes]:
 def show_scored(rank_keys: list[bytes], _: list[Any]) -> list[tuple[bytes, float]]:
     """The `Show` of the members of the rank tree with their scores."""
     return [(key[SCORE_BYTES:], score_of(key)) for key in rank_keys]
+
+
+def _rank_keys(pairs: list[tuple[bytes, float]]) -> list[bytes]:
+    return [score_prefix(score) + member for member, score in pairs]
 
 
 class SortedSet:
@@ -62,6 +72,19 @@ class SortedSet:
             self.ranks.add(score_prefix(score) + member)
         return former  # type: ignore[no-any-return]
 
+    def fill(self, pairs: list[tuple[bytes, float]]) -> None:
+        """Add distinct members with their scores to an empty sorted set. `pairs` is used up."""
+        meter = self._space.meter
+        if self._space.level < ROBUST:  # the order of insertion decides the pages, which must stay the same
+            for member, score in pairs:
+                self.put(member, score)
+            return
+        pairs = sort(meter, pairs, BY_MEMBER)
+        self.members.fill(pairs)
+        keys = sort(meter, convert(meter, pairs, _rank_keys))
+        self.ranks.extend(keys, [])
+        release(meter, keys)
+
     def pop(self, member: bytes) -> float | None:
         """Remove a member; return its score, or None if there is no such member."""
         former = self.members.pop(member)
@@ -78,16 +101,27 @@ class SortedSet:
 
     def remove_range(self, start: int, count: int, by_name: bool) -> None:
         """Remove `count` members from position `start` on, in the order of their ranks or of their names."""
-        ordered, effects = self.members if by_name else self.ranks, self._space.effects
-        noted = len(effects)
+        ordered = self.members if by_name else self.ranks
         for keys, scores in ordered.chunks(start, count):
             for at, key in enumerate(keys):
                 if by_name:
                     self.ranks.pop(score_prefix(scores[at]) + key)
                 else:
                     self.members.pop(key[SCORE_BYTES:])
-            del effects[noted:]  # the checksum covers the range, which implies its members
         ordered.remove(start, count)
+
+    def outside(self, start: int, count: int, by_name: bool, most_bytes: int) -> list[tuple[bytes, float]]:
+        """Return the members that `remove_range` would leave; none if they are longer than `most_bytes`."""
+        ordered = self.members if by_name else self.ranks
+        names: list[bytes] = []
+        for first, length in (0, start), (start + count, len(self) - start - count):
+            for keys, values in ordered.chunks(first, length):
+                most_bytes -= sum(len(key) for key in keys)
+                if most_bytes < 0:
+                    return []
+                names += keys if by_name else show_names(keys, values)
+        # The scores come from the member tree, since the rank tree has no -0.0.
+        return [(name, self.members.get(name)) for name in names]
 
     def by_rank(self, start: int, count: int) -> list[tuple[bytes, float]]:
         """Return up to `count` members from rank `start` on, with their scores."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.store.pages import Collection, empty_leaf, weight
 from balsadb.kv.types.btree import ABSENT, Tree
+from balsadb.kv.types.long_lists import release
 
 if TYPE_CHECKING:
     from balsadb.kv.store.database_view import RecordSpace
@@ -247,6 +248,7 @@ class Stream:
     def make_group(self, name: bytes, delivered: bytes, read: int) -> None:
         """Create a consumer group."""
         roots = self._collection.roots
+        self._space.meter.add(len(roots))
         used = {group[_FIRST_TREE] for group in self._stored_groups}
         root = next((place for place in range(1, len(roots), 2) if place not in used), len(roots))
         if root == len(roots):
@@ -443,9 +445,7 @@ class Group:
         prefix, behind = _prefix(name), next_id(last)
         start = self.by_consumer.rank(prefix + first)
         end = self.by_consumer.rank(prefix + (LAST + b"\0" if behind is None else behind))
-        return [
-            key[len(prefix) :] for key in self.by_consumer.all_keys(start, min(count, max(0, end - start)))
-        ]
+        return self.by_consumer.all_keys(start, min(count, max(0, end - start)), _show_ids)
 
     def drop_consumer(self, name: bytes) -> int:
         """Delete a consumer and its pending entries; return how many were pending."""
@@ -455,14 +455,20 @@ class Group:
         ids = self.of_consumer(name, FIRST, LAST, len(self.pending))
         for id in ids:
             self.acknowledge(id)
+        count = len(ids)
+        release(self.pending.space.meter, ids)
         self._stored[_CONSUMERS].remove(consumer)
         self._collection.size -= weight(consumer)
-        return len(ids)
+        return count
 
     def _count(self, name: bytes, change: int) -> None:
         consumer = self._stored_consumer(name)
         if consumer is not None:
             consumer[_PENDING_COUNT] += change
+
+
+def _show_ids(keys: list[bytes], _: list[Any]) -> list[bytes]:
+    return [key[-_ID.size :] for key in keys]
 
 
 def _prefix(consumer: bytes) -> bytes:

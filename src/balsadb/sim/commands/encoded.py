@@ -59,7 +59,7 @@ def first_payloads() -> tuple[bytes, ...]:
         b"12",
         Elements(LIST, names),
         Elements(SET, names),
-        Scores(dict.fromkeys(names, 1.5)),
-        Fields(dict.fromkeys(names, b"v"), {names[0]: 2**41}),
+        Scores([(name, 1.5) for name in dict.fromkeys(names)]),
+        Fields([(name, b"v") for name in dict.fromkeys(names)], {names[0]: 2**41}),
     ]
     return tuple(dump(content) for content in contents)

@@ -51,7 +51,7 @@ class Destination(NamedTuple):
             if self.version > dumping.VERSION:
                 version = self.version
             else:
-                content, loss = Fields(content.values, {}), f"its fields will not expire in {self.name}"
+                content, loss = Fields(content.pairs, {}), f"its fields will not expire in {self.name}"
         elif isinstance(content, Entries):
             if content.groups or content.deleted != FIRST or content.added != len(content.entries):
                 # RDB formats before Redis 7.0 lack counters such as `entries-added`.

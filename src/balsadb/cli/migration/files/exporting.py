@@ -152,7 +152,7 @@ class _Export:
         kind = ask("TYPE", key).decode()
         content = None if kind == "none" else slices.read(kind, ask, key)
         match content:
-            case Elements(elements=items) | Scores(scores=items) | Fields(values=items) if not items:
+            case Elements(elements=items) | Scores(pairs=items) | Fields(pairs=items) if not items:
                 return None
         return content
 

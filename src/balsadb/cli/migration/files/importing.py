@@ -211,4 +211,4 @@ def _has_expired(one: Stored | Unsupported, now_ms: int) -> bool:
     except BadPayloadError:
         return False  # writing this key to the target will report the corrupt payload
     assert isinstance(content, Fields)
-    return len(content.deadlines) == len(content.values) and max(content.deadlines.values()) < now_ms
+    return len(content.deadlines) == len(content.pairs) and max(content.deadlines.values()) < now_ms

@@ -174,13 +174,14 @@ class Scratch:
         if value.kind in (LIST, SET):
             return Elements(value.kind, [item[value.kind == LIST] for item in all_items(tree)])
         if value.kind == SORTED_SET:
-            return Scores(dict(all_items(tree)))
+            return Scores(all_items(tree))
         if value.kind == HASH:
             values = dict(all_items(tree))
             expiring = {field: found for field, found in values.items() if isinstance(found, list)}
             values.update({field: field_value(found) for field, found in expiring.items()})
             return Fields(
-                values, {field: self._unix_expiry(field_deadline(found)) for field, found in expiring.items()}
+                list(values.items()),
+                {field: self._unix_expiry(field_deadline(found)) for field, found in expiring.items()},
             )
         return stream_content(self.space, Stream(self.space, value), all_items)
 

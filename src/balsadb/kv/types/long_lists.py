@@ -1,0 +1,149 @@
+"""Operations on Python lists of millions of items, in slices between which a command may be suspended.
+
+A single `sorted`, `set` or `zip` over such a list, and even freeing it, would keep the node from sending
+heartbeats (rule B4).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable
+from typing import Any, Final, TypeAlias
+
+from balsadb.kv.store.work_meter import WorkMeter
+
+SLICE_ITEMS: Final = 1_024
+"""How many items are processed at a time. It is even, so that a slice of arguments has whole pairs."""
+_SLICE_UNITS: Final = SLICE_ITEMS // 8
+"""Units of work for one pass over a slice."""
+_RUN_ITEMS: Final = 8 * SLICE_ITEMS
+"""How many items are sorted or hashed at a time."""
+_MERGED_RUNS: Final = 40
+"""How many sorted runs are merged at a time. Ten million items take two passes."""
+_WINDOW_ITEMS: Final = _RUN_ITEMS // _MERGED_RUNS
+"""The most items that one step of a merge takes from each run."""
+
+SortKey: TypeAlias = Callable[[Any], Any] | None
+
+
+def convert(meter: WorkMeter, items: list[Any], function: Callable[[list[Any]], list[Any]]) -> list[Any]:
+    """Convert a list with a function that keeps the length of a slice. `items` may be overwritten."""
+    if len(items) <= SLICE_ITEMS:
+        return function(items)
+    for start in range(0, len(items), SLICE_ITEMS):
+        items[start : start + SLICE_ITEMS] = function(items[start : start + SLICE_ITEMS])
+        meter.add(_SLICE_UNITS)
+    return items
+
+
+def derive(meter: WorkMeter, items: list[Any], function: Callable[[list[Any]], list[Any]]) -> list[Any]:
+    """Return a new list: the concatenated results of a function for all slices of a list."""
+    found: list[Any] = []
+    for start in range(0, len(items), SLICE_ITEMS):
+        some = items[start : start + SLICE_ITEMS]
+        found += function(some)
+        meter.add(len(some) // 8)
+    return found
+
+
+def move(meter: WorkMeter, source: list[Any], target: list[Any]) -> None:
+    """Append all items of `source` to `target`, and empty `source`."""
+    for start in range(0, len(source), SLICE_ITEMS):
+        some = source[start : start + SLICE_ITEMS]
+        target += some
+        meter.add(len(some) // 8)
+    release(meter, source)
+
+
+def release(meter: WorkMeter, items: list[Any], keep: int = 0) -> None:
+    """Remove all but the first `keep` items of a list, which frees those that nothing else refers to."""
+    while len(items) > keep + SLICE_ITEMS:
+        del items[-SLICE_ITEMS:]
+        meter.add(_SLICE_UNITS)
+    del items[keep:]
+
+
+def skip(meter: WorkMeter, items: list[Any], count: int) -> None:
+    """Remove the first `count` items of a list."""
+    if count:
+        items.reverse()
+        release(meter, items, max(0, len(items) - count))
+        items.reverse()
+
+
+def total_length(meter: WorkMeter, items: list[Any], part: int = -1) -> int:
+    """Return the total length of byte strings; with `part`, of those at that index of each tuple."""
+    size = count = 0
+    for item in items:
+        text: bytes = item if part < 0 else item[part]
+        size += len(text)
+        count += 1
+        if count == SLICE_ITEMS:
+            meter.add(_SLICE_UNITS)
+            count = 0
+    return size
+
+
+def has_duplicates(meter: WorkMeter, items: list[Any], part: int = -1) -> bool:
+    """Tell whether two byte strings are equal; with `part`, two of those at that index of each tuple."""
+    # Many small sets, because growing one large set rehashes all its items at once.
+    buckets: list[list[bytes]] = [[] for _ in range(1 + len(items) // _RUN_ITEMS)]
+    for item in items:
+        text = item if part < 0 else item[part]
+        buckets[hash(text) % len(buckets)].append(text)
+        meter.add(1)
+    found = False
+    while buckets:
+        bucket = buckets.pop()
+        found = found or len(set(bucket)) < len(bucket)
+        meter.add(len(bucket) // 8)
+    return found
+
+
+def sort(meter: WorkMeter, items: list[Any], key: SortKey = None) -> list[Any]:
+    """Return the items of a list, sorted stably. `items` itself may be returned or emptied."""
+    if len(items) <= _RUN_ITEMS:
+        meter.add(len(items) // 2)
+        items.sort(key=key)
+        return items
+    runs: list[list[Any]] = []
+    while items:
+        run = items[-_RUN_ITEMS:]
+        del items[-_RUN_ITEMS:]
+        run.sort(key=key)
+        runs.append(run)
+        meter.add(len(run) // 2)
+    runs.reverse()
+    while len(runs) > 1:
+        runs = [_merge(meter, runs[at : at + _MERGED_RUNS], key) for at in range(0, len(runs), _MERGED_RUNS)]
+    return runs[0]
+
+
+def _merge(meter: WorkMeter, runs: list[list[Any]], key: SortKey) -> list[Any]:
+    """Merge sorted runs stably, and empty them.
+
+    Each step looks at a window at the front of every run. No item behind a window sorts before the smallest
+    of the windows' last items, so everything up to that item can be sorted and output.
+    """
+    merged: list[Any] = []
+    starts = [0] * len(runs)
+    while left := [number for number in range(len(runs)) if starts[number] < len(runs[number])]:
+        ends = [min(start + _WINDOW_ITEMS, len(runs[number])) for number, start in enumerate(starts)]
+        lasts = [runs[number][ends[number] - 1] for number in left]
+        if key is not None:
+            lasts = [key(last) for last in lasts]
+        pivot = min(lasts)
+        leader = left[lasts.index(pivot)]
+        step: list[Any] = []
+        for number in left:
+            # Items that equal the pivot wait for those of the leader's run that are behind its window.
+            search = bisect_right if number <= leader else bisect_left
+            end: int = search(runs[number], pivot, starts[number], ends[number], key=key)
+            step += runs[number][starts[number] : end]
+            starts[number] = end
+        step.sort(key=key)
+        merged += step
+        meter.add(len(left) + len(step) // 4)
+    for run in runs:
+        release(meter, run)
+    return merged
