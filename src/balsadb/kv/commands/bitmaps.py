@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from io import BytesIO
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
@@ -189,13 +190,13 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
             space.notify(events.GENERIC, b"del", argv[2])
         return 0
     new = space.is_new(argv[2])
-    parts: list[bytes] = []
-    for at in range(0, size, _CHUNK_BYTES):
+    result = BytesIO()  # unlike `join`, it grows in steps, and `getvalue` does not copy
+    for place in range(len(chunks)):
         space.meter.add(_CHUNK_UNITS)
-        part = chunks[len(parts)].to_bytes(min(_CHUNK_BYTES, size - at), "little")
-        chunks[len(parts)] = 0
-        parts.append(part.translate(_FLIPPED) if operation == b"NOT" else part)
-    refusal = space.write(argv[2], b"".join(parts))
+        part = chunks[place].to_bytes(min(_CHUNK_BYTES, size - place * _CHUNK_BYTES), "little")
+        chunks[place] = 0
+        result.write(part.translate(_FLIPPED) if operation == b"NOT" else part)
+    refusal = space.write(argv[2], result.getvalue())
     if refusal is not None:
         return refusal
     space.notify(events.STRING, b"set", argv[2], new)
