@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.lua import Host, Library, Script
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
 
 EMPTY = b"""local prefix, results, count = 'rq:job:', 'rq:results:', 0
@@ -69,3 +73,19 @@ def test_a_long_branch_costs_nothing_unless_it_is_taken_from_level_4_on(fed):
     before = fed.batch(*calls)
     after = fed.batch("RAFT.LEVEL 4", *calls)[1:]
     assert min(old - new for old, new in zip(before, after, strict=True)) > 100
+
+
+def test_a_dry_run_starts_no_long_compilation():
+    scripts, host = Scripts(), Host()
+    long = b"return 1" + b" " * 2_000
+    sha = Script(long).sha
+    scripts.load(((long, True),))  # as after a restart
+    assert scripts.for_trial().read(b"return 1", host) is scripts.read(b"return 1", host)
+    with pytest.raises(CommandFailed):
+        scripts.for_trial().read(long, host)
+    with pytest.raises(CommandFailed):
+        scripts.for_trial().find(sha, host)
+    assert scripts.find(sha, host) is scripts.for_trial().find(sha, host)
+    libraries = Libraries((Library(b"#!lua name=a\nredis.register_function('f', function () end)").kept,))
+    assert libraries.find(b"f", host, compiles=False) is None
+    assert libraries.find(b"f", host) is libraries.find(b"f", host, compiles=False)

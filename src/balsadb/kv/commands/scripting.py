@@ -271,7 +271,7 @@ def _evalsha(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _fcall(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    function = space.libraries.find(argv[1], Compiling(space))
+    function = space.libraries.find(argv[1], Compiling(space), not space.scripts.is_trial)
     if function is None:
         return _NO_FUNCTION
     return _BAD_NUMBER if integer(argv[2]) is None else run(space, function, argv, reads_only)

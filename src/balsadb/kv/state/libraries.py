@@ -51,14 +51,16 @@ class Libraries:
         library = self._read.get(kept.source)
         return (0 if library is None else _function_of(library, function.lower()).longest) or STEPS_MAX
 
-    def find(self, function: bytes, host: Host) -> Program | None:
-        """Return the compiled function with a name; None if no library has it."""
+    def find(self, function: bytes, host: Host, compiles: bool = True) -> Program | None:
+        """Return the function with a name; None if there is none, or it is not compiled and may not be."""
         function = function.lower()
         kept = self._owners.get(function)
         if kept is None:
             return None
         library = self._read.get(kept.source)
         if library is None or library.is_legacy != host.is_legacy():
+            if not compiles:
+                return None
             library = self._read[kept.source] = Library(kept.source, host, kept)
         return _function_of(library, function)
 

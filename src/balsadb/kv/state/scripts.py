@@ -10,7 +10,7 @@ from __future__ import annotations
 from hashlib import sha1
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.errors import NOT_IN_SCRIPT, CommandFailed
 from balsadb.kv.protocol.limits import CURRENT, LEGACY, SCRIPTS_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.lua.runtime.host import Host
@@ -20,6 +20,9 @@ from balsadb.lua.script import Script
 LINES_MAX: Final = 32
 LINE_BYTES_MAX: Final = 1_024
 """Limits on `redis.log`: `LINES_MAX` lines are buffered, and each is truncated to this many bytes."""
+_TRIAL_BYTES_MAX: Final = 1_024
+"""A dry run compiles no longer script. It would reach its work limit first, and the dry run of each following
+call would start over."""
 _FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
     % (SCRIPTS_MAX, LEGACY.scripts_bytes)
@@ -39,6 +42,8 @@ class Scripts:
         """Recently sent scripts, compiled, by source text. A lookup here is faster than computing the SHA-1.
         Not replicated."""
         self._read_size = 0
+        self.is_trial = False
+        """True for the copy that a dry run uses."""
         self.steps = 0
         """Lua steps run by scripts and functions since the node last collected this count. Not replicated."""
         self.lines: list[tuple[int, bytes]] = []
@@ -54,6 +59,7 @@ class Scripts:
         other = Scripts()
         other._sources, other._size = self._sources.copy(), self._size
         other._compiled, other._read = self._compiled, self._read
+        other.is_trial = True
         return other
 
     def __len__(self) -> int:
@@ -80,7 +86,7 @@ class Scripts:
             sha = sha1(source, usedforsecurity=False).hexdigest().encode()
             script = self._compiled.get(sha)
             if script is None or script.is_legacy != host.is_legacy():
-                script = Script(source, host)
+                script = self._compile(source, host)
             self._read_size += len(source)
             if len(self._read) >= SCRIPTS_MAX or self._read_size > CURRENT.scripts_bytes:
                 self._read, self._read_size = {}, len(source)
@@ -94,8 +100,13 @@ class Scripts:
             return None
         script = self._compiled.get(sha)
         if script is None or script.is_legacy != host.is_legacy():
-            script = self._compiled[sha] = Script(self._sources[sha][0], host)
+            script = self._compiled[sha] = self._compile(self._sources[sha][0], host)
         return script
+
+    def _compile(self, source: bytes, host: Host) -> Script:
+        if self.is_trial and len(source) > _TRIAL_BYTES_MAX:
+            raise CommandFailed(NOT_IN_SCRIPT)  # ends the dry run, whose reply is discarded
+        return Script(source, host)
 
     def add(self, source: bytes, loaded: bool, host: Host) -> Script:
         """Compile and cache a script. Raises LuaSyntaxError.
