@@ -36,7 +36,7 @@ def test_other_types_are_refused(word):
 
 def test_what_would_make_the_server_close_the_connection_is_refused_before_it_is_sent():
     encode("SET", "k", bytes(ARGUMENT_BYTES_MAX))
-    with pytest.raises(UsageError, match="has at most 8,388,608 bytes"):
+    with pytest.raises(UsageError, match="has at most 134,217,728 bytes"):
         encode("SET", "k", bytes(ARGUMENT_BYTES_MAX + 1))
     with pytest.raises(UsageError, match=f"a command has at most {COMMAND_BYTES_MAX - ONCE_BYTES:,} bytes"):
         encode("MSET", "a", bytes(ARGUMENT_BYTES_MAX), "b", bytes(ARGUMENT_BYTES_MAX))

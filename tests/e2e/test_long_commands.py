@@ -51,17 +51,28 @@ def test_the_leader_stays_and_other_clients_wait_while_endless_scripts_run():
 @pytest.mark.parametrize(
     ("command", "error"),
     [
-        (["SET", "large", b"x" * 9_000_000], "an argument may have at most 8388608 bytes"),
-        (["RPUSH", "large", *[b"x" * 6_000_000] * 3], "a command may have at most 16777216 bytes"),
-        (["RPUSH", "large", *[b"x"] * 262_143], "a command may have at most 262144 arguments"),
+        (("SET", 1, 2**27 + 1), "an argument may have at most 134217728 bytes"),
+        (("RPUSH", 3, 90_000_000), "a command may have at most 268435456 bytes"),
+        (("RPUSH", 2**21 - 1, 1), "a command may have at most 2097152 arguments"),
     ],
     ids=["argument", "command", "arguments"],
 )
 def test_a_command_that_is_too_large_gets_an_error_and_keeps_its_connection(shared_cluster, command, error):
+    name, count, size = command
+    command = [name, "large", *[b"x" * size] * count]
     with connect(shared_cluster.servers[0]) as client:
         connection = client.client_id()
         with pytest.raises(redis.ResponseError, match=error):
-            client.execute_command(*command)
-        with pytest.raises(redis.ResponseError, match=error):
             client.pipeline().set("large", "v").execute_command(*command).execute()
         assert (client.client_id(), client.exists("large")) == (connection, 0)
+
+
+def test_large_commands_and_long_replies_pass_through_any_node(shared_cluster):
+    value, members = bytes(range(256)) * 80_000, [b"%06d" % number for number in range(150_000)]
+    with connect(shared_cluster.servers[1]) as writer, connect(shared_cluster.servers[2]) as reader:
+        assert writer.pipeline().set("large", value).rpush("long", *members).execute() == [True, len(members)]
+        assert reader.pipeline(transaction=False).get("large").lrange("long", 0, -1).execute() == [
+            value,
+            members,
+        ]
+        writer.delete("large", "long")

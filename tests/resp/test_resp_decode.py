@@ -47,7 +47,7 @@ FORMS: list[tuple[bytes, Reply]] = [
 NONSENSE: dict[str, bytes] = {
     "a billion elements": b"*1000000000\r\n",
     "a billion pairs": b"%1000000000\r\n",
-    "many claims in one reply": b"*2\r\n*1000000\r\n" + b"*1000000\r\n" * 30,
+    "many claims in one reply": b"*2\r\n" + b"*10000000\r\n" * 30,
     "a string of two gigabytes": b"$2000000000\r\n",
     "deep nesting": b"*1\r\n" * 100,
     "negative length": b"$-5\r\n",

@@ -158,8 +158,8 @@ def test_expiry_that_keeps_raising_is_paused_and_the_cluster_serves(monkeypatch)
 
 @pytest.mark.patches
 def test_verdicts_that_do_not_help_come_to_an_end(monkeypatch):
-    def raises(bugs, batch):
-        if batch.commands[0][1] == RAISES:
+    def raises(bugs, commands):
+        if commands[0][1] == RAISES:
             raise PlantedError
 
     lab = Lab(3).__enter__()

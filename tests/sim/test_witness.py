@@ -87,7 +87,7 @@ def test_the_order_is_read_from_what_the_state_machine_answered():
         payload = encode_batch(1, 1, index, commands)
         reads = [(slot, [b"GET", b"k"]) for slot in slots]
         outcome = machine.apply_commands(index, 1, 1_000, payload, reads)
-        order.applied(index, payload, list(slots), outcome)
+        order.applied(index, commands, list(slots), outcome)
         return outcome.replies
 
     [session] = apply(1, [[b"SESSION", b"OPEN", b"nonce", b"60000"]])
@@ -96,7 +96,7 @@ def test_the_order_is_read_from_what_the_state_machine_answered():
     twice = [[ONCE_EXEC, session, b"2", b"1", b"2"], [b"APPEND", b"k", b"c"], [b"APPEND", b"l", b"d"]]
     stranger = [b"ONCE", b"nobody", b"1", b"1", b"APPEND", b"k", b"never"]
     apply(3, [*twice, stranger, once, [b"APPEND", b"k", b"e"]], slots=(1, 3, 5))
-    order.applied(3, encode_batch(1, 1, 3, [[b"SET", b"k", b"again"]]), [], Outcome(1, 1, 3, True, [OK]))
+    order.applied(3, [[b"SET", b"k", b"again"]], [], Outcome(1, 1, 3, True, [OK]))
 
     assert [effect for effect in order.effects() if effect[0] in (b"k", b"l")] == [
         (b"k", b"a"),

@@ -23,7 +23,7 @@ from balsadb.util.address import format_address
 RECEIVE_BYTES = 64 * 1024
 
 
-class Line:
+class SyncConnection:
     """An authenticated connection to one server, which sends commands in order and never retries.
 
     Raises `NoServer` if the server is unreachable, `OutcomeUnknown` if no reply comes, `CommandError` for an
@@ -126,10 +126,10 @@ def ask(
     credentials: Credentials | None = None,
     tls: TlsSetting = None,
 ) -> Any:
-    """Send one command to one server and return its answer, as a `Line` does."""
+    """Send one command to one server and return its answer, as a `SyncConnection` does."""
     deadline = time.monotonic() + timeout
-    with Line(address, timeout, credentials, tls) as line:
-        return to_python(line.ask(command, deadline))
+    with SyncConnection(address, timeout, credentials, tls) as connection:
+        return to_python(connection.ask(command, deadline))
 
 
 def is_refusal(error: OSError) -> bool:

@@ -12,20 +12,20 @@ from typing import Any
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Status
 
-ARGUMENTS_MAX = 262_144
+ARGUMENTS_MAX = 2_097_152
 """The server's limit on the number of arguments of one command."""
-ARGUMENT_BYTES_MAX = 8 * 1024 * 1024
+ARGUMENT_BYTES_MAX = 128 * 1024 * 1024
 """The server's limit on the size of one argument, and so of a value."""
-COMMAND_BYTES_MAX = 16 * 1024 * 1024
+COMMAND_BYTES_MAX = 256 * 1024 * 1024
 """The server's limit on the size of a command."""
 
 ONCE_ARGUMENTS = 4
 """Number of arguments that a session adds to a write: ONCE, the session id, and two sequence numbers."""
 ONCE_BYTES = 4096
 """A generous bound on the bytes that the ONCE arguments take."""
-TRANSACTION_COMMANDS_MAX = 262_144
+TRANSACTION_COMMANDS_MAX = 1_048_576
 """The server's limit on the number of commands in one transaction."""
-TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
+TRANSACTION_BYTES_MAX = 256 * 1024 * 1024
 """The server's limit on the total size of the commands in one transaction."""
 
 Word = str | bytes | int

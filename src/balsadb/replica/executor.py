@@ -7,7 +7,8 @@ If an entry raises, the state is rolled back to the newest checkpoint, and the e
 are replayed without clients noticing (rule S9).
 
 An entry or a read that outlasts its time slice is suspended, and resumed in later turns. Until it has
-finished, nothing else runs on the state (rule B4).
+finished, nothing else runs on the state (rule B4). A read that turns out to be long is handed to `LongReads`
+(rule R6).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from typing import Final
 from balsadb.errors import DataError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.changes import NOT_KEPT
+from balsadb.kv.commands.raft import DIGEST_PENDING
 from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
 from balsadb.kv.protocol.features import TYPES
@@ -29,6 +31,7 @@ from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.side_effects import Stopwatch
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node
@@ -43,6 +46,7 @@ from balsadb.replica.identity import OLD_META, later_start
 from balsadb.replica.incidents import Incident, Repaired, Skipped
 from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.long_reads import LongReads
 from balsadb.replica.membership import Membership
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.own_entries import OwnEntries
@@ -54,6 +58,7 @@ from balsadb.replica.suspects import Suspects
 from balsadb.replica.time_slices import TimeSlices
 from balsadb.replica.touched import Touched, note_reads, touched_by
 from balsadb.replica.waiters import Waiters
+from balsadb.util.compiled import mypyc_attr
 
 _COMMANDS: Final = EntryKind.COMMANDS
 REPLAYED_MAX: Final = 64
@@ -61,7 +66,17 @@ REPLAYED_MAX: Final = 64
 cheap."""
 _STEP_BYTES: Final = 16
 """One step of a script's budget counts as this many written bytes, which take about as long."""
+_TURN_SHARE: Final = 4
+"""A pipeline of reads lets other clients go first after 1/n of the work that makes a single read long."""
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
+_DIGEST_PENDING: Final = DIGEST_PENDING
+_COMMAND_UNITS: Final = COMMAND_UNITS
+_UNIT_BYTES: Final = UNIT_BYTES
+
+
+@mypyc_attr(native_class=False)
+class _ReadIsLong(BaseException):
+    """Aborts a read on the live state. It is no `Exception`, so that no command handler catches it."""
 
 
 class Executor:
@@ -109,6 +124,8 @@ class Executor:
         self.due: deque[Request] = deque()
         """Reads that are ready to run on the current state, in order, once their keys are in memory."""
         self.blocked = BlockedCommands(machine, waiters, requests, proposals, self.due)
+        self.long_reads = LongReads(machine, checkpoints, requests, self.due, options)
+        self._long_read_units = options.long_read_units
         self.prefetcher = Prefetcher(machine, proposals, options)
         self.spent_bytes = 0
         """Apply cost of this turn: the bytes that entries wrote, plus script steps converted to bytes."""
@@ -133,18 +150,28 @@ class Executor:
         self._effects = Effects([])
         self._now_ms = 0
         """The output and the time of the current turn. A suspended job sees them change."""
+        self._deadline_ms = 0
+        """The new deadline of a request that makes progress in the current turn."""
         self._reading: Request | None = None
-        """The read that is running."""
+        """The read request that is running."""
+        self._command: Command | None = None
+        self._command_units = 0
+        """The command of `_reading` that is running, and `WorkMeter.units` when it began."""
         self._published = 0
         """Number of buffered Pub/Sub messages that precede the running entry."""
         machine.meter.on_interval = self._offer_yield
 
-    def begin_turn(self, effects: Effects, now_ms: int) -> None:
+    def begin_turn(self, effects: Effects, now_ms: int, deadline_ms: int) -> None:
         """Begin a turn, whose output goes to `effects`."""
-        self._effects, self._now_ms = effects, now_ms
+        self._effects, self._now_ms, self._deadline_ms = effects, now_ms, deadline_ms
         self.spent_bytes = self.answered_bytes = 0
 
     def _offer_yield(self) -> None:
+        command = self._command
+        if command is not None and self._machine.meter.units - self._command_units > self._long_read_units:
+            self._command = None
+            if self._reading is not None and not self._reading.waits and self.long_reads.takes(command):
+                raise _ReadIsLong
         # A snapshot could replace the state under a suspended read.
         if not self.installing and self.slices.must_yield():
             self.is_busy = self._effects.again = True
@@ -258,6 +285,7 @@ class Executor:
         observed = self._observed
         observed.changes, observed.database_replaced, observed.reads = {}, False, []
         del observed.messages[self._published :]
+        self._machine.digests.in_background = []
         self.spent_bytes += _STEP_BYTES * self._machine.take_steps()
         self._machine.take_lines()
 
@@ -304,6 +332,8 @@ class Executor:
         outcome = self._machine.apply_commands(index, entry.term, entry.time_ms, payload, slots, batch, skips)
         self._levels.follow_log()
         self._tell_changes(own)
+        if self._machine.digests.in_background:
+            self.long_reads.add_digest()
         if self._observed.reads:
             if own is not None:
                 note_reads(self._observed.reads, own)
@@ -313,11 +343,18 @@ class Executor:
         if own is None:  # the payload has our node id and a current or later boot, but is not ours
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
         # This process is the entry's origin, so it answers the clients, with the replies it just computed.
-        for request, replies in self._proposals.ran(outcome.sequence, outcome.replies, self._now_ms):
+        sequence, now_ms = outcome.sequence, self._now_ms
+        for request, replies in (
+            self._proposals.ran_partly(sequence, outcome.replies, outcome.stop, now_ms, self._deadline_ms)
+            if outcome.stop
+            else self._proposals.ran(sequence, outcome.replies, now_ms)
+        ):
             request.order.written = index
             request.seen_index = index - 1  # later commands in the entry may change keys that it read
             if request.waits:
-                self.blocked.answer(request, replies, self._now_ms)
+                self.blocked.answer(request, replies, now_ms)
+            elif self.long_reads.jobs:
+                self.long_reads.finish(request, replies)
             else:
                 self._requests.finish(request, replies)
         return True
@@ -360,18 +397,34 @@ class Executor:
                 return
             self.prefetcher.read_answered()
             request = due.popleft()
-            if request.replies is None:
+            if request.order.parked is not None:
+                request.order.parked.append(request)
+            elif request.replies is None:
                 self._reading = request
                 self._run(request)
                 was_long, self.is_busy, self._reading = self.is_busy, False, None
                 if request.scripts:
                     self._note_scripts(True)
-                if due and (was_long or request.costly or self.spent_bytes >= self._apply_bytes_max):
+                is_costly = was_long or request.costly or request.progress is not None
+                if due and (is_costly or self.spent_bytes >= self._apply_bytes_max):
                     self._effects.again = True  # yield to other clients between expensive reads
                     return
 
+    def advance_long_reads(self) -> None:
+        """Give a long read its time slice, and ask for another turn if there is more to do."""
+        long_reads, count = self.long_reads, len(self.due)
+        if not self.installing and not self.broken:
+            long_reads.advance(self.slices.is_over, self._deadline_ms)
+        if len(self.due) > count:
+            self.prefetcher.forget_reads()
+        may_freeze = self._checkpoints.wanted and self._machine.applied_index <= self._node.durable_index
+        self._effects.again |= len(self.due) > count or long_reads.has_work
+        if may_freeze and not self.handed:
+            self.freeze()
+
     def unanswered_reads(self) -> list[Request]:
-        """Return the suspended read and the runnable ones, if they have no answer yet."""
+        """Abort the long reads. Return them, the suspended read and the runnable ones, if unanswered."""
+        self.long_reads.give_back(True)
         reads = [*self.due] if self._reading is None else [self._reading, *self.due]
         return [request for request in reads if request.replies is None]
 
@@ -380,6 +433,7 @@ class Executor:
 
         Used while the state can't serve reads. Pass `FOREVER` to remove all of them.
         """
+        self.long_reads.give_back(False)
         waiting = [request for request in self.due if request.replies is None]
         self.due.clear()
         self.due.extend([request for request in waiting if request.deadline_ms > now_ms])
@@ -389,43 +443,90 @@ class Executor:
     def _run(self, request: Request) -> None:
         machine = self._machine
         machine.tell_time(request.clock_ms)
-        request.seen_index = machine.applied_index
+        if request.progress is None or len(request.progress.replies) < request.answers:
+            request.seen_index = machine.applied_index
         if request.transaction:
             reply = machine.read_transaction(request.commands)
-            self.answered_bytes += reply_bytes(reply)
+            self.answered_bytes += reply_bytes(reply, machine.meter.end_interval)
             if request.replies is None:
                 self._requests.finish(request, [reply])
             return
-        replies = self._read_all(request.commands)
+        replies = self._read_all(request)
         if self._observed.reads:
-            request.seen_keys = [key for _, key in self._observed.reads]
+            request.seen_keys = [*request.seen_keys, *[key for _, key in self._observed.reads]]
             self._observed.reads = []
-        if request.replies is not None:
-            return  # refused while it was suspended, because the node stops or was removed
-        if replies[-1] is NOT_KEPT and machine.level >= TYPES and self._own_entries.idle:
+        if replies is None or request.replies is not None:
+            return  # to be continued, or refused while it was suspended because the node stops or was removed
+        if replies and replies[-1] is NOT_KEPT and machine.level >= TYPES and self._own_entries.idle:
             self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.events | FOLLOWED)])
         if request.waits:
             self.blocked.answer(request, replies, self._now_ms)
         else:
             self._requests.finish(request, replies)
 
-    def _read_all(self, commands: list[Command]) -> list[Reply]:
-        """Run reads. Once their replies exceed the size limit, the remaining ones get an error reply."""
-        machine, stopwatch = self._machine, self._observed.stopwatch
+    def _read_all(self, request: Request) -> list[Reply] | None:
+        """Run a request's remaining reads; return their replies, or None if the request continues later.
+
+        Once the replies exceed the size limit, the remaining commands get an error reply.
+        """
+        machine, stopwatch, progress = self._machine, self._observed.stopwatch, request.progress
+        commands = request.commands if progress is None else request.commands[len(progress.replies) :]
         replies: list[Reply] = []
-        size = 0
+        size = before = 0 if progress is None else progress.reply_bytes
+        meter = machine.meter
+        units_max = meter.units + self._long_read_units // _TURN_SHARE
         for command in commands:
-            reply = machine.read(command) if size <= _READS_BYTES_MAX else TOO_MUCH
-            added = len(reply) if type(reply) is bytes else 0 if reply is None else reply_bytes(reply)
+            if meter.units > units_max and replies:
+                self._interrupt(request, replies, size)
+                self._take_turns(request)
+                return None
+            self._command, self._command_units = command, meter.units
+            try:
+                reply = machine.read(command) if size <= _READS_BYTES_MAX else TOO_MUCH
+            except _ReadIsLong:
+                machine.abort_read()
+                if self._interrupt(request, replies, size):
+                    self.long_reads.add_read(request, command)
+                return None
+            self._command = None
+            if type(reply) is bytes:
+                added = len(reply)
+            elif reply is _DIGEST_PENDING:
+                if self._interrupt(request, replies, size):
+                    self.long_reads.await_digest(request)
+                return None
+            else:
+                added = 0 if reply is None else reply_bytes(reply, meter.end_interval)
             size += added
-            machine.meter.add_command(added)
             replies.append(reply)
+            meter.commands += 1  # `WorkMeter.add_command`, inlined for GET
+            meter.left -= _COMMAND_UNITS + added // _UNIT_BYTES
+            if meter.left < 0:
+                meter.end_interval()
             if stopwatch is not None:
-                before, stopwatch.last = stopwatch.last, stopwatch.clock()
-                if stopwatch.last - before >= stopwatch.limit_ns:
-                    stopwatch.note(command, stopwatch.last - before)
-        self.answered_bytes += size
+                last, stopwatch.last = stopwatch.last, stopwatch.clock()
+                if stopwatch.last - last >= stopwatch.limit_ns:
+                    stopwatch.note(command, stopwatch.last - last)
+        self.answered_bytes += size - before
         return replies
+
+    def _interrupt(self, request: Request, replies: list[Reply], size: int) -> bool:
+        """Store a request's replies so far; return False if it was refused while it was suspended."""
+        if request.replies is not None:
+            return False
+        progress = request.interrupt()
+        self.answered_bytes += size - progress.reply_bytes
+        progress.replies += replies
+        progress.reply_bytes = size
+        request.extend(self._deadline_ms)
+        return True
+
+    def _take_turns(self, request: Request) -> None:
+        """Queue the rest of a costly pipeline, and its connection's later reads, behind all other reads."""
+        waiting = sorted([request, *self.due], key=lambda one: one.order is request.order)
+        self.due.clear()
+        self.due.extend(waiting)
+        self.prefetcher.forget_reads()
 
     # ---------------------------------------------------------- checkpoints and snapshots
 
@@ -466,6 +567,7 @@ class Executor:
             configuration = decode_configuration(state.configuration)
         if not node.restore(state.index, state.term, state.log_time_ms, configuration):
             return False
+        self.long_reads.give_back(True)
         self._machine.restore(base, state, sessions)
         self._reset()
         if self._gate.diverged or self._gate.fault is not None:
@@ -482,7 +584,7 @@ class Executor:
         # Rule P4: this node's payloads that the snapshot covers have run, but their replies are unknown here.
         origin = self._machine.origins.get(node.id)
         if origin is not None and origin.boot >= self._boot:
-            if origin.boot > self._boot or origin.last > proposals.sequence:
+            if origin.boot > self._boot or not proposals.could_reach(origin.last):
                 raise DataError("META", None, later_start(origin.boot, self._boot), OLD_META)
             for request in proposals.passed(origin.last):
                 self._requests.refuse(request, UNKNOWN)

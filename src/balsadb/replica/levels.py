@@ -6,18 +6,28 @@ from collections.abc import Iterator
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.features import AGREED, NEWEST, TYPES, UNSHARED
+from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED
+from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.wrappers import inner_name
 from balsadb.raft.types import NodeId
+from balsadb.replica.large_writes import LargeWrites
+from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
 from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.refusals import too_new
 from balsadb.replica.request import Request
 
 
+def _is_too_large_for_older(request: Request) -> bool:
+    longest = max([max(map(len, argv), default=0) for argv in request.commands])
+    return request.size > ENTRY_REQUEST_BYTES_MAX or longest > LEGACY.value_bytes
+
+
 def _needed(request: Request) -> int:
     """Return the cluster feature level that a request needs before it is proposed; 0 if any level will do."""
+    if request.size > LEGACY.value_bytes and _is_too_large_for_older(request):
+        return ROBUST
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
         command = lookup(argv[0]) if argv else None
@@ -32,8 +42,14 @@ class FeatureLevels:
     """The feature level of each node, and the requests that need a higher one than the cluster has."""
 
     def __init__(
-        self, node: NodeId, machine: StateMachine, proposals: Proposals, membership: Membership
+        self,
+        node: NodeId,
+        machine: StateMachine,
+        proposals: Proposals,
+        large: LargeWrites,
+        membership: Membership,
     ) -> None:
+        self._large = large
         self._machine = machine
         self._proposals = proposals
         self._membership = membership
@@ -72,7 +88,14 @@ class FeatureLevels:
         if level > proposals.level:
             proposals.level = level
         while self._early and _needed(self._early[0]) <= level:
-            proposals.add(self._early.pop(0))
+            request = self._early[0]
+            if self._large.holds(request.order):
+                break  # the connection's earlier request must not be overtaken
+            del self._early[0]
+            if level >= ROBUST and self._large.is_large(request):
+                self._large.add(request)
+            else:
+                proposals.add(request)
 
     def overdue(self, now_ms: int) -> Iterator[tuple[Request, ErrorReply]]:
         """Remove and yield the held requests that have timed out, each with its error reply."""

@@ -14,7 +14,8 @@ WRITE_BYTES: Final = 512
 
 It dominates small writes, and must be counted so that a log of small writes is compacted in time.
 """
-
+ENTRY_REQUEST_BYTES_MAX: Final = 32 * 1024 * 1024
+"""Limit on a request that must fit into one log entry: a blocking command, or any below feature level 4."""
 
 _CHECKPOINT_SHARE_MIN: Final = 0.7
 _GOLDEN: Final = 0.618034
@@ -36,6 +37,18 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """Limit on the commands in one payload. A single request may exceed it."""
     window_bytes_max: int = 8 * 1024 * 1024
     """Limit on the bytes of this node's payloads in flight; at the limit, further writes wait (rule B1)."""
+    large_bytes: int = 8 * 1024 * 1024
+    large_commands: int = 65_536
+    """A write request with more than `large_bytes` or this many commands enters the log in parts
+    (rule P8)."""
+    part_bytes: int = 1024 * 1024
+    """Approximate size of a part."""
+    large_bytes_max: int = 512 * 1024 * 1024
+    """Limit on the bytes of unanswered requests above `large_bytes`. They count towards no other limit."""
+    long_read_units: int = 65_536
+    """A read that takes more work than this (`WorkMeter`) runs again on a read view (rule R6)."""
+    views_max: int = 64
+    """Limit on the open read views. At the limit, long reads run on the live state."""
     collect_commands_min: int = 64
     """A batch with fewer commands than this may wait for more."""
     collect_ms_max: int = 10

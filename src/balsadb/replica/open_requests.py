@@ -6,17 +6,23 @@ from collections import deque
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.replica.request import ConnectionOrder, Request
-from balsadb.replica.waiters import Waiters
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.replica.waiters import FOREVER, Waiters
 
 
 class OpenRequests:
     """The unanswered requests of one replica."""
 
-    def __init__(self, waiters: Waiters) -> None:
+    def __init__(self, waiters: Waiters, options: ReplicaOptions) -> None:
+        self._options = options
+        self._queued_bytes_max = options.queued_bytes_max
+        self.large_bytes = options.large_bytes
         self._waiters = waiters
         self.held_bytes = 0
-        """Bytes of all requests without an answer."""
+        """Bytes of all requests without an answer, except for the large ones."""
+        self.held_large_bytes = 0
+        """Bytes of the unanswered requests above `large_bytes`, which must not crowd out the others."""
         self.finished: list[Request] = []
         """Answered client requests for the driver, in the order answered."""
         self.ready_backlogs: deque[ConnectionOrder] = deque()
@@ -24,22 +30,43 @@ class OpenRequests:
         self.own_order = ConnectionOrder()
         """The pseudo-connection of the requests that the node makes itself."""
 
+    def hold(self, request: Request) -> bool:
+        """Count the memory of a new request; tell whether it is within the limit or alone (rule B1)."""
+        request.order.held_bytes += request.size
+        if request.size > self.large_bytes:
+            self.held_large_bytes += request.size
+            return self.held_large_bytes <= max(request.size, self._options.large_bytes_max)
+        self.held_bytes += request.size
+        return self.held_bytes <= self._queued_bytes_max or self.held_bytes == request.size
+
+    def own(self, command: Command, size: int = 0) -> Request:
+        """Return a new write request of the node itself, which has no deadline."""
+        request = Request(self.own_order, RequestKind.WRITE, [command], (), 1, size)
+        request.deadline_ms = FOREVER
+        self.own_order.in_flight += 1
+        self.hold(request)
+        return request
+
     def finish(self, request: Request, replies: list[Reply]) -> None:
-        """Answer a request."""
+        """Answer a request. `replies` follow those that it has got in earlier steps."""
         if request.replies is not None:
             raise InvariantError("a request was answered twice")
-        request.replies = replies
+        request.replies = replies if request.progress is None else request.progress.replies + replies
         if request.waits:
             self._waiters.forget(request)
         order = request.order
         order.in_flight -= 1
         order.held_bytes -= request.size
-        self.held_bytes -= request.size
+        if request.size > self.large_bytes:
+            self.held_large_bytes -= request.size
+        else:
+            self.held_bytes -= request.size
         if order is not self.own_order:
             self.finished.append(request)
         if order.backlog and not order.in_flight:
             self.ready_backlogs.append(order)
 
     def refuse(self, request: Request, refusal: ErrorReply) -> None:
-        """Answer all commands of a request with the same error."""
-        self.finish(request, [refusal] * request.answers)
+        """Answer all remaining commands of a request with the same error."""
+        done = 0 if request.progress is None else len(request.progress.replies)
+        self.finish(request, [refusal] * (request.answers - done))

@@ -12,9 +12,9 @@ from balsadb.raft.types import EntryKind
 from balsadb.replica.identity import bind_members
 from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.membership import Membership
+from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
-from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
-from balsadb.replica.waiters import FOREVER
+from balsadb.replica.request import Command
 
 
 class OwnEntries:
@@ -24,7 +24,7 @@ class OwnEntries:
         self,
         node: Node,
         machine: StateMachine,
-        order: ConnectionOrder,
+        requests: OpenRequests,
         proposals: Proposals,
         membership: Membership,
         levels: FeatureLevels,
@@ -32,7 +32,7 @@ class OwnEntries:
     ) -> None:
         self._node = node
         self._machine = machine
-        self._order = order
+        self._requests = requests
         self._proposals = proposals
         self._membership = membership
         self._levels = levels
@@ -41,14 +41,11 @@ class OwnEntries:
     @property
     def idle(self) -> bool:
         """Tell whether no internal command is in flight."""
-        return not self._order.in_flight
+        return not self._requests.own_order.in_flight
 
     def write(self, command: Command) -> None:
         """Propose an internal command."""
-        self._order.in_flight += 1
-        request = Request(self._order, RequestKind.WRITE, [command], (), 1, 0)
-        request.deadline_ms = FOREVER
-        self._proposals.add(request)
+        self._proposals.add(self._requests.own(command))
 
     def tick(self) -> None:
         """As leader, propose the internal entries that are due."""

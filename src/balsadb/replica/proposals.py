@@ -12,19 +12,20 @@ the state machine requires (rule P2).
 
 A payload is *dead* when it can never run (rule P1). A payload proposed in term T can enter the log only as an
 entry of term T, and terms never decrease along the log. So once this node applies an entry of a later term,
-every payload of T that has not run is dead.
+every payload of T that has not run is dead. So are the payloads behind an entry that ends early (rule S5).
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator
-from itertools import takewhile
+from itertools import accumulate, takewhile
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
 from balsadb.kv.protocol.batch_types import Batch, SelectedBatch, SelectedCaller
 from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.state.parts import WHOLE
 from balsadb.raft.node import Node
 from balsadb.raft.types import Term
 from balsadb.replica.batching.wait import Wait
@@ -57,6 +58,15 @@ class Payload:
         self.reads = reads
         """The reads pipelined between the writes, as (position in the batch, command). They run only on this
         node (rule P6)."""
+
+    def ends(self) -> list[int]:
+        """Return the position in the entry after each request's commands."""
+        return list(accumulate([_count_left(request) for request in self.requests]))
+
+
+def _count_left(request: Request) -> int:
+    """Return how many of a request's commands have not run yet."""
+    return len(request.commands) - (0 if request.progress is None else request.progress.commands)
 
 
 class Proposals:
@@ -152,24 +162,31 @@ class Proposals:
         commands: list[Command] = []
         reads: list[tuple[int, Command]] = []
         askers: list[SelectedCaller] = []
-        size = stale = taken = 0
+        size = count = taken = 0
         for request in self._queue:
-            size += request.size
+            progress = request.progress
+            size += request.size if progress is None or not progress.parts else bytes_max + 1
             if requests and (size > bytes_max or len(commands) + len(request.commands) > commands_max):
                 break
             taken += 1
+            count += len(request.commands)
             if request.replies is not None:  # the request timed out in the queue and was answered
-                stale += len(request.commands)
                 continue
+            base, start = len(commands), 0 if progress is None else progress.commands
             if request.reads:
-                base = len(commands)
-                reads += [(base + position, command) for position, command in request.reads]
+                left = request.reads if progress is None else request.reads[progress.reads :]
+                reads += [(base + position - start, command) for position, command in left]
             if request.asker is not None:
-                askers.append(SelectedCaller(len(commands), len(request.commands), *request.asker))
-            commands += request.commands
+                askers.append(SelectedCaller(base, len(request.commands) - start, *request.asker))
+            if progress is None:
+                commands += request.commands
+            elif progress.parts:
+                commands.append([WHOLE, b"%d" % progress.parts, b"%d" % start])
+            else:
+                commands += request.commands[start:]
             requests.append(request)
         del self._queue[:taken]
-        self._queued_commands -= len(commands) + stale
+        self._queued_commands -= count
         return requests, commands, reads, askers
 
     def _requeue(self, requests: Iterable[Request]) -> None:
@@ -182,17 +199,21 @@ class Proposals:
         """Return our oldest payload in flight if it equals `data`, the payload about to be applied."""
         return self._window[0] if self._window and self._window[0].data == data else None
 
-    def ran(self, sequence: int, replies: list[Reply], now_ms: int) -> Iterator[tuple[Request, list[Reply]]]:
-        """Retire the applied payload `sequence`; yield its unanswered requests with their replies."""
+    def _retire(self, sequence: int, now_ms: int) -> Payload:
         if not self._window or self._window[0].batch.sequence != sequence:
             expected = self._window[0].batch.sequence if self._window else None
             raise InvariantError(f"own payload {sequence} ran while {expected} is the oldest in flight")
         payload = self._window.popleft()
         self._window_bytes -= len(payload.data)
         self._progress_ms = now_ms
+        return payload
+
+    def ran(self, sequence: int, replies: list[Reply], now_ms: int) -> Iterator[tuple[Request, list[Reply]]]:
+        """Retire the applied payload `sequence`; yield its unanswered requests with their replies."""
+        payload = self._retire(sequence, now_ms)
         start = 0
         for request in payload.requests:
-            end = start + request.answers
+            end = start + request.answers - (0 if request.progress is None else len(request.progress.replies))
             if request.replies is None:
                 yield request, replies[start:end]
             start = end
@@ -202,12 +223,53 @@ class Proposals:
         if start != len(replies):
             raise InvariantError(f"payload {sequence} has {start} answers due and {len(replies)} replies")
 
+    def ran_partly(
+        self, sequence: int, replies: list[Reply], stop: int, now_ms: int, deadline_ms: int
+    ) -> list[tuple[Request, list[Reply]]]:
+        """Retire a payload whose entry ended at position `stop`; return the requests that it completed.
+
+        The other requests in flight have not run and never will, so they are queued again, with a deadline
+        of at least `deadline_ms`. The connection that used up the entry's budget goes last.
+        """
+        payload = self._retire(sequence, now_ms)
+        completed: list[tuple[Request, list[Reply]]] = []
+        left: list[Request] = []
+        costly = payload.requests[0].order
+        begin = start = 0
+        for request, end in zip(payload.requests, payload.ends(), strict=True):
+            costly = request.order if begin < stop else costly
+            if end <= stop:
+                due = request.answers - (0 if request.progress is None else len(request.progress.replies))
+                completed.append((request, replies[start : start + due]))
+                start += due
+            else:
+                left.append(request)
+                if begin <= stop:
+                    progress = request.interrupt()
+                    progress.replies = progress.replies + replies[start:]
+                    progress.commands += stop - begin
+                    progress.reads = sum([position <= progress.commands for position, _ in request.reads])
+            begin = end
+        self._requeue(left + [request for later in self._window for request in later.requests])
+        self._window.clear()
+        self._window_bytes, self.sequence = 0, sequence + SEQUENCE_GAP
+        self._queue.sort(key=lambda request: request.order is costly)
+        for request in self._queue:
+            request.extend(deadline_ms)
+        return [(request, some) for request, some in completed if request.replies is None]
+
+    def could_reach(self, last: int) -> bool:
+        """Tell whether this process's payloads can have brought its last sequence number to `last`."""
+        ended_early = last - SEQUENCE_GAP
+        return last <= self.sequence or any(one.batch.sequence == ended_early for one in self._window)
+
     def passed(self, last: int) -> Iterator[Request]:
         """Retire the payloads up to sequence number `last`, which an installed snapshot covers (rule P4).
 
-        Yields their unanswered requests: these have run, but their replies are lost.
+        Yields their unanswered requests: these may have run, but their replies are lost.
         """
         window = self._window
+        self.sequence = max(self.sequence, last)
         while window and window[0].batch.sequence <= last:
             payload = window.popleft()
             self._window_bytes -= len(payload.data)

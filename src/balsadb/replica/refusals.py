@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.protocol.errors import too_large
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index, NodeId
+from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
 
 LOADING: Final = ErrorReply(b"LOADING BalsaDB is replaying its log")
 NO_LEADER: Final = ErrorReply(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
@@ -14,6 +16,7 @@ NOT_CONFIRMED: Final = ErrorReply(
 )
 NOT_APPLIED: Final = ErrorReply(b"TRYAGAIN the deadline passed and the command was certainly not applied")
 BUSY: Final = ErrorReply(b"TRYAGAIN this node holds too many requests; nothing was done")
+BLOCKING_TOO_LARGE: Final = too_large(b"a blocking command", ENTRY_REQUEST_BYTES_MAX, b"bytes")
 TOO_OLD: Final = ErrorReply(
     b"CLUSTERDOWN this node's data may be too old for READONLY reads: no leader confirms it"
 )

@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.features import NEWEST, ROBUST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.side_effects import Stopwatch
@@ -27,8 +27,9 @@ from balsadb.replica.disk import DiskPace
 from balsadb.replica.effects import Effects
 from balsadb.replica.executor import Executor
 from balsadb.replica.gate import ApplyGate
+from balsadb.replica.large_writes import LargeWrites
 from balsadb.replica.levels import FeatureLevels
-from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX, ReplicaOptions
 from balsadb.replica.long_writes import LongWrites
 from balsadb.replica.membership import Membership
 from balsadb.replica.open_requests import OpenRequests
@@ -37,6 +38,7 @@ from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.reads import Reads
 from balsadb.replica.refusals import (
+    BLOCKING_TOO_LARGE,
     BUSY,
     LOADING,
     NO_LEADER,
@@ -92,7 +94,6 @@ class Replica:
         self.boot = boot
         self.options = options
         self._timeout_ms = options.request_timeout_ms
-        self._queued_bytes_max = options.queued_bytes_max
         self.now_ms = 0
         """Monotonic time of the current turn."""
         self._busy_ms = 0
@@ -102,20 +103,22 @@ class Replica:
         """Wall clock of the current turn. Log time does not follow its jumps (rule S6)."""
         self.membership = Membership(node.id, node.settled_configuration, store_id, client_address)
         self._waiters = Waiters()
-        self.requests = OpenRequests(self._waiters)
+        self.requests = OpenRequests(self._waiters, options)
         self._proposals = Proposals(node, boot, options)
         self._long = LongWrites(lambda request: machine.takes_long(request.commands))
+        self._large = LargeWrites(self.requests, self._proposals, options)
+        self._large_bytes, self._large_commands = options.large_bytes, options.large_commands
         self._reads = Reads(node, options)
         self._changes = Changes(node, options.resend_ms)
         self.durability = WaitCommands(node)
         self._checkpoints = Checkpoints(node, machine, options, log_bytes)
         self._disk = DiskPace(options)
         self._applying = ApplyBatching()
-        self._levels = FeatureLevels(node.id, machine, self._proposals, self.membership)
+        self._levels = FeatureLevels(node.id, machine, self._proposals, self._large, self.membership)
         self._own_entries = OwnEntries(
             node,
             machine,
-            self.requests.own_order,
+            self.requests,
             self._proposals,
             self.membership,
             self._levels,
@@ -200,9 +203,10 @@ class Replica:
     def idle(self) -> bool:
         """Tell whether no request waits for an answer."""
         idle = self._proposals.idle and self._reads.idle and self._changes.idle
-        return self.removed or (
-            idle and not self._executor.due and not self._long.waiting and not self.is_busy
+        queued = (
+            self._executor.due or self._executor.long_reads.jobs or self._long.waiting or self._large.waiting
         )
+        return self.removed or (idle and not queued and not self.is_busy)
 
     @property
     def has_work(self) -> bool:
@@ -213,6 +217,7 @@ class Replica:
             or executor.is_busy
             or executor.handed
             or executor.due
+            or (executor.long_reads.jobs and executor.long_reads.has_work)
             or self.repair.has_work
             or self.requests.ready_backlogs
             or self._checkpoints.urgent
@@ -258,11 +263,7 @@ class Replica:
         order, requests = request.order, self.requests
         self.now_ms = max(self.now_ms, now_ms)
         request.deadline_ms = self.now_ms - self._busy_ms + self._timeout_ms
-        # Rule B1: a request over the memory limit is refused before it is queued, so it never runs.
-        refused = requests.held_bytes > 0 and requests.held_bytes + request.size > self._queued_bytes_max
-        requests.held_bytes += request.size
-        order.held_bytes += request.size
-        if refused:
+        if not requests.hold(request):  # rule B1: it is refused before it is queued, so it never runs
             order.in_flight += 1
             requests.refuse(request, BUSY)
         elif order.admits(request.kind):
@@ -287,6 +288,8 @@ class Replica:
                 refusal = self._levels.hold(request)
                 if refusal is not None:
                     requests.refuse(request, refusal)
+            elif request.size > self._large_bytes or len(request.commands) > self._large_commands:
+                self._dispatch_large(request)
             elif request.scripts and self.machine.takes_long(request.commands):
                 order.kind = _LONG_WRITE
                 self._long.waiting.append(request)
@@ -305,6 +308,14 @@ class Replica:
         else:
             self._reads.watched = True
             self._executor.due.append(request)
+
+    def _dispatch_large(self, request: Request) -> None:
+        if self.machine.level >= ROBUST and self._large.is_large(request):
+            self._large.add(request)
+        elif request.size > ENTRY_REQUEST_BYTES_MAX:
+            self.requests.refuse(request, BLOCKING_TOO_LARGE)
+        else:
+            self._proposals.add(request)
 
     def _dispatch_wait(self, request: Request) -> None:
         try:
@@ -395,6 +406,7 @@ class Replica:
         `tail_first` is the first entry of the part of the log that is kept for slow followers.
         """
         self._checkpoints.written(checkpoint, tail_first)
+        self._executor.long_reads.open_views()
 
     def sending(self, follower: NodeId, index: Index, size: int) -> None:
         """Record the start of a transfer to `follower` of a snapshot at `index`, of `size` bytes."""
@@ -468,8 +480,9 @@ class Replica:
             requests.refuse(request, NOT_APPLIED if request.sent or node.leader else NO_LEADER)
         for request in list(self._reads.tick(now_ms, late_ms)):
             requests.refuse(request, NOT_CONFIRMED if node.leader else NO_LEADER)
-        for request in self._long.overdue(late_ms):
+        for request in [*self._long.overdue(late_ms), *self._large.overdue(late_ms)]:
             requests.refuse(request, NOT_APPLIED if node.leader else NO_LEADER)
+        self._levels.follow_log()
         for request, refusal in self._levels.overdue(late_ms):
             requests.refuse(request, refusal)
         self._executor.blocked.end_waits(now_ms, late_ms + self._timeout_ms)
@@ -494,7 +507,7 @@ class Replica:
         for request in in_flight:
             requests.refuse(request, UNKNOWN)
         due = executor.unanswered_reads()
-        waiting += [*self._long.everything(), *self._levels.everything()]
+        waiting += [*self._long.everything(), *self._large.overdue(FOREVER), *self._levels.everything()]
         for request in [*waiting, *self._reads.everything(), *due, *self._waiters.everything()]:
             requests.refuse(request, refusal)
         executor.due.clear()
@@ -517,7 +530,7 @@ class Replica:
         for request in in_flight:
             requests.refuse(request, UNKNOWN)
         due = self._executor.unanswered_reads()
-        waiting += [*self._long.everything(), *self._levels.everything()]
+        waiting += [*self._long.everything(), *self._large.overdue(FOREVER), *self._levels.everything()]
         for request in [*waiting, *self._reads.everything(), *due]:
             requests.refuse(request, NOT_APPLIED)
         while requests.ready_backlogs:
@@ -541,7 +554,7 @@ class Replica:
         requests, executor = self.requests, self._executor
         node.tell_time(wall_ms, now_ms)
         effects = Effects(requests.finished)
-        executor.begin_turn(effects, now_ms)
+        executor.begin_turn(effects, now_ms, now_ms - self._busy_ms + self._timeout_ms)
         acknowledges, applied_index = disk_idle and self._applying.waits, machine.applied_index
         if executor.is_busy:
             self._resume()
@@ -562,7 +575,9 @@ class Replica:
             if not node.has_ready(disk_idle, take_committed):
                 # A payload may just have been applied. Loop again to propose the commands that queued behind
                 # it, since no other event may trigger a turn for them.
-                may_leave = self._proposals.waiting and machine.applied_index > before
+                may_leave = (
+                    self._proposals.waiting or self._large.waiting
+                ) and machine.applied_index > before
                 if not (
                     requests.ready_backlogs or may_leave or (self.repair.has_work and not executor.is_busy)
                 ):
@@ -585,6 +600,8 @@ class Replica:
                 executor.answer_reads()
         else:
             effects.again = True
+        if executor.long_reads.jobs:
+            executor.advance_long_reads()
         if acknowledges:
             self._applying.waits, effects.again = False, True
         elif machine.applied_index > applied_index:
@@ -631,6 +648,8 @@ class Replica:
         if self._long.waiting and self._long.ready:
             for request in self._long.go():
                 proposals.add(request)
+        if self._large.waiting and not self.removed:
+            self._large.advance(now_ms - self._busy_ms + self._timeout_ms)
         proposals.flush(now_ms, disk_idle)
 
     def _take(self, ready: Ready, effects: Effects) -> None:

@@ -33,7 +33,24 @@ class RequestKind(IntEnum):
     WAIT = 5
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6
-    """Used only as `ConnectionOrder.kind`, so that no write overtakes a slow script (`long_writes.py`)."""
+    """Used only as `ConnectionOrder.kind`, so that no write overtakes a slow script or a large request."""
+
+
+class Progress:
+    """How far a request has got that is answered in several steps (rules S5, P8, R6)."""
+
+    __slots__ = ("commands", "parts", "reads", "replies", "reply_bytes")
+
+    def __init__(self) -> None:
+        self.replies: list[Reply] = []
+        """The replies so far."""
+        self.reply_bytes = 0
+        """For a READ, the size of `replies`."""
+        self.commands = 0
+        self.reads = 0
+        """For a WRITE, how many of its `commands` and of its `reads` have run."""
+        self.parts = 0
+        """For a large WRITE, the number of its parts in the log."""
 
 
 class Request:
@@ -51,6 +68,7 @@ class Request:
         "leaving",
         "literals",
         "order",
+        "progress",
         "reads",
         "replies",
         "scripts",
@@ -119,14 +137,27 @@ class Request:
         """Monotonic time at which an answer is due, set on submission."""
         self.sent = False
         """True once the request was proposed to Raft, after which it may have been applied."""
+        self.progress: Progress | None = None
+        """None if the request is answered in one step, as almost all are."""
         self.replies: list[Reply] | None = None
         """The replies; None until the request is answered, and never changed afterwards."""
+
+    def interrupt(self) -> Progress:
+        """Mark the request as answered in several steps, and return its progress."""
+        if self.progress is None:
+            self.progress = Progress()
+        return self.progress
+
+    def extend(self, deadline_ms: int) -> None:
+        """Move the deadline of this request and of those behind it, because it is making progress."""
+        for request in [self, *self.order.backlog]:
+            request.deadline_ms = max(request.deadline_ms, deadline_ms)
 
 
 class ConnectionOrder:
     """Keeps the requests of one connection in order. `owner` is opaque data of the driver."""
 
-    __slots__ = ("answered", "backlog", "held_bytes", "in_flight", "kind", "owner", "written")
+    __slots__ = ("answered", "backlog", "held_bytes", "in_flight", "kind", "owner", "parked", "written")
 
     def __init__(self, owner: Any = None) -> None:
         self.owner = owner
@@ -142,6 +173,8 @@ class ConnectionOrder:
         self.answered = 0
         """Sequence number of the batch for which `ClientBatching` awaits this connection's next write; reset
         to 0 when that write arrives."""
+        self.parked: list[Request] | None = None
+        """While one of this connection's reads runs on a read view, its later reads; otherwise None."""
         self.written = 0
         """Log index of this connection's newest acknowledged write."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import accumulate
 
 from balsadb.kv.state.side_effects import Changes
 from balsadb.kv.store.key_encoding import key_of
@@ -47,5 +46,4 @@ def note_reads(reads: list[tuple[int, bytes]], payload: Payload) -> None:
 
 def _request_ends(payload: Payload | None) -> tuple[list[Request], list[int]]:
     """Return the requests of a payload, and the exclusive end position of each one's commands."""
-    requests = [] if payload is None else payload.requests
-    return requests, list(accumulate([len(request.commands) for request in requests]))
+    return ([], []) if payload is None else (payload.requests, payload.ends())

@@ -15,11 +15,11 @@ from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
 from balsadb.resp.header import CRLF_BYTES, HEADERS, parse_number
 
-BULK_BYTES_MAX: Final = 64 * 1024 * 1024
+BULK_BYTES_MAX: Final = 512 * 1024 * 1024
 """Maximum size of one bulk string in a reply; well above the largest value that can be stored."""
-REPLY_BYTES_MAX: Final = 256 * 1024 * 1024
+REPLY_BYTES_MAX: Final = 4 * 1024 * 1024 * 1024
 """Maximum total size of the bulk strings in one reply."""
-REPLY_VALUES_MAX: Final = 1_048_576
+REPLY_VALUES_MAX: Final = 100_000_000
 """Maximum number of elements in one reply, summed over all nested aggregates."""
 DEPTH_MAX: Final = 32
 """Maximum nesting depth of aggregates; no command's reply comes near it."""

@@ -24,16 +24,16 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.resp.header import CRLF_BYTES, parse_number
 from balsadb.resp.inline import split_arguments
 from balsadb.util.pieces import Pieces
 
-ARGUMENTS_MAX: Final = 262_144
+ARGUMENTS_MAX: Final = 2_097_152
 """Maximum number of arguments of one command. Redis allows 2^31."""
-BULK_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Maximum size of one argument, and so of a value. It is low because each value is copied into the log, the
-WAL and to every peer."""
-COMMAND_BYTES_MAX: Final = 16 * 1024 * 1024
+BULK_BYTES_MAX: Final = VALUE_BYTES_MAX
+"""Maximum size of one argument."""
+COMMAND_BYTES_MAX: Final = 256 * 1024 * 1024
 """Maximum total size of the arguments of one command."""
 LINE_BYTES_MAX: Final = 64 * 1024
 """Maximum length of a header line or an inline command, without its line ending, as in Redis."""
@@ -41,8 +41,9 @@ LINE_BYTES_MAX: Final = 64 * 1024
 TOO_MANY_ARGUMENTS: Final = b"(too many arguments)"
 ARGUMENT_TOO_LONG: Final = b"(argument too long)"
 COMMAND_TOO_LONG: Final = b"(command too long)"
-"""A discarded command is returned as one of these three names, without arguments."""
-_DISCARDED_ARGUMENTS_MAX: Final = 2**24
+NO_MEMORY: Final = b"(no memory)"
+"""A discarded command is returned as one of these four names, without arguments."""
+_DISCARDED_ARGUMENTS_MAX: Final = 2**31 - 1
 _DISCARDED_BULK_BYTES_MAX: Final = 512 * 1024 * 1024
 """Larger counts and lengths are protocol errors."""
 
@@ -52,6 +53,7 @@ _EMPTY_LINES: Final = re.compile(rb"(?:[ \t\r\n]{0,1000}\n|\*(?:0|-[1-9]\d{0,17}
 They are skipped in one regex match, because one socket read may hold 250,000 of them and no per-command limit
 counts them.
 """
+_ARGUMENT_MEMORY_BYTES: Final = 48
 _ASTERISK: Final = 0x2A
 _DOLLAR: Final = 0x24
 _ZERO: Final = 0x30
@@ -133,6 +135,19 @@ class CommandParser:
         if self.bulk_left:
             return max(0, self._size + CRLF_BYTES - self.bulk_left)
         return self._size + len(self._held)
+
+    @property
+    def memory_bytes(self) -> int:
+        """Approximate memory of the unfinished command."""
+        return self.arrived_bytes + _ARGUMENT_MEMORY_BYTES * len(self._argv)
+
+    def shed(self) -> bool:
+        """Discard the unfinished command to free its memory; return False if there is none."""
+        if self._discarding or not (self._arguments_left or self.bulk_left):
+            return False
+        self._begun = None
+        self._discard(NO_MEMORY)
+        return True
 
     def unfinished(self) -> bytes:
         """Re-encode the partial command, so that another parser can take over from this one."""

@@ -404,7 +404,7 @@ class Node:
     # ------------------------------------------------------ NodeView for commands
 
     def status(self) -> NodeStatus:
-        """Return the node's present state."""
+        """Return the node's current status."""
         raft, machine, replica = self.replica.node, self.replica.machine, self.replica
         if raft.leader:
             self._last_leader = raft.leader

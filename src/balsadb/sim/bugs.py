@@ -9,7 +9,6 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from balsadb.kv.protocol.batch_types import Batch
 from balsadb.raft.types import NodeId
 
 RAISES: Final = b"raises"
@@ -36,16 +35,16 @@ class Bugs:
         self.fixed = False
         """True once the server has been "upgraded" to a version without the bugs."""
 
-    def raising(self, batch: Batch, skips: tuple[int, ...]) -> int | None:
+    def raising(self, commands: list[list[bytes]], skips: tuple[int, ...]) -> int | None:
         """Return the position of the first command in a batch that raises on this attempt, or None."""
-        for position, argv in enumerate(batch.commands):
+        for position, argv in enumerate(commands):
             if position not in skips and self._strikes(argv, RAISES):
                 return position
         return None
 
-    def drifts(self, batch: Batch) -> bool:
+    def drifts(self, commands: list[list[bytes]]) -> bool:
         """Return whether a command in the batch makes this server's state diverge."""
-        return any(self._strikes(argv, DRIFTS) for argv in batch.commands)
+        return any(self._strikes(argv, DRIFTS) for argv in commands)
 
     def _strikes(self, argv: list[bytes], key: bytes) -> bool:
         if len(argv) != 3 or argv[1] != key or self.fixed:

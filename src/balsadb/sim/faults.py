@@ -69,6 +69,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Probability that a command of `workloads.prober` has a different result on one server."""
     slow_commands: float = 0.0
     """Probability that a step of a command takes so long that the command is suspended."""
+    scaled_limits: bool = False
+    """Scales down the limits at which entries, requests and reads are split (`sim.scaling`)."""
     election_ticks: int = 50
     """Raft's election timeout in ticks. A short one causes many elections."""
     padding_bytes: int = 0
@@ -156,4 +158,5 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         raises=raises,
         drifts=drifts,
         slow_commands=slow_commands,
+        scaled_limits=True,
     )

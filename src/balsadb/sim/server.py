@@ -31,7 +31,7 @@ from balsadb.replica import Replica, ReplicaOptions
 from balsadb.replica.incidents import Incident
 from balsadb.replica.limits import staggered
 from balsadb.replica.request import Request
-from balsadb.server.peers.snapshots import Line, SnapshotReceiver, SnapshotSender
+from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender, TransferChannel
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.driver import Driver
@@ -49,6 +49,7 @@ from balsadb.sim.env.snapshots import Received, SimulatedIncoming, SimulatedOutg
 from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan
+from balsadb.sim.scaling import collected, scale_options
 from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.clerks import ClientPort
 from balsadb.storage.directory.datadir import DataDirectory
@@ -259,11 +260,15 @@ class Server:
             world.reference,
             self.bugs,
         )
+        machine.scale_limits(world.reference.limits)
+        options = self._draw_options()
+        if world.plan.scaled_limits:
+            options = scale_options(options, self._rng, world.plan.bulk)
         self.replica = Replica(
             node,
             machine,
             boot,
-            structs.replace(self._draw_options(), **self.flags),
+            structs.replace(options, **self.flags),
             store_id=b"store-%d" % self.id,
             fresh_cluster_id=b"cluster of the simulator",
             log_bytes=self._unreleased_bytes(),
@@ -479,6 +484,8 @@ class Server:
 
     def _answer(self, requests: Sequence[Request]) -> None:
         for request in requests:
+            if request.progress is not None:
+                request.replies = [collected(reply) for reply in request.replies or []]
             self._world.finished(self, request)
 
     def _configuration_changed(self) -> None:
@@ -538,7 +545,7 @@ class Server:
         self.disk.step("create", "outgoing", grows=True)
         return SimulatedOutgoing(cast(SimulatedStore, store), self._rng)
 
-    def _call(self, node: NodeId) -> contextlib.AbstractAsyncContextManager[Line]:
+    def _call(self, node: NodeId) -> contextlib.AbstractAsyncContextManager[TransferChannel]:
         self.states_sent += 1
         self._world.note(f"{self.id}->{node} state", self.id, node)
         return self._world.connections.call(self.id, node, self._world.servers[node].accept)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.batch_types import Batch
 from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.sessions import Sessions
@@ -24,8 +25,11 @@ class Reference(StateMachine):
     snapshots.
     """
 
-    def __init__(self, members: tuple[NodeId, ...]) -> None:
+    def __init__(self, members: tuple[NodeId, ...], limits: Limits) -> None:
         super().__init__(members)
+        self.scale_limits(limits)
+        self.limits = limits
+        """The cluster's limits at the newest feature level."""
         self.on_applied: Callable[[Outcome | None], None] | None = None
         """Called after each entry with the outcome of its commands; with None if it has no commands."""
         self.verdicts = EqualVerdicts()
@@ -115,6 +119,10 @@ class WatchedMachine(StateMachine):
         self._order = order
         self._reference = reference
         self._bugs = bugs
+        self._joined: list[list[bytes]] = []
+        """The commands of the last entry, if they came in parts."""
+        self._ran: list[list[bytes]] = []
+        """The commands that the last entry has run."""
 
     def restore(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None = None) -> None:
         """Restore the state from a checkpoint or a snapshot."""
@@ -123,17 +131,25 @@ class WatchedMachine(StateMachine):
 
     def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
         """Run a batch, and trigger any injected bug afterwards, when there is the most to roll back."""
+        self._joined = self._ran = []
         outcome, space = super()._run(payload, reads, batch), self._space
         if batch is None or not outcome.ran:
             return outcome
-        position = self._bugs.raising(batch, space.skips)
+        self._ran = self._joined or batch.commands
+        if outcome.stop:
+            self._ran = self._ran[: outcome.stop]
+        position = self._bugs.raising(self._ran, space.skips)
         if position is not None and ALL_COMMANDS not in space.skips:
             space.position = position
             raise PlantedError
-        if self.level >= ROBUST and self._bugs.drifts(batch):
+        if self.level >= ROBUST and self._bugs.drifts(self._ran):
             self._reference.drifted = True
             space.write(DRIFTS, b"another value")
         return outcome
+
+    def _join_parts(self, argv: list[bytes]) -> list[list[bytes]]:
+        self._joined = super()._join_parts(argv)
+        return self._joined
 
     def _end(self, ran: bool) -> None:
         super()._end(ran)
@@ -167,7 +183,7 @@ class WatchedMachine(StateMachine):
         outcome = super().apply_commands(index, term, time_ms, payload, reads, batch, skips)
         if self._is_first(index):
             self._reference.apply_commands(index, term, time_ms, payload, (), None, skips)
-        self._order.applied(index, payload, [slot for slot, _ in reads], outcome)
+        self._order.applied(index, self._ran, [slot for slot, _ in reads], outcome)
         return outcome
 
     def apply_empty(

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 import google_crc32c
 
+from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.core import Core
 from balsadb.raft.messages import Message
@@ -38,6 +39,7 @@ from balsadb.sim.history import Action, Operation
 from balsadb.sim.members import MemberWatch
 from balsadb.sim.nemesis import Nemesis
 from balsadb.sim.repairs import Repairs
+from balsadb.sim.scaling import draw_limits
 from balsadb.sim.server import Server
 from balsadb.sim.trace import Event, message_event
 from balsadb.sim.watched import Reference, WatchedMachine
@@ -86,7 +88,9 @@ class World:
         )
         self.log_checker: LogChecker = LogChecker()
         self.order = AppliedOrder()
-        self.reference = Reference(voters)
+        self.reference = Reference(
+            voters, draw_limits(random.Random(seed)) if self.plan.scaled_limits else CURRENT
+        )
         self.members = MemberWatch(self.configuration)
         self._digests = EqualDigests()
         self._log_time = LogTime()

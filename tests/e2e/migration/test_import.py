@@ -19,6 +19,7 @@ from balsadb.cli.migration.selection import Selection
 from balsadb.cli.migration.source import Source
 from balsadb.cli.migration.target import Target
 from balsadb.errors import CommandError
+from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from e2e.migration.contents import contents
 from e2e.migration.migrating import (
     PATIENCE_SECONDS,
@@ -152,9 +153,9 @@ def test_a_switchover_finds_changes_of_which_no_event_has_told(cluster, old, new
 
 
 def test_strings_come_over_up_to_the_limit_of_values(cluster, old, new):
-    longest = random.Random(1).randbytes(8 * 1024 * 1024)
+    longest = random.Random(1).randbytes(20_000_000)
     old.set("longest", longest, ex=86_400)
-    old.set("too long", longest + b"x")
+    old.set("too long", bytes(VALUE_BYTES_MAX + 1))
     done = run(cluster, old)
     assert done.returncode == 1
     assert "not copied: too long" in done.stderr
@@ -167,7 +168,7 @@ def test_a_key_with_terminal_escapes_stays_text(cluster, old, new):
     evil = "\x1b[2J\x07\x9b\r"
     old.set(f"short{evil}", "1")
     old.hset("hash", f"field{evil}", f"value{evil}")
-    old.set(f"long{evil}\n", bytes(8 * 1024 * 1024 + 1))
+    old.set(f"long{evil}\n", bytes(VALUE_BYTES_MAX + 1))
     imported = subprocess.run(command(cluster, old), capture_output=True, timeout=PATIENCE_SECONDS)
     new.set("last", "1")  # by which the disk learns that the entries before are committed
     inspect = [sys.executable, "-m", "balsadb", "inspect", cluster.nodes[1].data_dir]
@@ -340,7 +341,7 @@ def test_long_elements_come_also_where_the_first_ones_are_short(cluster, old, ne
 
 
 def test_an_element_or_a_key_that_is_too_long_stops_no_other_and_leaves_no_part(cluster, old, new, capsys):
-    old.rpush("queue", *range(2_000), bytes(8 * 1024 * 1024 + 1))
+    old.rpush("queue", *range(2_000), bytes(VALUE_BYTES_MAX + 1))
     old.set("k" * 70_000, 1)
     old.set("other", 1)
     assert not import_(cluster, url_of(old))

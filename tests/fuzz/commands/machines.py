@@ -24,7 +24,7 @@ from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
 from balsadb.server.runtime.prefetch import read_rest
 from balsadb.sim.commands import is_repeatable
-from balsadb.storage.state.rocksdb import KEYS_AT_ONCE
+from balsadb.storage.state.reading import KEYS_AT_ONCE
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
 CACHE_BYTES = 2_000

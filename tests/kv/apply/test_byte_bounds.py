@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import AGREED, ROBUST
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX, LEGACY
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX, LEGACY, Limits
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store import cached_store, expiry_index, headers
@@ -91,8 +91,7 @@ def test_a_long_element_counts_in_an_entry_that_changes_its_record_from_level_4_
     for number in range(70):
         fed.do([b"HSET", b"%d" % number, b"field", value])
     replies = fed.batch(*(command.format(number) for number in range(70)))
-    done = sum(not str(reply).startswith("-TRYAGAIN") for reply in replies)
-    assert done in ((63, 64) if level >= ROBUST else (70,))
+    assert len(replies) in ((63, 64) if level >= ROBUST else (70,))
 
 
 def test_it_counts_once_in_an_entry(fed):
@@ -101,11 +100,11 @@ def test_it_counts_once_in_an_entry(fed):
     assert fed.batch(*["EXPIRE h 100"] * 100) == [1] * 100
 
 
-def test_an_element_is_moved_as_a_whole_or_not_at_all_when_the_entry_is_nearly_full(fed):
+def test_an_element_is_moved_as_a_whole_or_not_at_all_when_its_budget_is_too_small(fed):
     at_level(fed, ROBUST)
     fed.do([b"RPUSH", b"from", bytes(MIB)])
-    filling = [f"SETRANGE {number} {MIB // 2 - 100} x" for number in range(125)]
-    assert fed.batch(*filling, "LMOVE from to LEFT LEFT")[-1].startswith("-TRYAGAIN")
+    fed.machine.scale_limits(Limits(change_bytes=3 * MIB // 2))
+    assert fed.do("LMOVE from to LEFT LEFT").startswith("-ERR command would change")
     assert (fed.read("LLEN from"), fed.read("LLEN to")) == (1, 0)
 
 
@@ -118,4 +117,4 @@ def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(fed,
         fed.batch([b"HSET", b"h", field.encode(), value], f"HEXPIRE h 500 FIELDS 1 {field}")
     assert fed.do(f"{command} FIELDS 2 0 1") == [1, 1]
     reply = fed.do(f"{command} FIELDS 68 {' '.join(fields[2:])}")
-    assert reply[:9] == ("-TRYAGAIN" if level >= ROBUST else [1] * 9)
+    assert reply[:9] == ("-ERR comm" if level >= ROBUST else [1] * 9)

@@ -65,7 +65,7 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
     machine = LOG.apply(StateMachine(MEMBERS, base), 35)
     checkpoint = machine.freeze()
     before = (machine.applied_term, machine.log_time_ms, machine.members, machine.configuration)
-    origins, digests = deepcopy(machine.origins), dict(machine._digests.kept)
+    origins, digests = deepcopy(machine.origins), dict(machine.digests.kept)
     LOG.apply(machine, 60)
     assert (machine.applied_term, machine.members) != (before[0], before[2])
     assert (checkpoint.metadata.index, checkpoint.metadata.version) == (35, STATE_VERSION_WITHOUT_USERS)
@@ -74,8 +74,8 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
     found.restore(base, decode_metadata(base.data))
     assert found.applied_index == 35
     assert (found.applied_term, found.log_time_ms, found.members, found.configuration) == before
-    assert (found.origins, found._digests.kept) == (origins, digests)
-    assert list(found._digests.kept) == sorted(digests)
+    assert (found.origins, found.digests.kept) == (origins, digests)
+    assert list(found.digests.kept) == sorted(digests)
 
 
 def test_log_time_does_not_go_back_after_a_restore():

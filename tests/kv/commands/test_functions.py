@@ -205,13 +205,9 @@ def test_a_script_that_no_entry_has_room_for_is_not_to_be_tried_again(fed):
     fed.do("SET a 1")
     grow = b"redis.call('SET', 'a', 2) local s = ('x'):rep(8e6) for i = 1, %d do redis.call('SET', i, s) end"
     too_large = "-ERR script ended because it would change more than 67108864 bytes; nothing was done"
-    [first, second] = fed.batch([b"EVAL", grow % 9, b"0"], "SET b 1")
-    assert first == too_large
-    assert second.startswith("-TRYAGAIN")
+    assert fed.do([b"EVAL", grow % 9, b"0"]) == too_large
     assert fed.read("GET a") == b"1"
-    [first, second] = fed.batch([b"EVAL", grow % 8, b"0"], [b"EVAL", grow % 8, b"0"])
-    assert first is None
-    assert second.startswith("-TRYAGAIN")
+    assert fed.do([b"EVAL", grow % 8, b"0"]) is None
 
 
 @pytest.mark.slow

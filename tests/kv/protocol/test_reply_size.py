@@ -68,7 +68,7 @@ def test_an_unread_reply_of_xread_counts_with_its_entries(fed):
     fed.do([b"XADD", b"s", b"1-1", b"field", LONG])
     request = Request(ConnectionOrder(), RequestKind.READ, [], [], 1, 1)
     request.replies = [fed.machine.read(b"XREAD STREAMS s 0".split())]
-    assert unread_bytes([request]) > len(LONG)
+    assert unread_bytes([request])[0] > len(LONG)
 
 
 @pytest.mark.parametrize("level", AGREED)

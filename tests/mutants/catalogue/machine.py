@@ -1,4 +1,4 @@
-"""The state machine: determinism, write budget and digest (rules S4, S5, S8)."""
+"""The state machine: determinism, write budget, digest and work in steps (rules S4, S5, S8, P8, R6)."""
 
 from mutants.catalogue.mutant import mutant, scripted
 
@@ -14,6 +14,24 @@ MACHINE = (
         "S5",
         "kv/apply/test_machine.py::TestBudget",
         ("kv.state.keyspace:Keyspace.write", "if spent > self.spent_max:", "if False:"),
+    ),
+    mutant(
+        "payloads in flight run behind an entry that ended early",
+        "S5",
+        20,
+        ("kv.apply.machine:StateMachine._run", ".last += SEQUENCE_GAP", ".last += 0"),
+    ),
+    mutant(
+        "a checkpoint leaves out the parts",
+        "P8",
+        60,
+        ("kv.state.parts:Parts.freeze", "return changes", "return {}"),
+    ),
+    mutant(
+        "a long read takes the last checkpoint, however old",
+        "R6",
+        60,
+        ("replica.long_reads:LongReads.open_views", " and job.index <= self._checkpoints.durable_index", ""),
     ),
     scripted(
         "a digest does not cover the origins",

@@ -117,8 +117,8 @@ REPLICA = (
         20,
         (
             "replica.proposals:Proposals._take",
-            "(base + position, command) for position, command in request.reads",
-            "(base, command) for position, command in request.reads",
+            "(base + position - start, command) for",
+            "(base, command) for",
         ),
     ),
     mutant(

@@ -177,14 +177,16 @@ def test_values_that_wait_unencoded_count_each_once(monkeypatch):
     (same, its), (many, other) = rig.connect(), rig.connect()
     value = bytes(MIB)
     for client, reply in ((same, value), (many, lambda: bytes(MIB))):
-        client.data_received(b"GET k\r\n" * 40)
+        for _ in range(40):
+            client.data_received(b"GET k\r\n")
         rig.answer(reply)
     assert not its.closed, "forty references to one value are one value"
     assert other.closed
 
 
-def test_the_greatest_is_closed_and_the_others_stay(monkeypatch):
+def test_the_greatest_loses_its_command_and_the_others_stay(monkeypatch):
     monkeypatch.setattr(memory_limit, "BUFFERED_BYTES_MAX", MIB)
+    monkeypatch.setattr(memory_limit, "LARGEST_FACTOR", 0)
     rig = Rig()
     small = [rig.connect() for _ in range(10)]
     for client, _ in small:
@@ -193,8 +195,9 @@ def test_the_greatest_is_closed_and_the_others_stay(monkeypatch):
     great.data_received(b"*2\r\n$3\r\nGET\r\n$7000000\r\n" + bytes(INPUT_SLICE_BYTES - 50))
     for _ in range(70):
         great.data_received(bytes(INPUT_SLICE_BYTES))
-    assert its.closed
-    assert not any(transport.closed for _, transport in small)
+    assert great.buffered_bytes < 1_000
+    assert all(client.buffered_bytes > 10_000 for client, _ in small)
+    assert not its.closed
     assert rig.registry.buffers.total_bytes < 11 * 50_000
 
 
@@ -550,6 +553,7 @@ def test_a_client_that_reads_slowly_is_not_one_that_does_not_read():
     rig.answer(bytes(10 * MIB))
     for _ in range(50):
         transport.read(100_000)
+        rig.registry.flush()
         rig.pass_time(STUCK_MS_MAX - 1)
         assert not transport.closed
     rig.pass_time(STUCK_MS_MAX + 1)

@@ -161,12 +161,13 @@ VALUE = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$200000\r\n%b\r\n" % bytes(200_000)
 def test_clients_together_buffer_no_more_than_the_node_has_room_for(server, monkeypatch, data, room):
     """Each stays within its own bounds, but there may be thousands of them."""
     monkeypatch.setattr(memory_limit, "BUFFERED_BYTES_MAX", room)
+    monkeypatch.setattr(memory_limit, "LARGEST_FACTOR", 0)
     clients = [server.connect() for _ in range(3)]
     for connection, _ in clients:
         connection.data_received(data)
     greedy, transport = server.connect()
     greedy.data_received(b"MULTI\r\n" + VALUE)
-    greedy.data_received(VALUE[:190_000])
+    greedy.data_received(VALUE)
     assert transport.closed
     assert not any(other.closed for _, other in clients)
     greedy.connection_lost(None)
@@ -176,7 +177,8 @@ def test_clients_together_buffer_no_more_than_the_node_has_room_for(server, monk
 
 
 def test_replies_that_are_not_read_count_as_buffered(server, monkeypatch):
-    monkeypatch.setattr(memory_limit, "BUFFERED_BYTES_MAX", 5 * OUTPUT_BYTES_HIGH)
+    monkeypatch.setattr(memory_limit, "BUFFERED_BYTES_MAX", 7 * OUTPUT_BYTES_HIGH)
+    monkeypatch.setattr(memory_limit, "LARGEST_FACTOR", 0)
     readers = [server.connect() for _ in range(4)]
     for connection, _ in readers:
         connection.data_received(b"GET k\r\n")
@@ -185,7 +187,9 @@ def test_replies_that_are_not_read_count_as_buffered(server, monkeypatch):
     assert sum(closed) == 2
     for _, transport in readers:
         if not transport.closed:
-            transport.read_all()
+            for _ in range(3):
+                transport.read_all()
+                server.registry.flush()
     assert server.registry.buffers.total_bytes == 0
 
 

@@ -11,10 +11,10 @@ from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.replica.request import ConnectionOrder, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
+from balsadb.server.clients.dispatch import transaction
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.dispatch.transaction import (
-    QUEUED_COMMANDS_MAX,
     WATCHED_BYTES_MAX,
     WATCHED_KEYS_MAX,
 )
@@ -240,10 +240,13 @@ def test_a_transaction_that_needs_no_replica_asks_none(dispatcher):
     assert not group.answers
 
 
-def test_a_transaction_has_a_bound(dispatcher):
+def test_a_transaction_has_a_bound(dispatcher, monkeypatch):
+    monkeypatch.setattr(transaction, "QUEUED_COMMANDS_MAX", 1_000)
     dispatch(dispatcher, "MULTI")
-    group = dispatcher.dispatch([argv("SET a 1")] * (QUEUED_COMMANDS_MAX + 1))
-    assert group.literals[-1][1] == b"-ERR transaction is too large\r\n"
+    group = dispatcher.dispatch([argv("SET a 1")] * 1_001)
+    assert group.literals[-1][1].startswith(
+        b"-ERR transaction is too large: it may have at most 1048576 commands"
+    )
     assert dispatch(dispatcher, "EXEC").literals[-1][1].startswith(b"-EXECABORT")
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import gc
 import os
 import random
 import sys
@@ -15,8 +16,9 @@ from hypothesis.stateful import run_state_machine_as_test
 from memory_files import MemoryFiles, Stopped
 from rocksdict import WriteBatch
 
-from balsadb.errors import DataError, StorageError
+from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store import expiry_index, read_cache
 from balsadb.kv.store.key_encoding import key_prefix, page_name, quoted
 from balsadb.kv.store.memory_backend import MemoryBackend
@@ -517,3 +519,41 @@ def test_after_a_stop_at_any_operation_of_a_switch_one_whole_state_counts(keep_n
             assert len(seen) == 2
             return
     pytest.fail("the switch never finished")
+
+
+def test_a_read_view_keeps_its_content_whatever_is_written_later(base):
+    put(base, 1, a=b"1", b=b"1")
+    view = base.view()
+    records = view.sorted_items()
+    assert next(records)[0] == b"a"
+    put(base, 2, a=None, b=b"2", c=b"2")
+    assert [record and record[0] for record in view.get_many([b"a", b"b", b"bb", b"c"])] == [
+        b"1",
+        b"1",
+        None,
+        None,
+    ]
+    assert view.slice(b"", 10) == ([(b"a", 0), (b"b", 0)], None)
+    assert [(key, record[0]) for key, record in records] == [(b"b", b"1")]
+
+
+def test_a_view_is_freed_with_its_streamed_reply_and_closed_with_its_store(tmp_path):
+    store = StateStore(str(tmp_path / "state"))
+    machine = StateMachine([1], store)
+    commands = [[b"RAFT.LEVEL", b"4"], [b"RPUSH", b"l", *[b"x"] * 5_000]]
+    machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, commands))
+    checkpoint = machine.freeze()
+    write(store, checkpoint)
+    machine.written(checkpoint)
+    gc.disable()  # a node runs no full collections
+    try:
+        replies = [machine.open_view(False).read_long(b"LRANGE l 0 -1".split()) for _ in range(2)]
+        assert store.open_views == 2
+        replies.pop()
+        assert store.open_views == 1
+    finally:
+        gc.enable()
+    store.close()
+    with pytest.raises(LocalFault, match="closed"):
+        list(replies[0].chunks)
+    StateStore(str(tmp_path / "state")).close()  # the view no longer holds RocksDB's lock

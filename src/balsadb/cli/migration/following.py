@@ -7,7 +7,7 @@ import time
 from typing import Final
 
 from balsadb.cli.migration.server import RETRY_SECONDS, Server, SourceError, SourceUnreachable
-from balsadb.client.ask import Line
+from balsadb.client.ask import SyncConnection
 from balsadb.errors import BalsaError, CommandError
 
 SETTING: Final = "notify-keyspace-events"
@@ -118,10 +118,10 @@ class Follower:
     def _run(self) -> None:
         while not self._stopping:
             try:
-                with self._server.connect() as line:
-                    line.ask(["PSUBSCRIBE", self._pattern], time.monotonic() + self._server.seconds)
+                with self._server.connect() as connection:
+                    connection.ask(["PSUBSCRIBE", self._pattern], time.monotonic() + self._server.seconds)
                     while not self._stopping:
-                        self._receive(line)
+                        self._receive(connection)
                         time.sleep(PING_SECONDS)
             except BalsaError as error:
                 is_final = isinstance(error, CommandError | SourceError)
@@ -131,13 +131,13 @@ class Follower:
                     self._lock.notify_all()
                 time.sleep(RETRY_SECONDS)
 
-    def _receive(self, line: Line) -> None:
+    def _receive(self, connection: SyncConnection) -> None:
         """Send a PING and process notifications until its reply, which arrives after all earlier ones."""
         asked = time.monotonic()
-        message = line.ask(["PING"], asked + self._server.seconds)
+        message = connection.ask(["PING"], asked + self._server.seconds)
         while message != [b"pong", b""]:
             self._record(message)
-            message = line.receive(time.monotonic() + self._server.seconds)
+            message = connection.receive(time.monotonic() + self._server.seconds)
         with self._lock:
             self._received_until, self._fatal_error = asked, None
             self._lock.notify_all()

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from balsadb.cli.migration.batches import Command
 from balsadb.cli.migration.login import PASSWORD_VARIABLE, Login
 from balsadb.cli.migration.slices import TOO_LONG
-from balsadb.client.ask import Line, parse_info
+from balsadb.client.ask import SyncConnection, parse_info
 from balsadb.client.encoding import Word, to_python
 from balsadb.errors import (
     AuthenticationError,
@@ -72,7 +72,7 @@ class Server:
         self.name = format_address(*login.address)
         self.seconds = seconds
         self._login = login
-        self._connections: dict[tuple[int, int], Line] = {}
+        self._connections: dict[tuple[int, int], SyncConnection] = {}
         """The open connections, by (thread id, database)."""
         self._lock = threading.Lock()
         self._last_info: dict[str, str] = {}
@@ -149,10 +149,10 @@ class Server:
         """Restore a setting with CONFIG SET in one short attempt, even if `verify` would fail."""
         login, seconds = self._login, min(self.seconds, _RESET_SECONDS)
         try:
-            with Line(login.address, seconds, login.credentials, login.tls or False) as line:
-                fields = parse_info(to_python(line.ask(["INFO"], time.monotonic() + seconds)))
+            with SyncConnection(login.address, seconds, login.credentials, login.tls or False) as connection:
+                fields = parse_info(to_python(connection.ask(["INFO"], time.monotonic() + seconds)))
                 if not self._has_restarted(self._last_info, fields):
-                    line.ask(["CONFIG", "SET", setting, value], time.monotonic() + seconds)
+                    connection.ask(["CONFIG", "SET", setting, value], time.monotonic() + seconds)
         except BalsaError as error:
             raise SourceUnreachable(str(error)) from None
 
@@ -226,17 +226,17 @@ class Server:
 
     # ---------------------------------------------------------------- connections
 
-    def connect(self, database: int = 0) -> Line:
+    def connect(self, database: int = 0) -> SyncConnection:
         """Return a new connection. Raises SourceError, NoServer or OutcomeUnknown."""
         login = self._login
         try:
-            line = Line(login.address, self.seconds, login.credentials, login.tls or False)
+            connection = SyncConnection(login.address, self.seconds, login.credentials, login.tls or False)
             try:
-                self._check(parse_info(to_python(line.ask(["INFO"], time.monotonic() + self.seconds))))
+                self._check(parse_info(to_python(connection.ask(["INFO"], time.monotonic() + self.seconds))))
                 if database:
-                    line.ask(["SELECT", database], time.monotonic() + self.seconds)
+                    connection.ask(["SELECT", database], time.monotonic() + self.seconds)
             except BaseException:
-                line.close()
+                connection.close()
                 raise
         except AuthenticationError as error:
             remedy = "Leave its password out" if error.code == "ERR" else _LOGIN_REMEDY
@@ -246,9 +246,9 @@ class Server:
             if error.code in _TRANSIENT or "max number of clients" in str(error):
                 raise NoServer(f"{self.name} answers {error}") from None
             raise SourceError(f"the source at {self.name} refuses: {error}") from None
-        return line
+        return connection
 
-    def _connection(self, database: int) -> Line:
+    def _connection(self, database: int) -> SyncConnection:
         if self._is_closed:
             raise NoServer("the import is ending")
         key = threading.get_ident(), database
@@ -257,15 +257,15 @@ class Server:
         return self._connections[key]
 
     def _drop(self, database: int) -> None:
-        if (line := self._connections.pop((threading.get_ident(), database), None)) is not None:
-            line.close()
+        if (connection := self._connections.pop((threading.get_ident(), database), None)) is not None:
+            connection.close()
 
     def close(self) -> None:
         """Close all connections, which interrupts calls that are blocked in other threads."""
         self._is_closed = True
-        for line in list(self._connections.values()):
-            line.interrupt()
-            line.close()
+        for connection in list(self._connections.values()):
+            connection.interrupt()
+            connection.close()
 
 
 def _is_replica(fields: dict[str, str]) -> bool:

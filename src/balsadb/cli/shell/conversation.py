@@ -15,7 +15,7 @@ from typing import Final
 from balsadb.cli.clerk import make_clerk
 from balsadb.cli.contact import Contact
 from balsadb.client import operations
-from balsadb.client.ask import Line
+from balsadb.client.ask import SyncConnection
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.call import Address
 from balsadb.client.credentials import make_credentials
@@ -74,7 +74,7 @@ class Conversation:
         """Whether a command since MULTI was refused, so that EXEC must not run the others."""
         self._in_transaction = False
         """Whether the dedicated connection is between MULTI and EXEC."""
-        self._line: Line | None = None
+        self._connection: SyncConnection | None = None
         self._clerk = make_clerk(_PlainClerk, contact, self._seconds, database)
         self._own: Mapping[bytes, Callable[[list[bytes]], Reply]] = {
             b"AUTH": self._log_in,
@@ -117,18 +117,18 @@ class Conversation:
         if self.queued is not None:
             raise CommandError(f"ERR {argv[0].decode(errors='replace')} is not allowed in a transaction")
         while True:
-            where, line = self._connect()
-            with line:
-                yield line.ask(argv, self._deadline())
+            where, connection = self._connect()
+            with connection:
+                yield connection.ask(argv, self._deadline())
                 try:
                     while True:
-                        yield line.receive()
+                        yield connection.receive()
                 except (NoServer, OutcomeUnknown):
                     yield Status(b"%b is gone; what was sent since then is missing" % where.encode())
 
     def close(self) -> None:
         """Close all connections."""
-        self._drop_line()
+        self._disconnect()
         self._clerk.close()
 
     # ------------------------------------------------------------------- transactions
@@ -188,7 +188,7 @@ class Conversation:
 
     def _reset(self, _: list[bytes]) -> Reply:
         self.queued = None
-        self._drop_line()
+        self._disconnect()
         return Status(b"RESET")
 
     # ------------------------------------------------------------------- who and where
@@ -224,41 +224,41 @@ class Conversation:
 
     def _ask_one_node(self, argv: Sequence[bytes]) -> Reply:
         """Send a command over the shell's dedicated connection to one node, connecting if needed."""
-        if self._line is None:
-            self._line = self._connect()[1]
+        if self._connection is None:
+            self._connection = self._connect()[1]
         try:
-            return self._line.ask(argv, self._deadline())
+            return self._connection.ask(argv, self._deadline())
         except (NoServer, OutcomeUnknown) as error:
             lost = "; the watched keys are forgotten" if self.watched else ""
-            self._drop_line()
+            self._disconnect()
             raise type(error)(f"{error}{lost}") from None
         except CommandError:
             if self._in_transaction:
-                self._drop_line()  # otherwise the connection would stay inside MULTI
+                self._disconnect()  # otherwise the connection would stay inside MULTI
             raise
 
-    def _connect(self) -> tuple[str, Line]:
+    def _connect(self) -> tuple[str, SyncConnection]:
         """Connect to the leader, or to the first member that answers."""
         deadline = self._deadline()
         while True:
             errors: list[BaseException] = []
             for address in self.members():
                 try:
-                    line = Line(address, self._seconds, self._contact.credentials)
+                    connection = SyncConnection(address, self._seconds, self._contact.credentials)
                     if self.database:
-                        line.ask(["SELECT", self.database], deadline)
-                    return format_address(*address), line
+                        connection.ask(["SELECT", self.database], deadline)
+                    return format_address(*address), connection
                 except (NoServer, OutcomeUnknown) as error:
                     errors.append(error)
             if time.monotonic() >= deadline:
                 raise self._contact.no_server(errors)
             time.sleep(_RETRY_SECONDS)
 
-    def _drop_line(self) -> None:
+    def _disconnect(self) -> None:
         self.watched.clear()
-        if self._line is not None:
-            self._line.close()
-            self._line = None
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
 
     def _deadline(self) -> float:
         return time.monotonic() + self._seconds

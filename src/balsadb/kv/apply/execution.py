@@ -16,7 +16,7 @@ from balsadb.kv.commands import acl, memory, scripting
 from balsadb.kv.commands.config import CONFIG_SET, set_for_cluster
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
-from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, raise_level, say_ahead
+from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, add_part, raise_level, say_ahead
 from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
@@ -38,6 +38,7 @@ from balsadb.kv.protocol.errors import (
     USES_NOT_COUNTED,
     WRONG_ARITY_IN_SCRIPT,
     CommandFailed,
+    command_too_large,
     reply_too_long,
     skipped,
     transaction_too_large,
@@ -55,9 +56,11 @@ from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, run_as_database, unwrap_once, unwrap_run_as
 from balsadb.kv.state.faults import ALL_COMMANDS, Fault
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.parts import PART
 from balsadb.kv.state.session_record import CommandRecord, checksum_of
 from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
 
 _Runner: TypeAlias = tuple[Handler, int, int]
 """A handler with the minimum and maximum length of its argument vector."""
@@ -66,6 +69,9 @@ _ONCE: Final = COMMANDS[b"ONCE"]
 _OVER_BUDGET: Final = OVER_BUDGET  # module-level aliases: mypyc looks up an imported name on every use
 _STATUS: Final = Status
 _TYPES: Final = TYPES
+_ROBUST: Final = ROBUST
+_COMMAND_UNITS: Final = COMMAND_UNITS
+_UNIT_BYTES: Final = UNIT_BYTES
 _SCRIPTING: Final = b"scripting"
 _ANY_COUNT: Final = 2**61
 """The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
@@ -125,6 +131,7 @@ for _name in INSIDE:
 LOGGED.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.WRITES.items()})
 READS.update({name: (handler, least, _ANY_COUNT) for name, (handler, least) in acl.READS.items()})
 LOGGED[RAISE_LEVEL] = _of_nodes(raise_level), 2, 2
+LOGGED[PART] = _of_nodes(add_part), 1, 3
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
 LOGGED[CONFIG_SET] = set_for_cluster, 3, _ANY_COUNT
 # The internal commands added above are not in the command table, so no client can send them,
@@ -136,15 +143,20 @@ def run_batch(
     commands: list[list[bytes]],
     reads: Sequence[tuple[int, list[bytes]]],
     askers: Sequence[Caller] = (),
+    size: int = 0,
 ) -> list[Reply]:
     """Run the commands of one entry, interleaved with this node's reads (rule P6).
 
     Each transaction gives one reply. `reads` holds (position in the batch, argument vector) pairs. A read
     runs before the command at its position or, if that command is part of a transaction, after the
     transaction.
+
+    From feature level 4 on, an entry that uses up its budget ends early, at `space.stop` (rule S5). It may
+    read one more item for each of its `size` bytes, since a bulk load needs no more than that.
     """
-    space.spent = space.read_bytes = 0
-    space.spent_max = space.limits.change_bytes
+    space.spent = space.read_bytes = space.looked = space.tree_looked = 0
+    space.spent_max, space.stop = space.limits.change_bytes, len(commands)
+    space.work_max = space.limits.entry_work + size if space.level >= _ROBUST else 0
     replies: list[Reply] = []
     position = 0
     observed = space.observed
@@ -153,14 +165,18 @@ def run_batch(
         stopwatch.begin()
     for slot, argv in reads:
         position = _run_for(askers, space, commands, position, min(slot, len(commands)), replies)
+        if slot > space.stop < len(commands):
+            break
         observed.reading = True
+        looked, tree_looked = space.looked, space.tree_looked
         try:
             reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
         except Exception as error:
             reply = read_failed(space, argv, error)
-        size = len(reply) if type(reply) is bytes else reply_bytes(reply)
-        space.read_bytes += size
-        space.meter.add_command(size)
+        space.looked, space.tree_looked = looked, tree_looked  # other replicas don't run this read
+        added = len(reply) if type(reply) is bytes else reply_bytes(reply, space.meter.end_interval)
+        space.read_bytes += added
+        space.meter.add_command(added)
         replies.append(reply)
         observed.reading = False
         if stopwatch is not None:
@@ -182,13 +198,13 @@ def _run_for(
     for asker in askers:
         position = _run(space, commands, position, min(asker.start, stop), replies)
         end = min(asker.start + asker.count, stop)
-        if position >= end:
+        if position >= end or position >= space.stop:
             continue
         account = space.users.find(asker.user, asker.born)
         if isinstance(asker, SelectedCaller) and asker.database:
             space.select(min(asker.database, DATABASES - 1))
         space.caller, space.sessions.caller = account, b"" if account is None else asker.user
-        while position < end:
+        while position < end and position < space.stop:
             argv, space.position = commands[position], position
             # A transaction's header needs no ACL check; its commands are checked one by one as they run.
             checked = (
@@ -226,7 +242,8 @@ def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
 def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
     """Run the commands from `position` up to `stop`; return the position at which to continue."""
     stopwatch, skipping = space.observed.stopwatch, len(space.skips) > 0
-    while position < stop:
+    meter = space.meter
+    while position < stop and position < space.stop:
         argv, space.position = commands[position], position
         spent = space.spent
         runner = LOGGED.get(argv[0]) if argv else None
@@ -252,12 +269,22 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
         else:
             reply = _run_oddly_written(space, argv)
         if type(reply) is not _STATUS:
+            if reply is _OVER_BUDGET and space.work_max:
+                reply = command_too_large(space.limits.change_bytes)
             # Replies are charged to the write budget too: a few bytes of log can ask for gigabytes of
             # replies, on every replica (rule S5).
             space.spent += _size(space, reply)
         replies.append(reply)
-        space.meter.add_command(space.spent - spent)
         position += 1
+        if space.work_max:
+            limits = space.limits
+            space.spent_max = space.spent + limits.change_bytes
+            if space.spent > limits.entry_bytes or space.looked + space.tree_looked > space.work_max:
+                space.stop = min(position, len(commands))
+        meter.commands += 1  # `WorkMeter.add_command`, inlined for SET
+        meter.left -= _COMMAND_UNITS + (space.spent - spent) // _UNIT_BYTES
+        if meter.left < 0:
+            meter.end_interval()
         if stopwatch is not None:
             before, stopwatch.last = stopwatch.last, stopwatch.clock()
             if stopwatch.last - before >= stopwatch.limit_ns:
@@ -509,7 +536,7 @@ def _size(space: Keyspace, reply: Reply) -> int:
     if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
         return 0
     # From `features.ROBUST` on, each element's overhead counts too.
-    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply)
+    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply, space.meter.end_interval)
 
 
 # ----------------------------------------------------------------------- reads

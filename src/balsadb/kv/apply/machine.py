@@ -28,12 +28,14 @@ from balsadb.kv.apply.execution import (
 from balsadb.kv.apply.expiring_keys import ExpiringKeys
 from balsadb.kv.apply.prefetch import Needs, cold_names
 from balsadb.kv.commands.key_scans import place
-from balsadb.kv.protocol.batch import decode_batch
+from balsadb.kv.protocol.batch import RUN_AS, SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX, Limits
+from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.wrappers import run_as_database
 from balsadb.kv.state import checksum
 from balsadb.kv.state.change_feed import Change, ChangeFeed
 from balsadb.kv.state.cluster_settings import ClusterSettings
@@ -41,6 +43,7 @@ from balsadb.kv.state.digests import Digests, hash_state
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.parts import WHOLE, Parts
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.store.cached_store import CachedStore
@@ -65,6 +68,8 @@ ALL_SERVED: Final = 2**62
 """How many blocked commands a stream or the change feed can serve: all, since reading consumes nothing."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The default size of the record cache. Nodes may use different sizes, because no reply depends on it."""
+VIEW_CACHE_BYTES: Final = 1024 * 1024
+"""The size of a read view's record cache. It needs to hold little more than the branches of a B+-tree."""
 
 
 @dataclass
@@ -80,7 +85,7 @@ class Origin:
 class Outcome:
     """The result of applying one batch."""
 
-    __slots__ = ("boot", "node", "ran", "replies", "sequence")
+    __slots__ = ("boot", "node", "ran", "replies", "sequence", "stop")
 
     def __init__(self, node: int, boot: int, sequence: int, ran: bool, replies: list[Reply]) -> None:
         self.node = node
@@ -91,6 +96,8 @@ class Outcome:
         """False if the batch was skipped: a duplicate, out of order, malformed, or from a non-member."""
         self.replies = replies
         """One reply for each command, transaction and interleaved read; empty if the batch was skipped."""
+        self.stop = 0
+        """If the entry ended early, the position of the first command that did not run; otherwise 0."""
 
 
 _MALFORMED: Final = Outcome(0, 0, 0, False, [])
@@ -148,12 +155,14 @@ class StateMachine:
         """Running checksum of the changes made by all entries since feature level 4 (rule S10)."""
         self._expiry_paused_ms = 0
         self._records_seen = 0
+        self._running: list[list[bytes]] | None = None
+        """The commands of the current entry, if they came in parts."""
         self.alarms = 0
         """The number of malformed payloads that this process has seen. Not replicated."""
         self.store = CachedStore(MemoryBackend() if base is None else base, 0, cache_bytes_max, presence)
         self.sessions = Sessions()
-        self._digests = Digests()
-        self._space = Keyspace(self.store, self._digests, self.sessions)
+        self.digests = Digests()
+        self._space = Keyspace(self.store, self.digests, self.sessions)
         self._expiring: tuple[active_expiry.Expiring, ...] = (
             self.sessions,
             ExpiringKeys(self.store, self._space),
@@ -162,6 +171,7 @@ class StateMachine:
         self.meter = self._space.meter
         self._space.inside = run_inside
         self._space.history = ChangeFeed()
+        self._space.parts = Parts()
         self.users = Users()
         """The users against which clients authenticate. `roll_back` does not revert them."""
         self._space.users = self._users = self.users
@@ -211,7 +221,7 @@ class StateMachine:
         self.members = frozenset(metadata.members)
         self.configuration = metadata.configuration
         self.origins = {node: Origin(boot, last) for node, boot, last in metadata.origins}
-        self._digests.load(metadata.digests)
+        self.digests.load(metadata.digests)
         self._users.load(metadata.users)
         self._space.set_level(metadata.level)
         self._space.ahead_ms = metadata.ahead_ms
@@ -224,7 +234,10 @@ class StateMachine:
         self._space.databases.load(metadata.databases, metadata.births, metadata.kinds)
         self._space.effects.clear()
         self.sessions = load_sessions(base, metadata) if sessions is None else sessions
-        self._space.sessions = self.sessions
+        self._space.sessions, self._space.parts = (
+            self.sessions,
+            Parts(() if self._space.streams and sessions is not None else base.parts()),
+        )
         self._space.recover()
         self._expiring = (self.sessions, *self._expiring[1:])
         self._pass_time()
@@ -238,6 +251,7 @@ class StateMachine:
         """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""
         checkpoint = self.store.freeze(self._metadata())
         checkpoint.sessions = self.sessions.freeze()
+        checkpoint.parts = self._space.parts.freeze()
         return checkpoint
 
     def written(self, checkpoint: Checkpoint) -> None:
@@ -255,7 +269,7 @@ class StateMachine:
             members=tuple(sorted(self.members)),
             configuration=self.configuration,
             origins=tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items())),
-            digests=tuple(self._digests.kept.items()),
+            digests=tuple(self.digests.kept.items()),
             term_time_ms=self.sessions.term_ms,
             users=self._users.data,
             level=level,
@@ -383,7 +397,8 @@ class StateMachine:
             outcome = self._run(payload, reads, batch)
         except Exception as error:
             position = self._space.position
-            command = "" if batch is None else self._name_at(batch.commands, position)
+            command = "" if batch is None else self._name_at(self._running or batch.commands, position)
+            self._running = None
             raise self._failed(error, position, command) from error
         self._end(outcome.ran)
         return outcome
@@ -394,10 +409,37 @@ class StateMachine:
             return _MALFORMED
         if not self._admit(batch):
             return Outcome(batch.node, batch.boot, batch.sequence, False, [])
-        self.sessions.newest.enter(payload)
+        space, commands = self._space, batch.commands
+        space.origin, size = batch.node, len(payload)
+        in_parts = len(commands) == 1 and len(commands[0]) == 3 and commands[0][0] == WHOLE
+        if in_parts and space.level >= _ROBUST:
+            commands = self._running = self._join_parts(commands[0])
+            self.sessions.newest.enter(b"", commands)
+        else:
+            self.sessions.newest.enter(payload)
         askers: Sequence[Caller] = batch.askers if isinstance(batch, (CallerBatch, SelectedBatch)) else ()
-        replies = run_batch(self._space, batch.commands, reads, askers)
-        return Outcome(batch.node, batch.boot, batch.sequence, True, replies)
+        replies = run_batch(space, commands, reads, askers, size)
+        outcome = Outcome(batch.node, batch.boot, batch.sequence, True, replies)
+        if space.stop < len(commands):
+            # The origin's later batches must not overtake the remaining commands, so none of them may run.
+            outcome.stop = space.stop
+            self.origins[batch.node].last += SEQUENCE_GAP
+        elif in_parts:
+            space.parts.drop(batch.node)
+        if in_parts:
+            self._running = None
+            self.sessions.newest.enter(b"")
+        return outcome
+
+    def _join_parts(self, argv: list[bytes]) -> list[list[bytes]]:
+        """Return the commands that `RAFT.WHOLE count start` stands for; none if it is malformed."""
+        space = self._space
+        commands = space.parts.commands(space.origin, integer(argv[1]) or 0, space.meter)
+        if commands is None:
+            self.alarms += 1
+            return []
+        del commands[: max(0, integer(argv[2]) or 0)]
+        return commands
 
     def _name_at(self, commands: list[list[bytes]], position: int) -> str:
         """Return the name of the command that raised an exception, such as `SET` or `SET in EXEC`."""
@@ -425,8 +467,8 @@ class StateMachine:
                 )
                 self.checksum = checksum.extend(self.checksum, space.effects)
             space.effects.clear()
-            if self._digests.wanted:
-                self._digests.fulfil(space.index, self._digest(space.index, space.meter))
+            if self.digests.wanted:
+                self.digests.fulfil(space.index, self._digest(space.index, space.meter))
         except Exception as error:
             raise self._failed(error, ALL_COMMANDS, "the end of the entry") from error
         self.applied_index = space.index
@@ -571,6 +613,7 @@ class StateMachine:
         self.configuration = payload
         for node in removed:
             self.origins.pop(node, None)  # a removed node needs no deduplication state (rule P5)
+            self._space.parts.drop(node)
         self._end(False)
 
     def _advance(self, index: int, term: int, time_ms: int, skips: tuple[int, ...]) -> None:
@@ -619,6 +662,8 @@ class StateMachine:
         begins = batch.boot > origin.boot and batch.sequence == 1
         if not (follows or begins):
             return False
+        if begins:
+            self._space.parts.drop(batch.node)
         origin.boot, origin.last = batch.boot, batch.sequence
         self.origins[batch.node] = origin
         return True
@@ -648,9 +693,29 @@ class StateMachine:
         """Answer a read-only transaction."""
         return run_read_transaction(self._space, commands)
 
-    def digest(self) -> bytes:
+    def digest(self, meter: WorkMeter | None = None) -> bytes:
         """Return the hex digest of all replicated state."""
-        return self._digest(self.applied_index, WorkMeter())
+        return self._digest(self.applied_index, meter or WorkMeter())
+
+    def open_view(self, with_sessions: bool) -> StateMachine:
+        """Return a machine on a read view of the last written checkpoint, for one long read (rule R6)."""
+        base = self.store.base.view()
+        view = StateMachine((), None, None, VIEW_CACHE_BYTES)
+        view._space.newest_limits, view._space.streams = self._space.newest_limits, True
+        view.restore(base, self._written, None if with_sessions else Sessions())
+        view._space.random_reads = self._space.random_reads
+        view._space.events = 0  # the first attempt, on the live state, has published any key misses
+        return view
+
+    def abort_read(self) -> None:
+        """Reset the per-command state after the work meter has interrupted a read."""
+        self._space.recover()
+
+    def read_long(self, argv: list[bytes]) -> Reply:
+        """Answer a read on a read view. Its database stays selected, for the chunks of a streamed reply."""
+        reply = self.read(argv)
+        self._space.select(run_as_database(argv) if argv[0] == RUN_AS else 0)
+        return reply
 
     def _digest(self, index: int, meter: WorkMeter) -> bytes:
         header: tuple[object, ...] = (
@@ -660,7 +725,7 @@ class StateMachine:
             sorted(self.members),
             self.configuration,
             sorted((node, origin.boot, origin.last) for node, origin in self.origins.items()),
-            list(self._digests.kept.items()),
+            list(self.digests.kept.items()),
             len(self.store),
             self.sessions.term_ms,
             len(self.sessions),
@@ -676,5 +741,7 @@ class StateMachine:
         if self.events:
             header = (*header, self.events)
         header = (*header, *self.settings.changed)
+        if parts := self._space.parts.counts():
+            header = (*header, parts)
         items = chain(_plain_records(self._all_records(meter)), self.sessions.sorted_items())
         return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))))

@@ -12,13 +12,16 @@ from typing import Final
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER
-from balsadb.kv.protocol.features import PLAIN, TYPES
+from balsadb.kv.protocol.features import PLAIN, ROBUST, TYPES
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 _raft = Family("raft", level=PLAIN)
+
+DIGEST_PENDING: Final = ErrorReply(b"TRYAGAIN the digest is still being computed; nothing was done")
+DIGEST_ABORTED: Final = ErrorReply(b"ERR the digest was aborted by a snapshot, a shutdown or newer digests")
 
 _ADMIN: Final = "admin noscript loading stale"
 _DANGEROUS: Final = "admin slow dangerous"
@@ -52,7 +55,8 @@ _raft.command(
 @_raft.command("RAFT.DIGEST", 1, "0.1.0", "admin no_multi", categories="admin dangerous", kind=Kind.WRITE)
 def digest(space: Keyspace, argv: list[bytes]) -> Reply:
     """Internal: compute the digest of all replicated state right after this log entry."""
-    return space.digests.request(space.index)
+    is_large = space.level >= ROBUST and len(space.records) > space.limits.digest_records
+    return space.digests.request(space.index, is_large)
 
 
 @_raft.command(
@@ -70,7 +74,9 @@ def digest_at(space: Keyspace, argv: list[bytes]) -> Reply:
     index = integer(argv[1])
     if index is None:
         return NOT_AN_INTEGER
-    kept = space.digests.kept.get(index)
+    kept = space.digests.kept.get(index) or space.digests.local.get(index)
+    if kept == b"":
+        return DIGEST_PENDING
     if kept is None:
         return ErrorReply(b"ERR no digest of index %d is kept, only the last %d" % (index, DIGESTS_KEPT))
     return [index, kept]
@@ -98,6 +104,18 @@ def say_ahead(space: Keyspace, argv: list[bytes]) -> Reply:
     """
     space.ahead_ms = integer(argv[1]) or 0
     return OK
+
+
+_PART_MISSING: Final = ErrorReply(b"TRYAGAIN a part of the large command was lost; nothing was done")
+
+
+def add_part(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `RAFT.PART [number data]`, which only nodes propose (`kv.state.parts`)."""
+    number = integer(argv[1]) if len(argv) == 3 else None
+    if number is None:
+        space.parts.drop(space.origin)
+        return OK
+    return OK if space.parts.add(space.origin, number, argv[2]) else _PART_MISSING
 
 
 COMMANDS: Final = _raft.commands

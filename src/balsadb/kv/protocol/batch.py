@@ -35,6 +35,9 @@ PLAIN_VERSION: Final = 1
 """The batch format version below `features.TYPES`, if all commands come from the user `default`."""
 NUMBER_MAX: Final = 2**62
 """Upper bound of a node id, boot number or sequence number."""
+SEQUENCE_GAP: Final = 2**20
+"""After a batch that ended early, its origin skips this many sequence numbers: more than it can have in
+flight (rule S5)."""
 EXEC: Final = b"EXEC"
 """The command name in the header that precedes a transaction's commands in a batch."""
 ONCE: Final = b"ONCE"

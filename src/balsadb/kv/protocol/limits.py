@@ -92,7 +92,7 @@ class Limits(msgspec.Struct, frozen=True, gc=False):
     libraries_bytes: int = 4 * 1024 * 1024
     """Maximum total size of the function libraries. Every checkpoint and backup holds them all."""
     entry_bytes: int = 64 * 1024 * 1024
-    entry_work: int = 262_144
+    entry_work: int = 32_768
     """An entry ends early once its commands have been charged `entry_bytes`, or have read this many items.
     The origin proposes the remaining commands again (rule S5)."""
     digest_records: int = 16_384

@@ -36,22 +36,27 @@ class Digests:
     filled in only when the entry has been applied.
     """
 
-    __slots__ = ("_waiting", "kept")
+    __slots__ = ("_waiting", "in_background", "kept", "local")
 
     def __init__(self) -> None:
         self.kept: dict[int, bytes] = {}
         """Hex digests by log index, ascending. They are replicated state, so each digest also hashes the
         earlier ones that are kept."""
+        self.local: dict[int, bytes] = {}
+        """The digests of large states, which this process has computed in the background; empty while one is
+        being computed. Not replicated."""
+        self.in_background: list[list[Reply]] = []
+        """The replies of the last entry whose digest the replica must compute in the background."""
         self._waiting: list[list[Reply]] = []
 
     def load(self, kept: Iterable[tuple[int, bytes]]) -> None:
         """Replace the digests, and drop any waiting replies."""
-        self.kept, self._waiting = dict(kept), []
+        self.kept, self._waiting, self.in_background = dict(kept), [], []
 
-    def request(self, index: int) -> Reply:
-        """Return the reply `[index, digest]`; `fulfil` fills in the digest after the entry is applied."""
+    def request(self, index: int, in_background: bool) -> Reply:
+        """Return the reply `[index, digest]`, whose digest is filled in after the entry is applied."""
         reply: list[Reply] = [index, None]
-        self._waiting.append(reply)
+        (self.in_background if in_background else self._waiting).append(reply)
         return reply
 
     @property

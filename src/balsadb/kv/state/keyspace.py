@@ -29,6 +29,7 @@ from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.parts import Parts
 from balsadb.kv.state.rng import Rng
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.state.scripts import Scripts
@@ -89,6 +90,8 @@ class Keyspace(RecordSpace):
         "inside",
         "libraries",
         "observed",
+        "origin",
+        "parts",
         "random_reads",
         "read_bytes",
         "read_seed",
@@ -100,11 +103,15 @@ class Keyspace(RecordSpace):
         "spent",
         "spent_max",
         "steps",
+        "stop",
         "users",
+        "work_max",
     )
 
     history: ChangeFeed
     """The change feed. Set by the state machine; a transaction's keyspace has none."""
+    parts: Parts
+    """The parts of large requests. Set by the state machine; a transaction's keyspace has none."""
     users: UsersView
     """Users and their permissions. Set by the state machine."""
     inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply]
@@ -146,6 +153,12 @@ class Keyspace(RecordSpace):
         """Bytes of writes and replies that the current entry has charged to its write budget (rule S5)."""
         self.spent_max = self.limits.change_bytes
         """The value of `spent` at which the running command has used up its write budget."""
+        self.origin = 0
+        """The node that proposed the current entry."""
+        self.stop: i64 = 0
+        """Where the current entry ends: after its last command, unless it has used up its budget."""
+        self.work_max = 0
+        """Limit on the items that the current entry reads; 0 below feature level 4, where it has none."""
         self.read_bytes = 0
         """Total size of the replies to the reads that are served with the current entry. Not replicated."""
         self.steps: i64 = 0
@@ -203,6 +216,7 @@ class Keyspace(RecordSpace):
         inner = self._inner
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
+        self.tree_looked += inner.tree_looked + inner.looked
         inner.records.discard()
         inner.observed.discard()
         inner.effects.clear()

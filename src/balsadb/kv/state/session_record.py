@@ -51,9 +51,9 @@ class Source:
 
     __slots__ = ("_commands", "payload")
 
-    def __init__(self, payload: bytes) -> None:
+    def __init__(self, payload: bytes, commands: list[list[bytes]] | None = None) -> None:
         self.payload = payload
-        self._commands: list[list[bytes]] | None = None
+        self._commands = commands
 
     def command(self, position: i64) -> list[bytes]:
         """Return the command wrapped in the ONCE at a position."""
@@ -122,8 +122,11 @@ class RecentRecords:
         self._source = Source(b"")
         self._notes: list[CommandRecord] = []
 
-    def enter(self, payload: bytes) -> None:
-        """Start on a new log entry, and evict the oldest retained payloads if a limit is exceeded."""
+    def enter(self, payload: bytes, commands: list[list[bytes]] | None = None) -> None:
+        """Start on a new log entry, and evict the oldest retained payloads if a limit is exceeded.
+
+        For a request that came in parts, pass its `commands` and an empty payload. They are not retained.
+        """
         if self._notes:
             self._entries.append((len(self._source.payload), self._notes))
             self._bytes += len(self._source.payload)
@@ -133,7 +136,7 @@ class RecentRecords:
                 len(self._entries) > ENTRIES_MAX or self._bytes > ENTRIES_BYTES_MAX or self._count > NOTES_MAX
             ):
                 self._drop_oldest()
-        self._source = Source(payload)
+        self._source = Source(payload, commands)
 
     def _drop_oldest(self) -> None:
         size, notes = self._entries.popleft()
@@ -150,7 +153,11 @@ class RecentRecords:
 
     def ran(self, note: CommandRecord) -> None:
         """Track the record of a command that has run, once its `reply` and `size` are set."""
-        if note.size > HELD_REPLY_BYTES_MAX or len(self._notes) >= ENTRY_NOTES_MAX:
+        if (
+            note.size > HELD_REPLY_BYTES_MAX
+            or len(self._notes) >= ENTRY_NOTES_MAX
+            or not self._source.payload
+        ):
             note.release_payload()
         elif note.has_source:
             self._notes.append(note)

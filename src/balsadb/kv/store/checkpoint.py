@@ -30,6 +30,8 @@ SLICE_KEYS: Final = 256
 PASSED_KEYS: Final = 16 * SLICE_KEYS
 """Keys per step while sampling boundaries to partition the keys for sorting. Most keys are only skipped."""
 
+SLICE_VALUE_BYTES: Final = 256 * 1024
+"""A step ends after copying a value that is longer than this."""
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
 
@@ -44,7 +46,7 @@ class Encodable(Protocol):
 class Batch(Protocol):
     """An atomic write batch under construction.
 
-    Records come first, then metadata, sessions and expiry entries; each kind in ascending order.
+    Records come first, then metadata, parts, sessions and expiry entries; each kind in ascending order.
     """
 
     def put(self, key: bytes, record: bytes) -> None:
@@ -64,6 +66,9 @@ class Batch(Protocol):
 
     def remove_session(self, id: bytes) -> None:
         """Delete a session if it exists."""
+
+    def set_part(self, id: bytes, part: bytes | None) -> None:
+        """Store a part of a large request (`kv.state.parts`) under its id; None deletes it if it exists."""
 
     def metadata(self, data: bytes) -> None:
         """Replace the encoded `StateMetadata`."""
@@ -105,6 +110,16 @@ class Backend(Protocol):
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield (id, encoded session) for all sessions."""
 
+    def parts(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield (id, part) for all parts of large requests, ordered by id."""
+
+    def view(self) -> Backend:
+        """Return a read view: a backend that keeps the current content, whatever is written later."""
+
+    @property
+    def open_views(self) -> int:
+        """Number of read views that still hold resources of the backend."""
+
 
 class Checkpoint:
     """An immutable set of all changes since the previous checkpoint."""
@@ -118,6 +133,7 @@ class Checkpoint:
         "layer",
         "metadata",
         "needs_fingerprints",
+        "parts",
         "pinned_bytes",
         "sessions",
         "size",
@@ -157,6 +173,8 @@ class Checkpoint:
         """Ranges of storage keys to delete (`CachedStore.drop`)."""
         self.sessions: Mapping[bytes, Encodable | None] = {}
         """The sessions that changed; None for one that ended. Immutable."""
+        self.parts: dict[bytes, bytes | None] = {}
+        """The parts of large requests that were added or deleted (None)."""
 
     @property
     def index(self) -> int:
@@ -184,9 +202,14 @@ class Checkpoint:
                 else:
                     size += len(cell.value)
                     _put(batch, key, cell)
+                    if len(cell.value) > SLICE_VALUE_BYTES:
+                        yield
         self.size = size
         yield
         batch.metadata(encode_metadata(self.metadata))
+        for id in sorted(self.parts):
+            batch.set_part(id, self.parts[id])
+            yield
         yield from self._build_sessions(batch)
         for entries in _in_order(self.expiry_changes):
             yield

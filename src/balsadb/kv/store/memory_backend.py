@@ -13,12 +13,13 @@ from balsadb.kv.store.records import Record, decode_deadline, decode_record
 class MemoryBatch:
     """An atomic write batch under construction."""
 
-    __slots__ = ("changes", "cleared", "data", "dropped", "expiry_changes", "sessions")
+    __slots__ = ("changes", "cleared", "data", "dropped", "expiry_changes", "parts", "sessions")
 
     def __init__(self) -> None:
         self.changes: list[tuple[bytes, bytes | None]] = []
         self.expiry_changes: list[tuple[bytes, bool]] = []
         self.sessions: list[tuple[bytes, bytes | None]] = []
+        self.parts: list[tuple[bytes, bytes | None]] = []
         self.cleared = False
         self.dropped: Sequence[Range] = ()
         self.data = b""
@@ -47,6 +48,10 @@ class MemoryBatch:
         """Delete a session if it exists."""
         self.sessions.append((id, None))
 
+    def set_part(self, id: bytes, part: bytes | None) -> None:
+        """Store a part of a large request under its id; None deletes it if it exists."""
+        self.parts.append((id, part))
+
     def metadata(self, data: bytes) -> None:
         """Replace the encoded `StateMetadata`."""
         self.data = data
@@ -63,6 +68,7 @@ class MemoryBackend:
         self.records: dict[bytes, bytes] = {}
         self.expiry_index: set[bytes] = set()
         self.stored_sessions: dict[bytes, bytes] = {}
+        self.stored_parts: dict[bytes, bytes] = {}
         self.data = b""
         """The encoded metadata of the last checkpoint; empty before the first."""
 
@@ -104,6 +110,19 @@ class MemoryBackend:
         """Yield (id, encoded session) for all sessions."""
         return iter(sorted(self.stored_sessions.items()))
 
+    def parts(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield (id, part) for all parts of large requests, ordered by id."""
+        return iter(sorted(self.stored_parts.items()))
+
+    def view(self) -> MemoryBackend:
+        """Return a backend that keeps the current content."""
+        return self.copy()
+
+    @property
+    def open_views(self) -> int:
+        """Always 0, since a view is an independent copy."""
+        return 0
+
     def batch(self) -> MemoryBatch:
         """Return an empty write batch."""
         return MemoryBatch()
@@ -113,7 +132,8 @@ class MemoryBackend:
         if batch.cleared:
             self.records.clear()
             self.expiry_index.clear()
-        for table, changes in ((self.records, batch.changes), (self.stored_sessions, batch.sessions)):
+        tables = self.records, self.stored_sessions, self.stored_parts
+        for table, changes in zip(tables, (batch.changes, batch.sessions, batch.parts), strict=True):
             for key, data in changes:
                 if data is None:
                     table.pop(key, None)
@@ -133,5 +153,5 @@ class MemoryBackend:
         """Return an independent copy of this backend."""
         copy = MemoryBackend()
         copy.records, copy.expiry_index, copy.data = dict(self.records), set(self.expiry_index), self.data
-        copy.stored_sessions = dict(self.stored_sessions)
+        copy.stored_sessions, copy.stored_parts = dict(self.stored_sessions), dict(self.stored_parts)
         return copy

@@ -216,7 +216,8 @@ class ReadCache:
                 del shard[key]
                 table.count -= 1
                 if cell is None:
-                    # A cached miss and a recent deletion are both None, so assume that this was a deletion.
+                    # None may be a cached miss or a deletion. Count it as a deletion, whose eviction makes
+                    # prefetches in flight stale: they may have read the key before it was deleted.
                     evicted_absence = True
                     self._on_disk.discard(key)
                 elif group.needs_fingerprints:

@@ -13,7 +13,7 @@ from balsadb.raft.types import NodeId
 from balsadb.server import sockets
 from balsadb.server.peers import names
 from balsadb.server.peers.admission import Admission
-from balsadb.server.peers.snapshots import STEP_SECONDS_MAX, Line
+from balsadb.server.peers.snapshots import STEP_SECONDS_MAX, TransferChannel
 from balsadb.server.peers.trust import Introduction, PeerTrust, Untrusted, certificate_of
 from balsadb.wire.frame import Proof, Refused, encode_handshake
 from balsadb.wire.handshake import STATE
@@ -37,7 +37,7 @@ class Calls:
         self._trust = trust
 
     @contextlib.asynccontextmanager
-    async def call(self, node: NodeId) -> AsyncIterator[Line]:
+    async def call(self, node: NodeId) -> AsyncIterator[TransferChannel]:
         """Connect to another server and complete the handshake."""
         host, port = self._addresses.get(node, ("", 0))
         if not host:
@@ -49,24 +49,24 @@ class Calls:
         try:
             sockets.keep_alive(writer.get_extra_info("socket"), PROBE_SECONDS, PROBE_SECONDS)
             self._trust.check_target(node, certificate_of(writer))
-            line = Line(reader, writer)
-            await self._greet(node, line, writer)
-            yield line
+            channel = TransferChannel(reader, writer)
+            await self._greet(node, channel, writer)
+            yield channel
         finally:
             writer.close()
 
-    async def _greet(self, node: NodeId, line: Line, writer: asyncio.StreamWriter) -> None:
+    async def _greet(self, node: NodeId, channel: TransferChannel, writer: asyncio.StreamWriter) -> None:
         """Run the handshake. Raises ProtocolError if it is refused."""
         introduction = Introduction(self._trust, self._admission.hello(node, STATE))
         writer.write(encode_handshake(introduction.hello))
-        answer = introduction.take(await line.receive(STEP_SECONDS_MAX))
+        answer = introduction.take(await channel.receive(STEP_SECONDS_MAX))
         if isinstance(answer, Proof):
-            line.decoder.expect_greeting()
+            channel.decoder.expect_greeting()
             writer.write(encode_handshake(answer))
-            answer = introduction.take(await line.receive(STEP_SECONDS_MAX))
+            answer = introduction.take(await channel.receive(STEP_SECONDS_MAX))
         if isinstance(answer, Refused):
             raise ProtocolError(answer.reason)
-        line.decoder.expect_transfer()
+        channel.decoder.expect_transfer()
 
     async def introduce(self) -> None:
         """Authenticate to any one other server. If all fail, raise the last error."""

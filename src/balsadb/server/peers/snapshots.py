@@ -44,7 +44,7 @@ KEEP_SECONDS = 600.0
 """A snapshot that has been unused for this long is removed."""
 
 
-class Line:
+class TransferChannel:
     """Sends and receives the frames of one snapshot transfer."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -81,7 +81,7 @@ class SnapshotSender:
         driver: Driver,
         checkpoints: CheckpointWriter,
         members: Container[NodeId],
-        call: Callable[[NodeId], AbstractAsyncContextManager[Line]],
+        call: Callable[[NodeId], AbstractAsyncContextManager[TransferChannel]],
         copy: Callable[[StateStore, Index], Outgoing],
         loop: asyncio.AbstractEventLoop,
     ) -> None:
@@ -200,20 +200,22 @@ class SnapshotSender:
 
     async def _attempt(self, follower: NodeId, copy: Outgoing) -> Index:
         """Send the missing chunks over one connection; return the log index that the follower has reached."""
-        async with self._call(follower) as line:
-            await line.send(copy.offer)
-            answer = await line.receive(STEP_SECONDS_MAX)
+        async with self._call(follower) as channel:
+            await channel.send(copy.offer)
+            answer = await channel.receive(STEP_SECONDS_MAX)
             if isinstance(answer, Installed):
                 return answer.index
             if not isinstance(answer, Resume):
                 raise ProtocolError("the answer to an offer is neither a position nor an index")
-            await self._stream(follower, line, copy, answer)
-            end = await line.receive(INSTALL_SECONDS_MAX)
+            await self._stream(follower, channel, copy, answer)
+            end = await channel.receive(INSTALL_SECONDS_MAX)
             if not isinstance(end, Installed):
                 raise ProtocolError("a transfer ends with something else than an index")
             return end.index
 
-    async def _stream(self, follower: NodeId, line: Line, copy: Outgoing, place: Resume) -> None:
+    async def _stream(
+        self, follower: NodeId, channel: TransferChannel, copy: Outgoing, place: Resume
+    ) -> None:
         loop = self._loop
         files, length = copy.offer.files, copy.offer.length
         offset = place.offset
@@ -223,7 +225,7 @@ class SnapshotSender:
             while True:
                 began = loop.time()
                 chunk = await asyncio.to_thread(copy.chunk, number, offset)
-                await line.send(chunk)
+                await channel.send(chunk)
                 offset += len(chunk.data)
                 there += len(chunk.data)
                 self.sent_bytes += len(chunk.data)

@@ -19,7 +19,7 @@ from itertools import accumulate
 from typing import TypeAlias
 
 from balsadb.kv.apply.machine import Outcome
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, decode_batch
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
 from balsadb.sim.history import Action, Operation, step
@@ -36,33 +36,31 @@ class AppliedOrder:
     """The writes in log order, as the first server to apply each entry executed them."""
 
     def __init__(self) -> None:
-        self._applied: dict[Index, tuple[bytes, list[int], Outcome]] = {}
+        self._applied: dict[Index, tuple[list[list[bytes]], list[int], Outcome]] = {}
 
-    def applied(self, index: Index, payload: bytes, slots: list[int], outcome: Outcome) -> None:
+    def applied(self, index: Index, commands: list[list[bytes]], slots: list[int], outcome: Outcome) -> None:
         """Record an entry's outcome. `slots` are the positions of local slots, which also have replies."""
         if index not in self._applied and outcome.ran:
-            self._applied[index] = payload, slots, outcome
+            self._applied[index] = commands, slots, outcome
 
     def effects(self) -> Iterable[Effect]:
         """Yield all applied writes in log order, including the duplicates that retries cause."""
-        for _, (payload, slots, outcome) in sorted(self._applied.items()):
-            yield from _effects(payload, slots, outcome)
+        for _, (commands, slots, outcome) in sorted(self._applied.items()):
+            yield from _effects(commands, slots, outcome)
 
 
-def _effects(payload: bytes, slots: list[int], outcome: Outcome) -> Iterable[Effect]:
-    batch = decode_batch(payload)
-    assert batch is not None
+def _effects(commands: list[list[bytes]], slots: list[int], outcome: Outcome) -> Iterable[Effect]:
     replies = iter(outcome.replies)
     position = read = 0
-    while position < len(batch.commands):
+    while position < len(commands):
         while read < len(slots) and slots[read] <= position:
             next(replies)
             read += 1
-        argv = batch.commands[position]
+        argv = commands[position]
         count = _COUNTS.get(argv[0])
         inside = 0 if count is None else int(argv[count])
         if not isinstance(next(replies), ErrorReply):
-            for done in batch.commands[position + 1 : position + 1 + inside] or [argv]:
+            for done in commands[position + 1 : position + 1 + inside] or [argv]:
                 if len(done) > 1:
                     yield done[-2], done[-1]
         position += 1 + inside

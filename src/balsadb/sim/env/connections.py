@@ -15,7 +15,7 @@ from typing import Any, Protocol, cast
 
 from balsadb.raft.types import Index, NodeId
 from balsadb.server.peers.calls import PROBE_SECONDS
-from balsadb.server.peers.snapshots import Inbox, Line, SnapshotReceiver
+from balsadb.server.peers.snapshots import Inbox, SnapshotReceiver, TransferChannel
 from balsadb.sim.env.network import Network
 from balsadb.sim.views import WorldView
 from balsadb.wire.frame import FrameDecoder
@@ -212,13 +212,13 @@ class Connections:
     @asynccontextmanager
     async def call(
         self, here: NodeId, there: NodeId, accept: Callable[[], tuple[Host, asyncio.Protocol] | None]
-    ) -> AsyncIterator[Line]:
+    ) -> AsyncIterator[TransferChannel]:
         """Open a connection for a snapshot transfer between two servers, as `server.peers.calls` does."""
         reader, writer = await self.open(here, there, accept)
         try:
-            line = Line(reader, writer)
-            line.decoder.expect_transfer()
-            yield line
+            channel = TransferChannel(reader, writer)
+            channel.decoder.expect_transfer()
+            yield channel
         finally:
             writer.close()
 

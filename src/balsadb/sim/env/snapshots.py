@@ -119,14 +119,16 @@ def _describe(name: str, data: bytes) -> StateFile:
 
 
 def _encode(base: MemoryBackend) -> bytes:
-    return msgspec.msgpack.encode((base.records, sorted(base.expiry_index), base.stored_sessions, base.data))
+    tables = base.records, sorted(base.expiry_index), base.stored_sessions, base.stored_parts
+    return msgspec.msgpack.encode((*tables, base.data))
 
 
 def _decode(data: bytes) -> MemoryBackend:
     base = MemoryBackend()
-    records, expiry_entries, base.stored_sessions, base.data = msgspec.msgpack.decode(data, type=_Content)
+    content = msgspec.msgpack.decode(data, type=_Content)
+    records, expiry_entries, base.stored_sessions, base.stored_parts, base.data = content
     base.records, base.expiry_index = records, set(expiry_entries)
     return base
 
 
-_Content = tuple[dict[bytes, bytes], list[bytes], dict[bytes, bytes], bytes]
+_Content = tuple[dict[bytes, bytes], list[bytes], dict[bytes, bytes], dict[bytes, bytes], bytes]

@@ -30,6 +30,7 @@ class SimulatedStore:
         self.get, self.get_many, self.count_present = base.get, base.get_many, base.count_present
         self.slice, self.last_key, self.expiry_entries = base.slice, base.last_key, base.expiry_entries
         self.sorted_items, self.sessions, self.batch = base.sorted_items, base.sessions, base.batch
+        self.parts, self.view, self.open_views = base.parts, base.view, 0
         self._state = state
 
     @property

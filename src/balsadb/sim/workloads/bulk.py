@@ -82,6 +82,8 @@ class BulkClient(Visitor):
         """Record a watched key's version and value, or check that a transaction read that same value."""
         replies = request.replies or []
         if request.kind is RequestKind.READ:
+            if request.progress is not None:
+                return  # the two reads have seen different states
             if isinstance(versions := replies[0], list) and isinstance(version := versions[0], bytes):
                 self._seen = replies[1]
                 commands = [[EXEC, b"1", self._key, version], [b"GET", self._key]]

@@ -38,7 +38,8 @@ from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index, Millis, Term
 from balsadb.storage.backup import bucket
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
-from balsadb.storage.state.rocksdb import StateStore, is_record
+from balsadb.storage.state.reading import is_record
+from balsadb.storage.state.rocksdb import StateStore
 from balsadb.util.messagepack import Decoder
 
 SUFFIX: Final = ".balsa"

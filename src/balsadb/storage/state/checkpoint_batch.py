@@ -9,6 +9,7 @@ Keys on disk begin with a byte that says what they are:
     e<name>  a record of another database, or a page of a collection: its storage key without the prefix
              (`kv.store.key_encoding`)
     m        the state metadata
+    p<id>    a part of a large request (`kv.state.parts`)
     s<id>    a session
     x<entry> an expiry index entry, with an empty value: the expiry time (big endian), then the key
 """
@@ -26,6 +27,8 @@ RECORD: Final = b"d"
 NAMED_RECORD: Final = b"e"
 RECORDS_END: Final = b"f"
 METADATA: Final = b"m"
+REQUEST_PART: Final = b"p"
+REQUEST_PARTS_END: Final = b"q"
 SESSION: Final = b"s"
 SESSIONS_END: Final = b"t"
 EXPIRY: Final = b"x"
@@ -93,6 +96,14 @@ class CheckpointBatch:
         """Replace the state metadata."""
         self._into[METADATA] = data
         self._count(len(data))
+
+    def set_part(self, id: bytes, part: bytes | None) -> None:
+        """Set a part of a large request; None deletes it, whether or not it exists."""
+        if part is None:
+            del self._into[REQUEST_PART + id]
+        else:
+            self._into[REQUEST_PART + id] = part
+        self._count(len(part or b""))
 
     def put_session(self, id: bytes, data: bytes) -> None:
         """Set a session."""

@@ -20,8 +20,9 @@ import resource
 import shutil
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeVar
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+from weakref import WeakSet
 
 from rocksdict import (
     AccessType,
@@ -30,34 +31,27 @@ from rocksdict import (
     DBCompressionType,
     Options,
     Rdict,
+    RdictIter,
     WriteBatch,
     WriteOptions,
 )
 
-from balsadb.errors import DataError, LocalFault
+from balsadb.errors import DataError
 from balsadb.kv.store.key_encoding import is_page
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
-from balsadb.kv.store.patches import read_records, whole_records
-from balsadb.kv.store.records import Record, decode_deadline, decode_record
+from balsadb.kv.store.records import Record, decode_record
 from balsadb.raft.types import Index
-from balsadb.storage.io.failures import STATE_REMEDY, failure, state_failure
+from balsadb.storage.io.failures import STATE_REMEDY, failure
 from balsadb.storage.io.files import Files
 from balsadb.storage.io.space import SpaceKeeper
 from balsadb.storage.io.writeback import HANDED_BYTES, Writeback
 from balsadb.storage.state.checkpoint_batch import (
-    EXPIRY,
-    EXPIRY_END,
     METADATA,
-    NAMED_RECORD,
-    RECORD,
-    RECORDS_END,
-    SESSION,
-    SESSIONS_END,
     CheckpointBatch,
     stored_key,
-    stored_name,
 )
 from balsadb.storage.state.links import TABLE, link_state
+from balsadb.storage.state.reading import StateReader, StateView
 
 POINTER = "CURRENT"
 POINTER_BYTES_MAX = 64
@@ -125,15 +119,9 @@ STALLED = "Write stall"
 """Appears in RocksDB's error message during a write stall."""
 CHECKPOINT_BYTES_MAX = 1 << 34
 """Memtable size. It is huge so that RocksDB never flushes part of a checkpoint automatically."""
-KEYS_AT_ONCE = 8
-"""Keys per RocksDB lookup in `count_present`. It is small because each returned value may have 8 MiB."""
-SLICE_BYTES = 4 * 1024 * 1024
-"""A range read ends after this many bytes of keys and values, however few keys it has found."""
 _THREADS = "/proc/self/task"
 _ROCKSDB = b"rocksdb:"
 """Prefix of the names of RocksDB's threads."""
-
-_T = TypeVar("_T")
 
 
 def files_max() -> int:
@@ -144,12 +132,7 @@ def files_max() -> int:
     return min(STATE_FILES_MAX, max(STATE_FILES_MIN, int(soft * STATE_FILES_SHARE)))
 
 
-def is_record(key: bytes) -> bool:
-    """Tell whether a key on disk is that of a record."""
-    return key.startswith((RECORD, NAMED_RECORD))
-
-
-class StateStore:
+class StateStore(StateReader):
     """An open RocksDB state. Reads may run on the event loop; all other calls belong in worker threads."""
 
     def __init__(
@@ -165,8 +148,8 @@ class StateStore:
         Raises DataError when it is corrupt, StorageError when a system call fails. With `read_only`, the
         database must exist and is not modified. `name` replaces `path` in error messages.
         """
-        self.path = path
-        self._name = name or path
+        super().__init__(path, name or path)
+        self._views: WeakSet[StateView] = WeakSet()
         access = AccessType.read_only() if read_only else AccessType.read_write()
         # Name the column family explicitly. Otherwise, for an existing database, rocksdict loads its options
         # from a file that includes neither the cache nor the filters.
@@ -199,99 +182,24 @@ class StateStore:
         data = self._do("read", lambda: self._database.get(stored_key(key)))
         return None if data is None else decode_record(data)
 
-    def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
-        """Return the records of `keys`, in the same order. The lookup releases the GIL (rule R5)."""
-        return read_records(keys, self._find)
-
-    def count_present(self, keys: Sequence[bytes]) -> int:
-        """Return how many of `keys` exist."""
-        starts = range(0, len(keys), KEYS_AT_ONCE)
-        return len(keys) - sum(self._find(keys[start : start + KEYS_AT_ONCE]).count(None) for start in starts)
-
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
         found: list[bytes | None] | None
         found = self._do("read", lambda: self._database.get([stored_key(key) for key in keys]))
         return found or []
 
-    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
-        """Yield all records in key order, as of the start of the iteration."""
-        for name, data in self._records():
-            yield name, decode_record(data)
+    def _cursor(self, for_range: bool = False) -> RdictIter:
+        return self._do("read", self._database.iter)
 
-    def _records(self) -> Iterator[tuple[bytes, bytes]]:
-        return whole_records((stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END))
+    def view(self) -> StateView:
+        """Return a read view of the newest checkpoint. No checkpoint may be in progress."""
+        view = StateView(self.path, self._name, (self._cursor(), self._cursor()))
+        self._views.add(view)
+        return view
 
-    def sessions(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the id and the encoded data of each session."""
-        for key, value in self._range(SESSION, SESSIONS_END):
-            yield key[len(SESSION) :], value
-
-    def _range(self, first: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        cursor = self._do("read", self._database.iter)
-        cursor.seek(first)
-        while cursor.valid():
-            key = cursor.key()
-            if key >= end:
-                break
-            yield key, cursor.value()
-            cursor.next()
-        # A corrupt block ends the iteration silently, so check the cursor's status.
-        self._do("read", cursor.status)
-
-    def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` keys from `start` on, and the key at which to continue (None at the end).
-
-        Each key is paired with its expiry time, which is 0 if it has none.
-        """
-        found: list[tuple[bytes, int]] = []
-        cursor = self._do("read", self._database.iter)
-        cursor.seek(stored_key(start))
-        size = 0
-        then: bytes | None = None
-        while cursor.valid():
-            key = cursor.key()
-            if key >= RECORDS_END:
-                break
-            if len(found) == count or size > SLICE_BYTES:
-                then = stored_name(key)
-                break
-            record = cursor.value()
-            size += len(key) + len(record)
-            found.append((stored_name(key), decode_deadline(record)))
-            cursor.next()
-        self._do("read", cursor.status)
-        return found, then
-
-    def last_key(self, end: bytes) -> bytes | None:
-        """Return the greatest key before `end`, or None."""
-        cursor = self._do("read", self._database.iter)
-        cursor.seek_for_prev(stored_key(end))
-        if cursor.valid() and cursor.key() == stored_key(end):
-            cursor.prev()
-        key = cursor.key() if cursor.valid() else None
-        self._do("read", cursor.status)
-        return stored_name(key) if key is not None and is_record(key) else None
-
-    def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
-        """Return up to `count` expiry index entries from `start` on, in order."""
-        found: list[bytes] = []
-        cursor = self._do("read", self._database.iter)
-        cursor.seek(EXPIRY + start)
-        while len(found) < count and cursor.valid():
-            key = cursor.key()
-            if key >= EXPIRY_END:
-                break
-            found.append(key[len(EXPIRY) :])
-            cursor.next()
-        self._do("read", cursor.status)
-        return found
-
-    def raw_records(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield all encoded records with their RocksDB keys, in key order.
-
-        Sessions and metadata are left out: they must not pass to a cluster restored from a backup (rule M4).
-        """
-        return ((stored_key(name), data) for name, data in self._records())
+    @property
+    def open_views(self) -> int:
+        """Number of read views that are not freed yet."""
+        return len(self._views)
 
     # ------------------------------------------------------------------- checkpoints
 
@@ -377,6 +285,8 @@ class StateStore:
 
     def close(self) -> None:
         """Close the store. Call in a worker thread, since RocksDB waits for its background threads."""
+        for view in list(self._views):
+            view.close()
         if self._writeback is not None:
             self._writeback.close()
         if self._whole:
@@ -395,16 +305,6 @@ class StateStore:
         """
         values = {name: self._database.property_int_value(f"rocksdb.{name}") for name in names}
         return {name: value for name, value in values.items() if value is not None}
-
-    def _do(self, what: str, work: Callable[[], _T]) -> _T:
-        """Run a RocksDB operation, and translate a failure into an error for the operator."""
-        try:
-            return work()
-        except Exception as error:
-            raise self._refusal(what, error) from error
-
-    def _refusal(self, what: str, error: Exception) -> LocalFault:
-        return state_failure(what, self._name, str(error).replace(self.path, self._name))
 
 
 def _keep_alive(database: Rdict, *, no_longer: bool = False) -> None:

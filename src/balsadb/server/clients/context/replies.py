@@ -34,6 +34,9 @@ _TOO_LARGE: Final = {
     parser.TOO_MANY_ARGUMENTS: refusals.too_large(b"a command", parser.ARGUMENTS_MAX, b"arguments"),
     parser.ARGUMENT_TOO_LONG: refusals.too_large(b"an argument", parser.BULK_BYTES_MAX, b"bytes"),
     parser.COMMAND_TOO_LONG: refusals.too_large(b"a command", parser.COMMAND_BYTES_MAX, b"bytes"),
+    parser.NO_MEMORY: ErrorReply(
+        b"TRYAGAIN too many large commands are arriving at this node; nothing was done"
+    ),
 }
 """The errors for the commands that the parser has discarded."""
 

@@ -28,20 +28,22 @@ _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _MEMORY: Final = COMMANDS[b"MEMORY"]
 
-QUEUED_COMMANDS_MAX: Final = 262_144
+QUEUED_COMMANDS_MAX: Final = 1_048_576
 """Limit on the commands in one transaction. Exceeding it aborts the transaction."""
-QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
+QUEUED_BYTES_MAX: Final = 256 * 1024 * 1024
 """Limit on the total size of the commands in one transaction. Exceeding it aborts the transaction."""
 QUEUED_COMMAND_BYTES: Final = 100
 """Minimum memory overhead of a queued command, on top of its arguments."""
+_ARGUMENT_BYTES: Final = 8
+"""Minimum memory overhead of a queued argument."""
 _LOCAL_IN_MULTI: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"WAIT", b"WAITAOF"})
 """Locally answered commands that are allowed inside MULTI. They run after the replica has run the
 transaction's other commands."""
 _NO_VERSION: Final = b"-"
 """A WATCH revision that matches no key, so that the EXEC fails."""
-WATCHED_KEYS_MAX: Final = 4_096
+WATCHED_KEYS_MAX: Final = 65_536
 """Limit on the keys that one connection watches at a time."""
-WATCHED_BYTES_MAX: Final = 1024 * 1024
+WATCHED_BYTES_MAX: Final = 8 * 1024 * 1024
 """Limit on the total size of a connection's watched keys, which become part of the EXEC's log entry."""
 
 _NESTED: Final = ErrorReply(b"ERR MULTI calls can not be nested")
@@ -50,13 +52,16 @@ _ABORTED: Final = ErrorReply(b"EXECABORT Transaction discarded because of previo
 _NOT_IN_MULTI: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
 _WATCH_INSIDE: Final = ErrorReply(b"ERR WATCH inside MULTI is not allowed")
 _TOO_MANY_WATCHED: Final = ErrorReply(b"ERR too many keys are watched; EXEC will do nothing")
-_MULTI_FULL: Final = ErrorReply(b"ERR transaction is too large")
+_MULTI_FULL: Final = ErrorReply(
+    b"ERR transaction is too large: it may have at most %d commands and %d bytes"
+    % (QUEUED_COMMANDS_MAX, QUEUED_BYTES_MAX)
+)
 
 
 class Transaction:
     """Commands between MULTI and EXEC."""
 
-    __slots__ = ("commands", "failed", "local", "select", "size", "writes")
+    __slots__ = ("arguments", "commands", "failed", "local", "select", "size", "writes")
 
     def __init__(self) -> None:
         self.commands: list[list[bytes]] = []
@@ -64,7 +69,7 @@ class Transaction:
         self.local: list[tuple[int, Callable[[], Reply]]] = []
         """The locally answered commands. Each is its position (the number of `commands` before it) and a
         function that returns its reply."""
-        self.size = 0
+        self.size = self.arguments = 0
         self.writes = False
         """True when at least one of the commands changes something."""
         self.failed = False
@@ -92,7 +97,7 @@ class Transaction:
 class Transactions:
     """The open MULTI of a connection, if there is one, and the keys that it watches."""
 
-    __slots__ = ("_changed", "_counts", "_state", "_view", "_watched", "current")
+    __slots__ = ("_changed", "_counts", "_state", "_view", "_watched", "_watched_bytes", "current")
 
     def __init__(self, state: ClientState, view: NodeView, counts: CommandCounts) -> None:
         self._state = state
@@ -102,6 +107,7 @@ class Transactions:
         """The commands since MULTI; None outside of one."""
         self._watched: dict[bytes, bytes] = {}
         """The revision of each watched key at its first WATCH (rule S7)."""
+        self._watched_bytes = 0
         self._changed = False
         """True if a key changed between two WATCHes, or a WATCH failed: EXEC must then do nothing."""
 
@@ -111,7 +117,11 @@ class Transactions:
         transaction = self.current
         if transaction is None:
             return 0
-        return transaction.size + QUEUED_COMMAND_BYTES * len(transaction)
+        return (
+            transaction.size
+            + QUEUED_COMMAND_BYTES * len(transaction)
+            + _ARGUMENT_BYTES * transaction.arguments
+        )
 
     def take(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         """Handle a command that is inside MULTI, or that starts or ends a transaction."""
@@ -174,9 +184,12 @@ class Transactions:
                 self.refuse(group, refused.refusal, argv)
                 return
         transaction.size += sum(map(len, argv))
-        if len(transaction) >= QUEUED_COMMANDS_MAX or transaction.size > QUEUED_BYTES_MAX:
-            transaction.commands.clear()
-            transaction.local.clear()
+        transaction.arguments += len(argv)
+        if (
+            len(transaction) >= QUEUED_COMMANDS_MAX
+            or transaction.size + _ARGUMENT_BYTES * transaction.arguments > QUEUED_BYTES_MAX
+        ):
+            self.current = Transaction()
             self.refuse(group, _MULTI_FULL, argv)
             return
         if answer is None:
@@ -266,8 +279,9 @@ class Transactions:
         if self.current is not None:
             group.say(self._state, self._counts, _WATCH_INSIDE)
             return
-        known = len(self._watched.keys() | keys)
-        if known > WATCHED_KEYS_MAX or sum(map(len, self._watched)) + sum(map(len, keys)) > WATCHED_BYTES_MAX:
+        new = [key for key in keys if key not in self._watched]
+        self._watched_bytes = sum(map(len, new)) + (self._watched_bytes if self._watched else 0)
+        if len(self._watched) + len(new) > WATCHED_KEYS_MAX or self._watched_bytes > WATCHED_BYTES_MAX:
             # Fail the next EXEC, so that a client that ignores this error can't lose an update.
             self._changed = True
             group.say(self._state, self._counts, _TOO_MANY_WATCHED)

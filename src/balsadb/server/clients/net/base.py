@@ -16,7 +16,9 @@ class Client:
 
     __slots__ = (
         "buffered_bytes",
+        "command_bytes",
         "flush_pending",
+        "largest_bytes",
         "noticed_ms",
         "quiet_since_ms",
         "state",
@@ -27,6 +29,10 @@ class Client:
     def __init__(self) -> None:
         self.buffered_bytes = 0
         """Memory of an unfinished command, an open MULTI and unread replies, as last reported."""
+        self.command_bytes = 0
+        """The part of `buffered_bytes` that is an unfinished command or an open MULTI."""
+        self.largest_bytes = 0
+        """The greater of `command_bytes` and the memory of the largest unread answer to one request."""
         self.flush_pending = False
         """True if this connection is queued to be flushed at the end of the turn."""
         self.stuck_since_ms = 0
@@ -48,6 +54,10 @@ class Client:
     def awaits_answers(self) -> bool:
         """Whether the client has commands in flight."""
         raise NotImplementedError
+
+    def shed_command(self) -> bool:
+        """Discard an unfinished command that is most of the client's memory; tell whether there was one."""
+        return False
 
     def flush(self) -> None:
         """Send the replies that are ready, in order and in one write. Called at the end of a turn."""

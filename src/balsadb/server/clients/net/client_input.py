@@ -37,7 +37,7 @@ class ClientInput:
     @property
     def memory_bytes(self) -> int:
         """Memory of the deferred bytes and the unfinished command."""
-        return self.parser.arrived_bytes + self.deferred.length
+        return self.parser.memory_bytes + self.deferred.length
 
     def gather(self, size: int) -> int:
         """Parse up to `size` deferred bytes into the backlog; return the number of commands parsed.

@@ -420,7 +420,7 @@ class ClientConnection(Client):
         if stall is not None:
             # Measure the reply queue only here. It may hold thousands of replies, so measuring is slow, and
             # their size changes only when a request is answered.
-            stall.queued_bytes = unread_bytes(out)
+            stall.queued_bytes, stall.largest_bytes = unread_bytes(out)
             self.update_memory()
         if flow.closing:
             if not out and flow.stall is None:
@@ -485,12 +485,22 @@ class ClientConnection(Client):
     def update_memory(self) -> None:
         """Report this client's memory use to the registry if it has changed."""
         size = self._input.memory_bytes + self._dispatcher.transactions.queued_bytes
+        self.command_bytes = self.largest_bytes = size - self._input.deferred.length
         if self.transport is not None:
             size += self.transport.get_write_buffer_size()
         if self._flow.stall is not None:
             size += self._flow.stall.queued_bytes
+            self.largest_bytes = max(self.command_bytes, self._flow.stall.largest_bytes)
         if size != self.buffered_bytes:
             self._registry.buffers.update(self, size)
+
+    def shed_command(self) -> bool:
+        """Discard an unfinished command that is most of the client's memory; tell whether there was one."""
+        parser = self._input.parser
+        if 2 * parser.memory_bytes < self.buffered_bytes or not parser.shed():
+            return False
+        self.update_memory()
+        return True
 
     @property
     def written(self) -> int:

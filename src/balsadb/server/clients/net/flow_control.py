@@ -42,13 +42,15 @@ commands because they usually take less memory than their replies.
 """
 COMMANDS_AHEAD_MAX: Final = 256
 """Limit on the commands in flight of a client that is not reading its replies."""
-REPLIES_AHEAD_BYTES: Final = 8 * 1024 * 1024
+REPLIES_AHEAD_BYTES: Final = 16 * 1024 * 1024
 """Limit on the write buffer of a client that keeps sending commands without reading replies. It holds the
-replies to 1.5 million SETs."""
+replies to three million SETs, or to the largest MULTI."""
 FULL_MS_MAX: Final = 5_000
 """A client whose buffers exceed `PIPELINE_BYTES_MAX` is closed after reading no reply for this long."""
 STUCK_MS_MAX: Final = 30_000
 """A client that leaves a command incomplete, or reads no reply, is closed after this time."""
+_ARRIVING_BYTES: Final = 1024 * 1024
+"""An incomplete command gets another `STUCK_MS_MAX` whenever it has grown by this much."""
 WAITING_INPUT_BYTES: Final = 64 * 1024
 """Bytes of input that are still read while a client is in a blocking command. With reading paused, the node
 would not notice a disconnect."""
@@ -57,7 +59,7 @@ would not notice a disconnect."""
 class WriteStall:
     """The state of a client while it is write-blocked, that is, not reading its replies."""
 
-    __slots__ = ("accepted_bytes", "queued_bytes")
+    __slots__ = ("accepted_bytes", "largest_bytes", "queued_bytes")
 
     def __init__(self, accepted_bytes: int) -> None:
         self.accepted_bytes = accepted_bytes
@@ -65,6 +67,8 @@ class WriteStall:
         is reading."""
         self.queued_bytes = 0
         """Memory of the replies and push messages in the reply queue."""
+        self.largest_bytes = 0
+        """The most that the replies of one request add to `queued_bytes`."""
 
 
 class FlowControl:
@@ -73,7 +77,16 @@ class FlowControl:
     The methods take the connection as an argument, because storing it would create a reference cycle.
     """
 
-    __slots__ = ("_input", "_order", "_registry", "_replies", "closing", "reading_paused", "stall")
+    __slots__ = (
+        "_arrived",
+        "_input",
+        "_order",
+        "_registry",
+        "_replies",
+        "closing",
+        "reading_paused",
+        "stall",
+    )
 
     def __init__(
         self, registry: ClientRegistry, incoming: ClientInput, replies: ReplyQueue, order: ConnectionOrder
@@ -82,6 +95,8 @@ class FlowControl:
         self._input = incoming
         self._replies = replies
         self._order = order
+        self._arrived = 0
+        """Size of the unfinished command at the last check, in units of `_ARRIVING_BYTES`."""
         self.reading_paused = False
         self.stall: WriteStall | None = None
         """Set while the client is write-blocked (not reading its replies); otherwise None."""
@@ -94,7 +109,7 @@ class FlowControl:
         self._replies = replies
         self._order = order
         if self.stall is not None:
-            self.stall.queued_bytes = 0
+            self.stall.queued_bytes = self.stall.largest_bytes = 0
 
     # ------------------------------------------------------------------- input
 
@@ -196,9 +211,14 @@ class FlowControl:
             if accepted != stall.accepted_bytes:  # the client is reading, however slowly
                 stall.accepted_bytes = accepted
                 client.stuck_since_ms = now_ms
+        arrived = self._input.parser.arrived_bytes // _ARRIVING_BYTES
+        if arrived > self._arrived and client.stuck_since_ms:  # a large command is still arriving
+            client.stuck_since_ms = now_ms
+        self._arrived = arrived
         stuck_ms = now_ms - client.stuck_since_ms if client.stuck_since_ms else 0
         keeps_writing = stall is not None and self._input.deferred.length > INPUT_AHEAD_BYTES
-        if keeps_writing and client.buffered_bytes > PIPELINE_BYTES_MAX and stuck_ms > FULL_MS_MAX:
+        is_full = client.buffered_bytes - client.command_bytes > PIPELINE_BYTES_MAX
+        if keeps_writing and is_full and stuck_ms > FULL_MS_MAX:
             # Deadlock: the client waits for the node to read, and the node for the client to read.
             return f"it wrote commands and read no replies until both took {client.buffered_bytes} bytes"
         if stuck_ms <= STUCK_MS_MAX:

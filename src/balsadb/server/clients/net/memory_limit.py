@@ -13,9 +13,11 @@ from balsadb.server.telemetry.event_log import event_log
 BUFFERED_BYTES_MAX: Final = 128 * 1024 * 1024
 """Limit on the total memory of all clients' unfinished commands, open MULTIs and unread replies.
 
-Beyond it, the client that holds the most is closed. Per-client limits are not enough, because there may be
-thousands of clients. The limit fits two replies, or eight commands or transactions, of the maximum size.
+The limit grows by `LARGEST_FACTOR` times the largest command, transaction or answer among them. Beyond it,
+the client that holds the most loses its unfinished command, or else its connection. Per-client limits are not
+enough, because there may be thousands of clients.
 """
+LARGEST_FACTOR: Final = 2
 PIPELINE_BYTES_MAX: Final = 24 * 1024 * 1024
 """Memory limit for the commands and replies of one client that is not reading its replies. Beyond it the node
 stops reading from the client, which deadlocks a client that writes its whole pipeline before reading."""
@@ -45,7 +47,7 @@ class ClientMemoryLimit:
         """Clients that are not reading their replies, in the order in which they stopped reading."""
 
     def update(self, connection: Client, size: int) -> None:
-        """Record a client's memory use, and close the largest clients while the total is over the limit."""
+        """Record a client's memory use, and shed the largest clients while the total is over the limit."""
         self.total_bytes += size - connection.buffered_bytes
         connection.buffered_bytes = connection.state.held_bytes = size
         if size >= LARGE_CLIENT_BYTES:
@@ -57,6 +59,11 @@ class ClientMemoryLimit:
             largest = max(choice, key=lambda client: client.buffered_bytes, default=None)
             if largest is None or not largest.buffered_bytes:
                 return
+            extra = LARGEST_FACTOR * max([client.largest_bytes for client in choice])
+            if self.total_bytes <= BUFFERED_BYTES_MAX + extra:
+                return
+            if largest.shed_command():
+                continue
             self.total_bytes -= largest.buffered_bytes
             largest.buffered_bytes = 0
             self._large.pop(largest, None)
@@ -78,7 +85,7 @@ class ClientMemoryLimit:
 
     def may_hold(self, connection: Client) -> bool:
         """Return whether the memory limits allow more input from a client that is not reading its replies."""
-        if connection.buffered_bytes > PIPELINE_BYTES_MAX:
+        if connection.buffered_bytes - connection.command_bytes > PIPELINE_BYTES_MAX:
             return False
         return self.total_bytes < PIPELINES_BYTES_HIGH or next(iter(self.write_blocked), None) is connection
 

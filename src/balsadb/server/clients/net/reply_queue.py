@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.request import Request
-from balsadb.resp.encode import encode_reply
+from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.telemetry.counters import CommandCounts
 
@@ -22,7 +22,7 @@ the stored values."""
 class ReplyQueue:
     """Encoded replies, and requests that are answered or still in flight."""
 
-    __slots__ = ("_counts", "_cursor", "awaited", "items", "taken_bytes", "unanswered")
+    __slots__ = ("_counts", "_cursor", "_pieces", "awaited", "items", "taken_bytes", "unanswered")
 
     def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
@@ -31,6 +31,8 @@ class ReplyQueue:
         replica."""
         self._cursor = 0
         """How many replies of the first request are already encoded."""
+        self._pieces: Iterator[bytes] | None = None
+        """The rest of the reply at `_cursor`, if it is long and partly sent."""
         self.unanswered = 0
         """Number of commands that went to the replica and whose replies are not encoded yet."""
         self.taken_bytes = 0
@@ -91,7 +93,7 @@ class ReplyQueue:
                     if then is not None:
                         head.replies = [*head.replies[:-1], then(head.replies[-1])]
                 size += self._encode(head, parts)
-                if self._cursor:
+                if self._cursor or self._pieces is not None:
                     break
                 self.unanswered -= head.answers
             taken += 1
@@ -110,13 +112,15 @@ class ReplyQueue:
         """
         replies, literals, resp3 = request.replies, request.literals, request.context
         assert replies is not None
-        if len(replies) == 1 and not literals:
+        if len(replies) == 1 and not literals and self._pieces is None:
             if type(replies[0]) is _REFUSAL:
                 self._counts.refused(lookup(names_of(request)[0]), replies[0])
             if resp3 is None:
                 return 0
-            parts.append(encode_reply(replies[0], resp3))
-            return len(parts[-1])
+            short = encode_short(replies[0], resp3)
+            if short is not None:
+                parts.append(short)
+                return len(short)
         size = 0
         cursor = self._cursor
         names: list[bytes] | None = None
@@ -125,9 +129,15 @@ class ReplyQueue:
             if type(reply) is _REFUSAL:
                 names = names or names_of(request)
                 self._counts.refused(lookup(names[cursor]), reply)
-            encoded = b"" if resp3 is None else encode_reply(reply, resp3)
-            parts.append(encoded)
-            size += len(encoded)
+            encoded = b"" if resp3 is None else encode_short(reply, resp3) if self._pieces is None else None
+            if encoded is not None:
+                parts.append(encoded)
+                size += len(encoded)
+            else:
+                size += self._encode_long(reply, resp3, parts)
+                if self._pieces is not None:
+                    self._cursor = cursor
+                    return size
             cursor += 1
             if literals:
                 reached = 0
@@ -140,4 +150,16 @@ class ReplyQueue:
                 self._cursor = cursor
                 return size
         self._cursor = 0
+        return size
+
+    def _encode_long(self, reply: Reply, resp3: bool, parts: list[bytes]) -> int:
+        """Encode the next pieces of a long reply; return their size. At its end `_pieces` is None."""
+        pieces, size = self._pieces or encode_pieces(reply, resp3), 0
+        self._pieces = None
+        for piece in pieces:
+            parts.append(piece)
+            size += len(piece)
+            if size > OUTPUT_BYTES_HIGH:
+                self._pieces = pieces
+                break
         return size

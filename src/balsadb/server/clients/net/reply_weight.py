@@ -12,13 +12,14 @@ from balsadb.kv.protocol.reply_size import ITEM_BYTES, held_bytes
 from balsadb.replica.request import Request
 
 
-def unread_bytes(waiting: Iterable[bytes | Request]) -> int:
-    """Return the memory of all queued replies, encoded or not."""
+def unread_bytes(waiting: Iterable[bytes | Request]) -> tuple[int, int]:
+    """Return the memory of all queued replies, encoded or not, and the most that one request's take."""
     seen: set[int] = set()
-    size = 0
+    size = largest = 0
     for item in waiting:
         if isinstance(item, bytes):
             size += ITEM_BYTES + len(item)
         elif item.replies is not None:
-            size += sum(held_bytes(reply, seen) for reply in item.replies)
-    return size
+            held = sum(held_bytes(reply, seen) for reply in item.replies)
+            size, largest = size + held, max(largest, held)
+    return size, largest

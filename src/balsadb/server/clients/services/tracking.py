@@ -119,6 +119,10 @@ class Tracking:
             tracker: TrackingState | None = request.tracker
             if tracker is None or tracker.ended:
                 continue
+            if request.progress is not None:  # answered in steps, so a key may have changed since it was read
+                for key in keys_read(request):
+                    self._send(tracker, [key])
+                continue
             for key in keys_read(request):
                 readers = self._readers.get(key)
                 if readers is None:

@@ -1,0 +1,106 @@
+"""Sends large write requests through the log in parts, one request at a time (rule P8).
+
+A part is an ordinary small write, so flow control, resending and other clients' writes work as usual around
+it. The request itself is proposed only when all its parts are applied, as a reference to them.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+from balsadb.kv.protocol.reply import OK
+from balsadb.kv.state.parts import PART, split
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.open_requests import OpenRequests
+from balsadb.replica.proposals import Proposals
+from balsadb.replica.refusals import NOT_APPLIED
+from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+
+PARTS_IN_FLIGHT_MAX: Final = 4
+"""Other writes of this node queue behind at most this many parts."""
+
+
+class LargeWrites:
+    """The large requests of this node's clients, in the order of their arrival."""
+
+    def __init__(self, requests: OpenRequests, proposals: Proposals, options: ReplicaOptions) -> None:
+        self._requests = requests
+        self._proposals = proposals
+        self._options = options
+        self.waiting: deque[Request] = deque()
+        """The unfinished large requests. Only the first has parts in the log."""
+        self._unsent: Iterator[bytes] | None = None
+        """The first request's parts that are not proposed yet; None before it has begun."""
+        self._count = 0
+        """Number of the first request's parts that were proposed."""
+        self._in_flight: deque[Request] = deque()
+        self._is_proposed = False
+        """True once the first request itself is proposed, after which `Proposals` answers it."""
+
+    def is_large(self, request: Request) -> bool:
+        """Tell whether a request must go in parts. A blocking command can't, since it may be retried."""
+        options = self._options
+        is_large = request.size > options.large_bytes or len(request.commands) > options.large_commands
+        return is_large and not request.waits
+
+    def holds(self, order: ConnectionOrder) -> bool:
+        """Tell whether a connection has an unanswered large request."""
+        return any(request.order is order and request.replies is None for request in self.waiting)
+
+    def add(self, request: Request) -> None:
+        """Queue a large request. Its connection's later requests wait until it is answered."""
+        request.order.kind = RequestKind.LONG_WRITE
+        self.waiting.append(request)
+
+    def advance(self, deadline_ms: int) -> None:
+        """Propose what can be proposed now. Each applied part extends all deadlines to `deadline_ms`."""
+        while self.waiting:
+            request = self.waiting[0]
+            self._retire_parts(deadline_ms)
+            if request.replies is None:
+                if not self._is_proposed:
+                    self._send_parts(request)
+                return
+            if self._count:
+                self._propose([PART])  # a request that has not run to its end leaves its parts behind
+            self.waiting.popleft()
+            self._unsent, self._count, self._is_proposed = None, 0, False
+
+    def _retire_parts(self, deadline_ms: int) -> None:
+        in_flight, first = self._in_flight, self.waiting[0]
+        while in_flight and (replies := in_flight[0].replies) is not None:
+            in_flight.popleft()
+            if replies[0] is not OK and self._count and first.replies is None:
+                self._requests.refuse(first, NOT_APPLIED)
+            for request in self.waiting:
+                request.extend(deadline_ms)
+
+    def _send_parts(self, request: Request) -> None:
+        in_flight = self._in_flight
+        if self._unsent is None:
+            if in_flight:
+                return  # without a leader, the parts of one failed request after another would pile up
+            self._unsent = split(request.commands, self._options.part_bytes)
+        while len(in_flight) < PARTS_IN_FLIGHT_MAX and (part := next(self._unsent, None)) is not None:
+            self._propose([PART, b"%d" % self._count, part])
+            self._count += 1
+        if not in_flight:
+            request.interrupt().parts, self._is_proposed = self._count, True
+            self._proposals.add(request)
+
+    def _propose(self, argv: Command) -> None:
+        self._in_flight.append(self._requests.own(argv, len(argv[-1])))
+        self._proposals.add(self._in_flight[-1])
+
+    def overdue(self, now_ms: int) -> list[Request]:
+        """Remove and return the requests that are not proposed yet and whose deadline has passed."""
+        unproposed = list(self.waiting)[self._is_proposed :]
+        late = [
+            request for request in unproposed if request.replies is None and request.deadline_ms <= now_ms
+        ]
+        for request in late:
+            if request is not self.waiting[0]:  # `advance` cleans up after the first
+                self.waiting.remove(request)
+        return late

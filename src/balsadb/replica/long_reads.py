@@ -1,0 +1,232 @@
+"""Runs long reads and the digests of large states on read views, beside entries and other reads (rule R6).
+
+A read view is the state on disk as of one checkpoint. So a job first waits until a checkpoint covers what was
+applied when the job began. Then it gets one time slice in each turn.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.raft import DIGEST_ABORTED
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.features import UNSHARED
+from balsadb.kv.protocol.limits import DIGESTS_KEPT
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.reply_size import reply_bytes
+from balsadb.kv.protocol.wrappers import unwrap_run_as
+from balsadb.raft.types import Index
+from balsadb.replica.checkpoints import Checkpoints
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.open_requests import OpenRequests
+from balsadb.replica.request import Command, Request
+from balsadb.replica.time_slices import TimeSlices
+
+RUNNING_MAX: Final = 4
+"""Only the oldest jobs, up to this many, take turns, since each may build a large reply in memory."""
+_DATA_GROUPS: Final = frozenset(
+    b"bitmap generic geo hash hyperloglog list set sorted-set stream string".split()
+)
+"""The command groups whose reads need nothing but the records."""
+
+
+class _Job:
+    """One long read, or one digest."""
+
+    def __init__(self, index: Index, request: Request | None, argv: Command) -> None:
+        self.index = index
+        """The view must have this log index or, for a read, a later one."""
+        self.request = request
+        """The request whose next command is `argv`; None for a digest."""
+        self.argv = argv
+        self.view: StateMachine | None = None
+        self.slices: TimeSlices | None = None
+        """None until the job has started."""
+        self.began_ns = 0
+        self.is_done = False
+        self.reply: Reply = None
+        self.reply_bytes = 0
+        self.unfilled: list[list[Reply]] = []
+        """For a digest, the replies `[index, digest]` that lack it."""
+        self.held: list[tuple[Request, list[Reply]]] = []
+        """For a digest, the requests whose replies include one of `unfilled`."""
+
+    def start(self, is_over: Callable[[], bool]) -> None:
+        """Run the first time slice."""
+        assert self.view is not None
+        self.slices = TimeSlices()
+        self.slices.is_over, self.view.meter.on_interval = is_over, self._offer_yield
+        self.view.meter.left = 0
+        self.slices.run(self._work)
+
+    def _offer_yield(self) -> None:
+        if self.slices is not None and self.slices.must_yield():
+            self.slices.suspend()
+
+    def _work(self) -> None:
+        view = self.view
+        assert view is not None
+        if self.request is None:
+            self.reply = view.digest(view.meter)
+        else:
+            view.tell_time(self.request.clock_ms)
+            self.reply = view.read_long(self.argv)
+            self.reply_bytes = reply_bytes(self.reply, view.meter.end_interval)
+        self.is_done = True
+
+    def end(self) -> None:
+        """Free the job's stack. A streamed reply keeps the view open until that reply is freed."""
+        if self.view is not None:
+            self.view.meter.on_interval = None
+        if self.slices is not None:
+            self.slices.abandon()
+        self.view = self.slices = None
+
+
+class LongReads:
+    """The jobs that run on read views, and the requests that wait for them."""
+
+    def __init__(
+        self,
+        machine: StateMachine,
+        checkpoints: Checkpoints,
+        requests: OpenRequests,
+        due: deque[Request],
+        options: ReplicaOptions,
+    ) -> None:
+        self._machine = machine
+        self._checkpoints = checkpoints
+        self._requests = requests
+        self._due = due
+        self._views_max = options.views_max
+        self.jobs: list[_Job] = []
+        self._turn = 0
+        self._asking: list[Request] = []
+        """Requests for a digest that is still being computed."""
+
+    @property
+    def has_work(self) -> bool:
+        """Tell whether a job can run now."""
+        return any(job.view is not None for job in self.jobs)
+
+    def takes(self, argv: Command) -> bool:
+        """Tell whether a read can run on a view now. Cursors and the change feed are not part of one."""
+        command = lookup(unwrap_run_as(argv)[0])
+        if command is None or command.group not in _DATA_GROUPS:
+            return False
+        if command.level == UNSHARED or command.name.endswith(b"SCAN"):
+            return False
+        unopened = sum([job.view is None for job in self.jobs])
+        return unopened + self._machine.store.base.open_views < self._views_max
+
+    def add_read(self, request: Request, argv: Command) -> None:
+        """Take over a request's next command. Its connection's later reads wait for it."""
+        request.order.parked = []
+        self.jobs.append(_Job(self._machine.applied_index, request, argv))
+        stopwatch = self._machine.observed.stopwatch
+        self.jobs[-1].began_ns = 0 if stopwatch is None else stopwatch.last
+
+    def await_digest(self, request: Request) -> None:
+        """Run a request's next command again when a digest has been computed."""
+        request.order.parked = []
+        self._asking.append(request)
+
+    def add_digest(self) -> None:
+        """Begin the digest that the last applied entry has asked for (rule S8)."""
+        digests, job = self._machine.digests, _Job(self._machine.applied_index, None, [])
+        job.unfilled, digests.in_background = digests.in_background, []
+        digests.local[job.index] = b""
+        self.jobs.append(job)
+        # The next entry waits for the checkpoint, which therefore has exactly this index.
+        self._checkpoints.wanted = True
+        if len(digests.local) > DIGESTS_KEPT:
+            oldest = next(iter(digests.local))
+            for other in [one for one in self.jobs if one.request is None and one.index == oldest]:
+                self._end(other)
+            digests.local.pop(oldest, None)
+
+    def finish(self, request: Request, replies: list[Reply]) -> None:
+        """Answer a write request, as soon as any digest among its replies is computed."""
+        every = replies if request.progress is None else request.progress.replies + replies
+        for job in self.jobs:
+            if any(reply is unfilled for unfilled in job.unfilled for reply in every):
+                job.held.append((request, replies))
+                return
+        self._requests.finish(request, replies)
+
+    def open_views(self) -> None:
+        """Give the last written checkpoint to the jobs that wait for it. No checkpoint may be in progress."""
+        for job in self.jobs:
+            if job.view is None and job.index <= self._checkpoints.durable_index:
+                job.view = self._machine.open_view(job.request is None)
+
+    def advance(self, is_over: Callable[[], bool], deadline_ms: int) -> None:
+        """Ask for the checkpoint that jobs wait for, and give one job a time slice."""
+        if not self._machine.store.checkpoints:  # so that these checkpoints never queue up and stall entries
+            self.open_views()
+            self._checkpoints.wanted |= any(job.view is None for job in self.jobs)
+        running = [job for job in self.jobs if job.view is not None][:RUNNING_MAX]
+        if not running:
+            return
+        self._turn += 1
+        job = running[self._turn % len(running)]
+        if job.slices is None:
+            job.start(is_over)
+        else:
+            job.slices.resume()
+        if job.is_done:
+            for request in [job.request, *self._asking, *[request for request, _ in job.held]]:
+                if request is not None:
+                    request.extend(deadline_ms)
+            self._end(job)
+
+    def _end(self, job: _Job) -> None:
+        """Deliver a job's result. If it has none, its read runs again, and its digest fails."""
+        observed = self._machine.observed
+        if job.view is not None:
+            observed.failed_reads += job.view.observed.failed_reads
+            if job.request is not None:
+                job.request.seen_index = job.view.applied_index
+        self.jobs.remove(job)
+        job.end()
+        if job.request is None:
+            self._end_digest(job)
+            return
+        if job.is_done:
+            progress = job.request.interrupt()
+            progress.replies.append(job.reply)
+            progress.reply_bytes += job.reply_bytes
+            stopwatch = observed.stopwatch
+            if stopwatch is not None and job.began_ns:
+                took_ns = stopwatch.clock() - job.began_ns
+                if took_ns >= stopwatch.limit_ns:
+                    stopwatch.note(job.argv, took_ns)
+        self._unpark(job.request)
+
+    def _end_digest(self, job: _Job) -> None:
+        local = self._machine.digests.local
+        if isinstance(job.reply, bytes):
+            local[job.index] = job.reply
+        else:
+            local.pop(job.index, None)
+        for unfilled in job.unfilled:
+            unfilled[1] = job.reply if job.is_done else DIGEST_ABORTED
+        for request, replies in job.held:
+            failed = [] if job.is_done else job.unfilled
+            self.finish(request, [DIGEST_ABORTED if reply in failed else reply for reply in replies])
+        asking, self._asking = self._asking, []
+        for request in asking:
+            self._unpark(request)
+
+    def _unpark(self, request: Request) -> None:
+        """Make a request runnable again, ahead of its connection's later reads."""
+        later, request.order.parked = request.order.parked or [], None
+        self._due.extendleft(reversed([request, *later]))
+
+    def give_back(self, with_digests: bool) -> None:
+        """Abort all reads and make them runnable again. `with_digests` aborts the digests too."""
+        for job in [job for job in self.jobs if with_digests or job.request is not None]:
+            self._end(job)

@@ -1,0 +1,43 @@
+"""Scales down the limits at which work is split, so that the small data of a simulated run reaches them."""
+
+from __future__ import annotations
+
+import random
+
+from msgspec import structs
+
+from balsadb.kv.protocol.limits import Limits
+from balsadb.kv.protocol.reply import MapReply, Pairs, Reply, SetReply, Streamed
+from balsadb.replica.limits import ReplicaOptions
+
+
+def draw_limits(rng: random.Random) -> Limits:
+    """Return the limits of a cluster, at which entries end early (rule S5)."""
+    return Limits(entry_bytes=rng.choice((15, 60, 400)), entry_work=rng.choice((1, 1_000)))
+
+
+def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) -> ReplicaOptions:
+    """Return a server's options, with which requests go in parts (rule P8) and reads to views (rule R6)."""
+    return structs.replace(
+        options,
+        large_bytes=rng.choice((40, 600)),
+        large_commands=rng.choice((2, 4, 200)),
+        part_bytes=20_000 if is_bulk else rng.choice((100, 500)),
+        long_read_units=rng.choice((0, 8, 40)),
+        views_max=rng.choice((1, 64)),
+    )
+
+
+def collected(reply: Reply) -> Reply:
+    """Return a reply as its client receives it, by reading all chunks of a streamed one."""
+    if not isinstance(reply, Streamed):
+        return reply
+    whole, chunks = reply.shape, list(reply.chunks)
+    if isinstance(whole, (MapReply, Pairs)):
+        pairs = [pair for chunk in chunks if isinstance(chunk, (MapReply, Pairs)) for pair in chunk.pairs]
+        assert len(pairs) == reply.count
+        return type(whole)(pairs)
+    lists = [chunk.items if isinstance(chunk, SetReply) else chunk for chunk in chunks]
+    items = [item for some in lists if isinstance(some, list) for item in some]
+    assert len(items) == reply.count
+    return SetReply(items) if isinstance(whole, SetReply) else items

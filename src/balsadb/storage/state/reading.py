@@ -1,0 +1,202 @@
+"""Reads from a RocksDB state: from its newest content, or from a read view of it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
+
+from rocksdict import RdictIter
+
+from balsadb.errors import LocalFault
+from balsadb.kv.store.patches import read_records, whole_records
+from balsadb.kv.store.records import Record, decode_deadline, decode_record
+from balsadb.storage.io.failures import state_failure
+from balsadb.storage.state.checkpoint_batch import (
+    EXPIRY,
+    EXPIRY_END,
+    NAMED_RECORD,
+    RECORD,
+    RECORDS_END,
+    REQUEST_PART,
+    REQUEST_PARTS_END,
+    SESSION,
+    SESSIONS_END,
+    stored_key,
+    stored_name,
+)
+
+KEYS_AT_ONCE = 8
+"""Keys per RocksDB lookup in `count_present`. It is small because each returned value may be large."""
+SLICE_BYTES = 4 * 1024 * 1024
+"""A range read ends after this many bytes of keys and values, however few keys it has found."""
+
+_T = TypeVar("_T")
+
+
+def is_record(key: bytes) -> bool:
+    """Tell whether a key on disk is that of a record."""
+    return key.startswith((RECORD, NAMED_RECORD))
+
+
+class StateReader:
+    """The read operations on a state, built on a subclass's point lookups and iterators."""
+
+    def __init__(self, path: str, name: str) -> None:
+        self.path = path
+        self._name = name
+
+    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Return the encoded record of each storage key, or None."""
+        raise NotImplementedError
+
+    def _cursor(self, for_range: bool = False) -> RdictIter:
+        """Return an iterator. One `for_range` keeps its position during other reads."""
+        raise NotImplementedError
+
+    def get(self, key: bytes, /) -> Record | None:
+        """Return the record of a key, or None."""
+        return self.get_many([key])[0]
+
+    def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
+        """Return the records of `keys`, in the same order. The lookup releases the GIL (rule R5)."""
+        return read_records(keys, self._find)
+
+    def count_present(self, keys: Sequence[bytes]) -> int:
+        """Return how many of `keys` exist."""
+        starts = range(0, len(keys), KEYS_AT_ONCE)
+        return len(keys) - sum(self._find(keys[start : start + KEYS_AT_ONCE]).count(None) for start in starts)
+
+    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
+        """Yield all records in key order, as of the start of the iteration."""
+        for name, data in self._records():
+            yield name, decode_record(data)
+
+    def _records(self) -> Iterator[tuple[bytes, bytes]]:
+        return whole_records((stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END))
+
+    def sessions(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the id and the encoded data of each session."""
+        for key, value in self._range(SESSION, SESSIONS_END):
+            yield key[len(SESSION) :], value
+
+    def parts(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the id and the data of each part of a large request."""
+        for key, value in self._range(REQUEST_PART, REQUEST_PARTS_END):
+            yield key[len(REQUEST_PART) :], value
+
+    def _range(self, first: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+        cursor = self._cursor(for_range=True)
+        cursor.seek(first)
+        while cursor.valid():
+            key = cursor.key()
+            if key >= end:
+                break
+            yield key, cursor.value()
+            cursor.next()
+        # A corrupt block ends the iteration silently, so check the cursor's status.
+        self._do("read", cursor.status)
+
+    def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
+        """Return up to `count` keys from `start` on, and the key at which to continue (None at the end).
+
+        Each key is paired with its expiry time, which is 0 if it has none.
+        """
+        found: list[tuple[bytes, int]] = []
+        cursor = self._cursor()
+        cursor.seek(stored_key(start))
+        size = 0
+        then: bytes | None = None
+        while cursor.valid():
+            key = cursor.key()
+            if key >= RECORDS_END:
+                break
+            if len(found) == count or size > SLICE_BYTES:
+                then = stored_name(key)
+                break
+            record = cursor.value()
+            size += len(key) + len(record)
+            found.append((stored_name(key), decode_deadline(record)))
+            cursor.next()
+        self._do("read", cursor.status)
+        return found, then
+
+    def last_key(self, end: bytes) -> bytes | None:
+        """Return the greatest key before `end`, or None."""
+        cursor = self._cursor()
+        cursor.seek_for_prev(stored_key(end))
+        if cursor.valid() and cursor.key() == stored_key(end):
+            cursor.prev()
+        key = cursor.key() if cursor.valid() else None
+        self._do("read", cursor.status)
+        return stored_name(key) if key is not None and is_record(key) else None
+
+    def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
+        """Return up to `count` expiry index entries from `start` on, in order."""
+        found: list[bytes] = []
+        cursor = self._cursor()
+        cursor.seek(EXPIRY + start)
+        while len(found) < count and cursor.valid():
+            key = cursor.key()
+            if key >= EXPIRY_END:
+                break
+            found.append(key[len(EXPIRY) :])
+            cursor.next()
+        self._do("read", cursor.status)
+        return found
+
+    def raw_records(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield all encoded records with their RocksDB keys, in key order.
+
+        Sessions and metadata are left out: they must not pass to a cluster restored from a backup (rule M4).
+        """
+        return ((stored_key(name), data) for name, data in self._records())
+
+    def _do(self, what: str, work: Callable[[], _T]) -> _T:
+        """Run a RocksDB operation, and translate a failure into an error for the operator."""
+        try:
+            return work()
+        except Exception as error:
+            raise self._refusal(what, error) from error
+
+    def _refusal(self, what: str, error: Exception) -> LocalFault:
+        return state_failure(what, self._name, str(error).replace(self.path, self._name))
+
+
+class StateView(StateReader):
+    """A read view: the state as of one checkpoint, which later checkpoints don't change (rule R6).
+
+    It consists of two RocksDB iterators, because rocksdict's iterators ignore an explicit snapshot. Until it
+    is closed or freed, RocksDB keeps the files that it reads.
+    """
+
+    def __init__(self, path: str, name: str, cursors: tuple[RdictIter, RdictIter]) -> None:
+        super().__init__(path, name)
+        self._cursors: tuple[RdictIter, RdictIter] | None = cursors
+
+    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        cursor = self._cursor()
+        found: list[bytes | None] = []
+        for key in map(stored_key, keys):
+            cursor.seek(key)
+            found.append(cursor.value() if cursor.valid() and cursor.key() == key else None)
+            self._do("read", cursor.status)
+        return found
+
+    def _cursor(self, for_range: bool = False) -> RdictIter:
+        cursors = self._cursors
+        if cursors is None:
+            raise LocalFault("the state was closed while a long reply was being read from it")
+        return cursors[for_range]
+
+    def view(self) -> StateView:
+        """Return this view, which never changes."""
+        return self
+
+    @property
+    def open_views(self) -> int:
+        """Always 0, since a view has no other views."""
+        return 0
+
+    def close(self) -> None:
+        """Release the iterators, which keep the database open."""
+        self._cursors = None

@@ -1,0 +1,40 @@
+"""A connection sends a long reply as its client reads, and receives commands of any allowed size."""
+
+from __future__ import annotations
+
+from balsadb.kv.protocol.reply import Streamed
+from balsadb.resp.decode import encode_command
+from balsadb.resp.encode import encode_reply
+from balsadb.server.clients.net import memory_limit
+from server.client_rig import Rig
+
+CHUNK = [b"x" * 100] * 1_000
+
+
+def test_a_streamed_reply_is_produced_as_the_client_reads_and_keeps_its_place():
+    rig, numbers = Rig(), iter(range(100))
+    connection, transport = rig.connect()
+    connection.data_received(b"GET a\r\nLRANGE l 0 -1\r\nPING\r\nGET b\r\n")
+    replies = [b"a", Streamed([], 100_000, (CHUNK for _ in numbers)), b"b"]
+    rig.turn(lambda request, at: replies[at])
+    for _ in range(5):
+        rig.registry.flush()
+    assert numbers.__length_hint__() > 95
+    while connection.awaits_answers:
+        transport.read_all()
+        rig.registry.flush()
+    assert transport.sent == b"$1\r\na\r\n" + encode_reply(CHUNK * 100, False) + b"+PONG\r\n$1\r\nb\r\n"
+
+
+def test_beyond_the_memory_limit_an_unfinished_command_gets_an_error_and_keeps_its_connection(monkeypatch):
+    monkeypatch.setattr(memory_limit, "BUFFERED_BYTES_MAX", 100_000)
+    rig, command = Rig(), encode_command([b"SET", b"k", bytes(200_000)])
+    clients = [rig.connect() for _ in range(3)]
+    for data in command[:10_000], command[10_000:-10], command[-10:]:
+        for connection, _ in clients:
+            connection.data_received(data)
+    rig.answer(b"done")
+    assert sorted(bytes(transport.sent[:9]) for _, transport in clients) == [b"$4\r\ndone\r"] * 2 + [
+        b"-TRYAGAIN"
+    ]
+    assert not any(transport.closed for _, transport in clients)
