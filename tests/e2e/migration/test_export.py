@@ -13,7 +13,6 @@ from balsadb.cli.migration.target import Target
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.credentials import make_credentials
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.payload import unseal
 from e2e.migration.made_files import (
     FAR_MS,
@@ -134,11 +133,11 @@ def test_two_exports_do_not_share_a_file(cluster, tmp_path):
     assert os.listdir(tmp_path) == ["dump.rdb"]
 
 
-@pytest.mark.long
-def test_a_collection_that_dump_refuses_is_read_in_slices(cluster, new, tmp_path):
-    for start in range(0, LEGACY.items + 1, 10_000):
-        new.rpush("l", *range(start, start + 10_000))
+def test_a_large_collection_is_read_in_slices(cluster, new, tmp_path, monkeypatch):
+    monkeypatch.setattr(exporting, "DUMP_BYTES_MAX", 10_000)
+    new.rpush("l", *range(14_000))
+    new.set("s", b"x" * 20_000)
     assert export(cluster, tmp_path / "dump.rdb")
     new.flushall()
     assert import_path(cluster, tmp_path / "dump.rdb")
-    assert (new.llen("l"), new.lindex("l", -1)) == (140_000, b"139999")
+    assert (new.llen("l"), new.lindex("l", -1), new.strlen("s")) == (14_000, b"13999", 20_000)

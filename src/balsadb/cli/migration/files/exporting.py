@@ -32,6 +32,9 @@ _LOADED_BY: Final = {
     dumping.VERSION_WITH_DEADLINES: "Redis 7.4 or later",
     VALKEY_VERSION: "Valkey 9 or later",
 }
+DUMP_BYTES_MAX: Final = 32 * 1024 * 1024
+"""A larger collection is read in slices, because its DUMP would take seconds."""
+_NOT_DUMPED: Final = CommandError("ERR too large for DUMP")
 _NO_KEY: Final = -2
 """What PEXPIRETIME returns when there is no such key."""
 
@@ -104,11 +107,21 @@ class _Export:
             sized = [
                 (key, size if isinstance(size, int) else 0) for key, size in zip(keys, sizes, strict=True)
             ]
+            sized = [
+                one for one in sized if one[1] <= DUMP_BYTES_MAX or not self._add_large(database, one[0])
+            ]
             for batch in batches(sized, itemgetter(1), BATCH_BYTES, BATCH_COMMANDS):
                 replies = self._cluster.run(database, _reads(key for key, _ in batch))
                 for (key, _), payload, date_ms in zip(batch, replies[::2], replies[1::2], strict=True):
                     self._add_key(database, key, payload, date_ms)
             advance(len(keys))
+
+    def _add_large(self, database: int, key: bytes) -> bool:
+        """Add a large collection, read in slices. Return False for a string, which needs DUMP."""
+        kind, date_ms = self._cluster.run(database, [("TYPE", key), ("PEXPIRETIME", key)])
+        if kind != b"string":
+            self._add_key(database, key, _NOT_DUMPED, date_ms)
+        return bool(kind != b"string")
 
     def _scan(self, database: int) -> Iterator[list[bytes]]:
         """Yield each key once, in batches.
@@ -136,7 +149,7 @@ class _Export:
         if isinstance(payload, bytes) and payload[0] in dumping.PLAIN_TYPES:
             encoded = Encoded(unseal(payload), dumping.OLDEST_VERSION)
         else:
-            # If DUMP failed because the value is too large for one reply, read the value in slices.
+            # A value that is too large for DUMP is read in slices.
             content = load_whole(payload) if isinstance(payload, bytes) else self._read_slices(database, key)
             if content is None:
                 return
