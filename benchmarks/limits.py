@@ -85,6 +85,7 @@ class Rows:
         self._term = raft_fact(cluster.servers[0], "raft_term")
         self._address = cluster.servers[raft_fact(cluster.servers[0], "raft_leader") % len(cluster.servers)]
         self._client = Client(self._address)
+        self._last: Any = None
         self.rows: list[list[str]] = []
 
     def _row(self, name: str, data: bytes, check: Callable[[Any], object], count: int = 1) -> float:
@@ -95,7 +96,7 @@ class Rows:
         other.start()
         began = time.monotonic()
         replies = self._client.send(data, count)
-        ended = time.monotonic()
+        ended, self._last = time.monotonic(), replies[-1]
         ours.send(None)
         latencies, errors = ours.recv()
         other.join()
@@ -142,10 +143,10 @@ class Rows:
 
     def compare_digests(self) -> None:
         """Check that all nodes have the same state, and empty it."""
-        found: list[Any] = []
-        self._row("RAFT DIGEST", pack_command("RAFT", "DIGEST"), lambda reply: found.append(reply) or True)
+        self._row("RAFT DIGEST", pack_command("RAFT", "DIGEST"), lambda reply: isinstance(reply, list))
+        found = self._last
         for address in self._cluster.servers:
-            expect("the digest", Client(address).ask("RAFT", "DIGEST", str(found[0][0])), found[0])
+            expect("the digest", Client(address).ask("RAFT", "DIGEST", str(found[0])), found)
         self._fill([["FLUSHALL"]])
 
     def values(self) -> None:
