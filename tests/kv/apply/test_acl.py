@@ -6,9 +6,9 @@ import pytest
 
 from balsadb.kv.apply import acl
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.apply.execution import LOGGED, READS
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.permissions import Permissions, is_known
+from balsadb.kv.apply.runners import LOGGED, READS
 from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch, encode_batch
 from balsadb.kv.protocol.batch_types import Caller, CallerBatch
 from balsadb.kv.protocol.features import NEWEST

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.errors import StorageError
-from balsadb.kv.apply import execution
+from balsadb.kv.apply import runners
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands import scripting
 from balsadb.kv.protocol.batch import encode_batch
@@ -22,9 +22,9 @@ def broken(space, argv):
 
 @pytest.fixture(autouse=True)
 def bug(monkeypatch):
-    for table in (execution.LOGGED, execution.INSIDE, execution._TRANSACTED, execution._WITH_SCANS):
+    for table in (runners.LOGGED, runners.INSIDE, runners._TRANSACTED, runners._WITH_SCANS):
         monkeypatch.setitem(table, b"GETDEL", (broken, 2, 2))
-    monkeypatch.setitem(execution.READS, b"STRLEN", (lambda space, argv: {}[argv[1]], 2, 2))
+    monkeypatch.setitem(runners.READS, b"STRLEN", (lambda space, argv: {}[argv[1]], 2, 2))
 
 
 class Log:
@@ -165,8 +165,8 @@ def test_a_failing_disk_is_no_fault_of_a_command(monkeypatch):
     def failing(space, argv):
         raise StorageError("the state can't be read")
 
-    monkeypatch.setitem(execution.LOGGED, b"GETDEL", (failing, 2, 2))
-    monkeypatch.setitem(execution.READS, b"STRLEN", (failing, 2, 2))
+    monkeypatch.setitem(runners.LOGGED, b"GETDEL", (failing, 2, 2))
+    monkeypatch.setitem(runners.READS, b"STRLEN", (failing, 2, 2))
     log = Log()
     with pytest.raises(StorageError):
         log.machine.read(words("STRLEN a"))

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from balsadb.cli.migration import slices
 from balsadb.errors import CommandError
-from balsadb.kv.apply.execution import run_inside
+from balsadb.kv.apply.runners import run_inside
 from balsadb.kv.protocol.errors import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, reply_too_long
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply

@@ -15,18 +15,11 @@ from balsadb.errors import InvariantError, LocalFault
 from balsadb.kv.apply import active_expiry
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.blocking import ANY_KIND, BlockedOn
-from balsadb.kv.apply.execution import (
-    READS,
-    name_of,
-    read_failed,
-    run_batch,
-    run_inside,
-    run_read,
-    run_read_transaction,
-    takes_long,
-)
+from balsadb.kv.apply.execution import run_batch
 from balsadb.kv.apply.expiring_keys import ExpiringKeys
 from balsadb.kv.apply.prefetch import Needs, cold_names
+from balsadb.kv.apply.reads import read_failed, run_read, run_read_transaction
+from balsadb.kv.apply.runners import READS, name_of, run_inside, takes_long
 from balsadb.kv.commands.key_scans import place
 from balsadb.kv.protocol.batch import RUN_AS, SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch

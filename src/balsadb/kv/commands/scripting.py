@@ -70,7 +70,7 @@ WRITES: Final = 2
 """Values of `Keyspace.scripting`: `READS` while a read-only script runs, `WRITES` while any other does."""
 DIRECT: Final[dict[bytes, Command]] = {}
 """The commands whose handlers a script that may write can call directly, without the checks of `run_inside`.
-Keyed by name, and filled by `kv.apply.execution`."""
+Keyed by name, and filled by `kv.apply.runners`."""
 _TYPES: Final = TYPES
 _ROBUST: Final = ROBUST
 _COMMAND_UNITS: Final = COMMAND_UNITS

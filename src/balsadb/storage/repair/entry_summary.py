@@ -7,7 +7,7 @@ from collections import Counter
 import msgspec
 
 from balsadb.errors import UnknownFormat
-from balsadb.kv.apply.execution import name_of
+from balsadb.kv.apply.runners import name_of
 from balsadb.kv.protocol.batch import decode_batch
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY
 from balsadb.raft.entry import has_appliers, payload_of

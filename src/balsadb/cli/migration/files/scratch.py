@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from balsadb.errors import LocalFault, StorageError
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.apply.execution import run_inside
+from balsadb.kv.apply.runners import run_inside
 from balsadb.kv.commands.dump import store, stream_content
 from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, CommandFailed
 from balsadb.kv.protocol.features import NEWEST

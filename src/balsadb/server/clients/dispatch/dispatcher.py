@@ -12,7 +12,7 @@ from os import urandom
 from time import monotonic_ns
 from typing import Final
 
-from balsadb.kv.apply.execution import INSIDE, refuse_once
+from balsadb.kv.apply.runners import INSIDE, refuse_once
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup, wrong_arity
 from balsadb.kv.protocol.batch import EXEC

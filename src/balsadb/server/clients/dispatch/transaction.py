@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from balsadb.kv.apply.execution import SCANS
+from balsadb.kv.apply.runners import SCANS
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import COMMANDS, Command, Kind

@@ -1,0 +1,143 @@
+"""Runs commands that change nothing, outside the log. An exception in one becomes an error reply."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.errors import LocalFault
+from balsadb.kv.apply.notifications import notify_misses
+from balsadb.kv.apply.runners import (
+    ANY_COUNT,
+    READS,
+    SCANS,
+    call,
+    charged_size,
+    fitting,
+    name_of,
+)
+from balsadb.kv.commands import memory
+from balsadb.kv.commands.spec import Handler, Kind
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.errors import (
+    NOT_A_READ,
+    NOT_IN_TRANSACTION,
+    READ_FAILED,
+    USES_NOT_COUNTED,
+    reply_too_long,
+)
+from balsadb.kv.protocol.event_classes import MISS
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
+from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, run_as_database, unwrap_run_as
+from balsadb.kv.state.faults import Fault
+from balsadb.kv.state.keyspace import Keyspace
+
+_READS: Final = READS  # a module-level alias: mypyc looks up an imported name on every use
+
+
+def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run one command that changes nothing."""
+    if space.events & MISS and argv:
+        notify_misses(space, argv)
+    runner = _READS.get(argv[0]) if argv else None
+    if runner is not None and runner[1] <= len(argv) <= runner[2]:
+        return call(runner[0], space, argv)
+    command = fitting(argv)
+    if isinstance(command, ErrorReply):
+        return command
+    if command.kind is not Kind.READ or command.handler is None:
+        return NOT_A_READ
+    return call(command.handler, space, argv)
+
+
+def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run a read with its user's current ACL permissions (rule S7).
+
+    `argv` is `ACL.AS name born database command [argument ...]`, where `born` is the log index at which the
+    user was created.
+    """
+    account = space.users.find(argv[1], int(argv[2]))
+    command = unwrap_run_as(argv)
+    refusal = None if account is None else account.refuse(command)
+    if refusal is not None:
+        return refusal
+    space.select(run_as_database(argv))
+    space.caller = account  # if the command is a script, each command that it calls gets an ACL check
+    reply = run_read(space, command)
+    space.caller = None
+    space.select(0)
+    return reply
+
+
+def _drawing(handler: Handler) -> Handler:
+    """Wrap a random-sampling handler, so that each call outside the log gets a new seed and a new sample."""
+
+    def run(space: Keyspace, argv: list[bytes]) -> Reply:
+        space.random_reads += 1
+        space.read_seed = space.random_reads
+        try:
+            return handler(space, argv)
+        finally:
+            space.read_seed = 0
+
+    return run
+
+
+def _without_uses(handler: Handler) -> Handler:
+    """Make OBJECT FREQ return the error that `redis-cli --hotkeys` expects when accesses are not counted.
+
+    This applies only to reads outside the log. A logged OBJECT FREQ returns 0, because a session may store
+    the reply, and all versions must store the same.
+    """
+
+    def run(space: Keyspace, argv: list[bytes]) -> Reply:
+        reply = handler(space, argv)
+        return USES_NOT_COUNTED if reply == 0 and argv[1].upper() == b"FREQ" else reply
+
+    return run
+
+
+READS[b"MEMORY"] = READS[b"memory"] = memory.unlogged_memory, *READS[b"MEMORY"][1:]
+READS[b"OBJECT"] = READS[b"object"] = _without_uses(READS[b"OBJECT"][0]), *READS[b"OBJECT"][1:]
+for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER"):
+    if _name in READS:
+        _handler, _least, _most = READS[_name]
+        READS[_name] = READS[_name.lower()] = _drawing(_handler), _least, _most
+READS[RUN_AS] = _read_as, HEADER_ARGUMENTS + 1, ANY_COUNT
+
+
+def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:
+    """Run a transaction that changes nothing."""
+    replies: list[Reply] = []
+    size, stopwatch = 0, space.observed.stopwatch
+    for argv in commands:
+        command = lookup(argv[0]) if argv else None
+        refused = (
+            command is not None
+            and command.name not in SCANS
+            and (command.unlogged or b"no_multi" in command.flags)
+        )
+        try:
+            reply = NOT_IN_TRANSACTION if refused else run_read(space, argv)
+        except Exception as error:
+            return read_failed(space, argv, error)
+        if isinstance(reply, Blocked):
+            reply = reply.otherwise
+        size += charged_size(space, reply)
+        if size > space.limits.reply_bytes:
+            return reply_too_long(space.limits.reply_bytes)
+        replies.append(reply)
+        space.meter.add_command(0)
+        if stopwatch is not None:
+            stopwatch.lap(argv)
+    return replies
+
+
+def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
+    """Return the error reply for a read that raised an exception. A read needs no rollback."""
+    if isinstance(error, LocalFault):
+        raise error
+    space.recover()
+    space.observed.failed_reads.append(Fault(0, 0, name_of(argv), error))
+    return READ_FAILED

@@ -1,0 +1,212 @@
+"""Which handler runs a command: from the log, as a read, or inside a transaction, script or ONCE."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, TypeAlias
+
+from balsadb.kv.commands import acl, scripting
+from balsadb.kv.commands.config import CONFIG_SET, set_for_cluster
+from balsadb.kv.commands.databases import select
+from balsadb.kv.commands.key_scans import keys, logged_random_key
+from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, add_part, raise_level, say_ahead
+from balsadb.kv.commands.spec import Command, Handler, Kind
+from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
+from balsadb.kv.protocol.errors import (
+    NOT_IN_SCRIPT,
+    NOT_ONCE,
+    READ_ONLY_SCRIPT,
+    UNKNOWN_IN_SCRIPT,
+    WRONG_ARITY_IN_SCRIPT,
+    CommandFailed,
+    unknown_command,
+    wrong_arity,
+)
+from balsadb.kv.protocol.features import ROBUST, TYPES, UNSHARED
+from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
+from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
+from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.parts import PART
+
+_Runner: TypeAlias = tuple[Handler, int, int]
+"""A handler with the minimum and maximum length of its argument vector."""
+
+_ONCE: Final = COMMANDS[b"ONCE"]
+_STATUS: Final = Status  # module-level aliases: mypyc looks up an imported name on every use
+_TYPES: Final = TYPES
+_SCRIPTING: Final = b"scripting"
+ANY_COUNT: Final = 2**61
+"""The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
+HEADERS: Final = {EXEC: 2, ONCE_EXEC: 5}
+"""The number of arguments in each kind of transaction header, not counting the watched keys."""
+
+
+def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
+    """Return handler and arity of all commands of the given kinds, by name in upper and lower case.
+
+    With `unlogged`, the commands that must never be in the log, such as SCAN, are included.
+    """
+    found: dict[bytes, _Runner] = {}
+    for command in COMMANDS.values():
+        if command.kind in kinds and command.handler is not None and (unlogged or not command.unlogged):
+            most = command.arity if command.arity > 0 else ANY_COUNT
+            runner = (command.handler, abs(command.arity), most)
+            found[command.name] = found[command.name.lower()] = runner
+    return found
+
+
+def _flags(name: bytes) -> tuple[bytes, ...]:
+    command = lookup(name)
+    return () if command is None else command.flags
+
+
+def _of_nodes(handler: Handler) -> Handler:
+    """Restrict an internal command to entries that nodes propose themselves; ACL users can't run it."""
+
+    def run(space: Keyspace, argv: list[bytes]) -> Reply:
+        return handler(space, argv) if space.caller is None else unknown_command(argv)
+
+    return run
+
+
+LOGGED: Final = _runners(Kind.READ, Kind.WRITE, unlogged=False)
+"""The commands that may run from the log."""
+READS: Final = _runners(Kind.READ, unlogged=True)
+"""The commands that may run as reads, outside the log."""
+INSIDE: Final = {name: runner for name, runner in LOGGED.items() if b"no_multi" not in _flags(name)}
+"""The commands that may run both in a transaction and in a ONCE."""
+_TRANSACTED: Final = {**INSIDE, b"SELECT": (select, 2, 2), b"select": (select, 2, 2)}
+"""The commands that may run in a transaction or script: those of `INSIDE`, and SELECT."""
+for _name, _handler in {**scripting.IN_SCRIPTS, b"KEYS": keys}.items():
+    _arity = COMMANDS[_name].arity
+    _TRANSACTED[_name] = _TRANSACTED[_name.lower()] = _handler, abs(_arity), max(_arity, 2)
+SCANS: Final = frozenset({b"SCAN", b"HSCAN", b"SSCAN", b"ZSCAN", b"KEYS", b"RANDOMKEY"})
+"""Commands that stay out of the log, except inside a transaction or script from feature level 4 on."""
+_WITH_SCANS: Final = dict(_TRANSACTED)
+for _name in SCANS:
+    _WITH_SCANS[_name] = _WITH_SCANS[_name.lower()] = READS.get(_name, (logged_random_key, 1, 1))
+
+for _name in INSIDE:
+    if b"noscript" not in _flags(_name) and COMMANDS[_name.upper()].level != UNSHARED:
+        scripting.DIRECT[_name] = COMMANDS[_name.upper()]
+
+LOGGED.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in acl.WRITES.items()})
+READS.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in acl.READS.items()})
+LOGGED[RAISE_LEVEL] = _of_nodes(raise_level), 2, 2
+LOGGED[PART] = _of_nodes(add_part), 1, 3
+LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
+LOGGED[CONFIG_SET] = set_for_cluster, 3, ANY_COUNT
+# The internal commands added above are not in the command table, so no client can send them,
+# even in a transaction or a ONCE.
+
+
+def call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run a handler, and return its error reply if it raises CommandFailed."""
+    try:
+        return handler(space, argv)
+    except CommandFailed as refused:
+        return refused.refusal
+
+
+def fitting(argv: list[bytes]) -> Command | ErrorReply:
+    """Look up a command; return the error reply if it is unknown or its arity is wrong."""
+    command = lookup(argv[0]) if argv else None
+    if command is None:
+        return unknown_command(argv)
+    return command if command.check_arity(len(argv)) else wrong_arity(command.name)
+
+
+def name_of(argv: list[bytes]) -> str:
+    """Return a command's name for diagnostics, taken from the command table and never from client input."""
+    inner = unwrap_once(unwrap_run_as(argv))
+    if inner is not argv:
+        return name_of(inner)
+    word = argv[0] if argv else b""
+    command = lookup(word)
+    if command is not None:
+        return command.name.decode()
+    return "EXEC" if word in HEADERS else word.decode() if word in LOGGED else "unknown"
+
+
+def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply:
+    """Run one command of a transaction, script or ONCE; return `refusal` if it is not allowed there."""
+    runners = INSIDE if refusal is NOT_ONCE else _WITH_SCANS if space.level >= ROBUST else _TRANSACTED
+    if space.level < TYPES:
+        # Older versions don't check the command inside a ONCE before logging it, so the log may hold a
+        # command that they don't know. Every replica must then reject it as they do.
+        runners = INSIDE
+        command = lookup(argv[0]) if argv else None
+        if command is not None and command.level >= TYPES:
+            return unknown_command(argv)
+    if space.caller is not None and (denied := space.caller.refuse(argv)) is not None:
+        return denied
+    if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
+        return denied
+    runner = runners.get(argv[0]) if argv else None
+    if runner is not None and runner[1] <= len(argv) <= runner[2]:
+        return call(runner[0], space, argv)
+    handler = _find_inside(runners, argv, refusal)
+    return handler if isinstance(handler, ErrorReply) else call(handler, space, argv)
+
+
+def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
+    """Return the error reply if a script may not call a command; None if it may."""
+    command = lookup(argv[0])
+    if command is None or command.level == UNSHARED:
+        return UNKNOWN_IN_SCRIPT
+    if not command.check_arity(len(argv)):
+        return WRONG_ARITY_IN_SCRIPT
+    if b"noscript" in command.flags and not command.waits:
+        return NOT_IN_SCRIPT
+    if space.scripting == scripting.READS and command.kind is Kind.WRITE:
+        return READ_ONLY_SCRIPT
+    if space.observed.tracking and command.kind is Kind.READ:
+        places = key_places(command.specs, argv)
+        space.observed.reads += [(space.position, argv[place]) for place in places]
+    return None
+
+
+def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
+    """Tell whether any of the commands runs a script that was slow before or has not yet run on this node."""
+    for argv in commands:
+        if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
+            continue  # the common case, a script known to be fast, needs no lookup in the command table
+        command = lookup(argv[0]) if argv else None
+        if command is _ONCE:
+            argv = unwrap_once(argv)
+            command = lookup(argv[0])
+        if command is not None and command.group == _SCRIPTING and scripting.takes_long(space, command, argv):
+            return True
+    return False
+
+
+def refuse_once(argv: list[bytes]) -> ErrorReply | None:
+    """Return the error reply if a command can never run inside a ONCE, or None."""
+    found = _find_inside(INSIDE, argv, NOT_ONCE)
+    return found if isinstance(found, ErrorReply) else None
+
+
+def _find_inside(
+    runners: Mapping[bytes, _Runner], argv: list[bytes], refusal: ErrorReply
+) -> Handler | ErrorReply:
+    command = fitting(argv)
+    if isinstance(command, ErrorReply):
+        return command
+    # Node-local commands must stay out of the log (rule S4), and transactions and ONCE don't nest.
+    runner = runners.get(command.name)
+    return refusal if runner is None else runner[0]
+
+
+def charged_size(space: Keyspace, reply: Reply) -> int:
+    """Return the size that a reply counts as towards the write budget and the reply limit (rule S5)."""
+    if isinstance(reply, bytes):
+        return len(reply)
+    if space.level < _TYPES:  # older versions count only the top-level strings of an array
+        return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
+    if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
+        return 0
+    # From `features.ROBUST` on, each element's overhead counts too.
+    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply, space.meter.end_interval)
