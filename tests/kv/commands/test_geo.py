@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.commands import geo
-
 SICILY = "GEOADD s 13.361389 38.115556 Palermo 15.087269 37.502669 Catania"
 
 
@@ -56,11 +54,7 @@ def test_only_one_key_is_stored_to_because_rights_are_asked_for_one(fed):
     assert fed.read("EXISTS t u") == 0
 
 
-@pytest.mark.patches
-@pytest.mark.parametrize("options", ["ASC", "DESC", "ASC COUNT 5", "DESC COUNT 12"])
-def test_sorting_in_runs_keeps_the_order_of_equal_distances(fed, monkeypatch, options):
-    fed.batch(*(f"GEOADD g {number % 4} {number % 3} m{number}" for number in range(40)))
-    search = f"GEOSEARCH g FROMLONLAT 1 1 BYRADIUS 900 km {options}"
-    at_once = fed.read(search)
-    monkeypatch.setattr(geo, "_RUN_ITEMS", 7)
-    assert fed.read(search) == at_once
+@pytest.mark.parametrize(("order", "members"), [("ASC", [b"a", b"b", b"c"]), ("DESC", [b"c", b"d", b"a"])])
+def test_members_at_one_place_keep_their_order_in_both_directions(fed, order, members):
+    fed.do("GEOADD g 1 1 a 1 1 b 2 2 c 2 2 d")
+    assert fed.read(f"GEOSEARCH g FROMLONLAT 1 1 BYRADIUS 900 km {order} COUNT 3") == members

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from heapq import merge
 from operator import itemgetter
 from typing import Final
 
@@ -16,6 +15,7 @@ from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.scores import SCORE_BYTES
 from balsadb.kv.protocol.scores import score_of as score_in
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.types import long_lists
 from balsadb.kv.types.geohash import (
     LATITUDE_MAX,
     LONGITUDE_MAX,
@@ -144,7 +144,6 @@ def geodist(space: Keyspace, argv: list[bytes]) -> Reply:
 _Found = tuple[float, bytes, float]
 """One search result: distance from the center in meters, member, and score."""
 _DISTANCE: Final = itemgetter(0)
-_RUN_ITEMS: Final = 16_384
 
 
 class _Search:
@@ -256,7 +255,8 @@ class _Search:
             looked += count
             space.look(_DISTANCE_ITEMS * count)
             space.check_items(looked, self.name.upper(), b"a smaller area")
-            for key in self.ranking.ranks.key_range(start, count):
+            keys = self.ranking.ranks.key_range(start, count)
+            for key in keys:
                 space.meter.add(1)
                 score = score_in(key)
                 away = area.distance(place_of(score))
@@ -264,10 +264,12 @@ class _Search:
                     found.append((away, key[SCORE_BYTES:], score))
                     if self.any and len(found) == self.count:
                         break
+            long_lists.release(space.meter, keys)
             if self.any and len(found) == self.count:
                 break
         if self.order or (self.count and not self.any):
-            return _sorted(space, found, self.order == b"DESC", self.count or len(found))
+            found = long_lists.sort(space.meter, found, _nearness if self.order == b"DESC" else _DISTANCE)
+            long_lists.release(space.meter, found, self.count or len(found))
         return found
 
     def answer(self, space: Keyspace, event: bytes) -> Reply:
@@ -278,11 +280,13 @@ class _Search:
             for away, member, score in found:
                 space.meter.add(1)
                 scored.append((member, away / self.unit if self.by_distance else score))
+            long_lists.release(space.meter, found)
             return store(space, self.target, scored, event)
         replies: list[Reply] = []
         for away, member, score in found:
             space.meter.add(1)
             replies.append(self._tell(away, member, score) if self.told else member)
+        long_lists.release(space.meter, found)
         return replies
 
     def _tell(self, away: float, member: bytes, score: float) -> Reply:
@@ -296,22 +300,8 @@ class _Search:
         return reply
 
 
-def _sorted(space: Keyspace, found: list[_Found], descending: bool, count: int) -> list[_Found]:
-    """Return the first `count` results by distance. Many are sorted in runs, so that it can be suspended."""
-    runs: list[list[_Found]] = []
-    for at in range(0, len(found), _RUN_ITEMS):
-        run = sorted(found[at : at + _RUN_ITEMS], key=_DISTANCE, reverse=descending)
-        space.meter.add(len(run))
-        runs.append(run[:count])
-    if len(runs) == 1:
-        return runs[0]
-    first: list[_Found] = []
-    for one in merge(*runs, key=_DISTANCE, reverse=descending):
-        space.meter.add(1)
-        first.append(one)
-        if len(first) == count:
-            break
-    return first
+def _nearness(found: _Found) -> float:
+    return -found[0]
 
 
 def _geosearch(stores: bool, space: Keyspace, argv: list[bytes]) -> Reply:
