@@ -10,6 +10,7 @@ import pytest
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.store.edited_string import PIECE_BYTES, EditedString, edited, part_of
+from kv.apply.test_machine_checkpoints import write_all
 from kv.conftest import Fed
 
 LONG = bytes(range(256)) * 4_096
@@ -54,6 +55,17 @@ def test_nothing_copies_the_whole_string(wrapper):
     finally:
         tracemalloc.stop()
     assert peak < len(LONG) / 3
+
+
+def test_a_checkpoint_has_the_string_as_it_was_when_it_was_made():
+    fed = holding(ROBUST)
+    base = fed.machine.store.base
+    fed.do("APPEND s one")
+    fed.machine.freeze()
+    fed.do("APPEND s two")
+    write_all(fed.machine, base)
+    assert base.get(b"s")[0] == LONG + b"one"
+    assert fed.read("GET s") == LONG + b"onetwo"
 
 
 def test_edits_count_once_towards_a_checkpoint():
