@@ -135,9 +135,10 @@ def measure(targets: list[Target], workload: Workload, size: int, runs: int, sha
         for repeats, template in workload.setup
         for command in workload.commands(template, size, repeats or size, seed=0)
     ]
-    work = list(workload.commands(workload.work, size, count, seed=1))
     seconds: list[list[float]] = [[] for _ in targets]
-    for _ in range(runs):
+    for run in range(1, runs + 1):
+        # Each run has other random commands, so that it can't reuse results that a server has cached.
+        work = list(workload.commands(workload.work, size, count, seed=run))
         for target, found in zip(targets, seconds, strict=True):
             target.load(setup)
             found.append(target.expiry_cost(work) if expires else target.cost(work, count))
