@@ -1,0 +1,54 @@
+"""Task queues with a large backlog on three nodes, whose leader is killed during most steps.
+
+    .venv-programs/bin/python tests/programs/backlog.py --jobs 500000 --python .venv-native/bin/python
+
+`make programs` creates the first environment, and `make native` the second. BullMQ needs Node.js and
+`npm install bullmq ioredis` in a directory whose `node_modules` is in NODE_PATH.
+
+Each program gets a new cluster, which it finds through Sentinel. The backlog is copies of a real job.
+The exit status is 1 if a command is refused, a count is wrong or the nodes' states differ.
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import os
+import sys
+import tempfile
+import traceback
+from pathlib import Path
+
+TESTS = str(Path(__file__).resolve().parents[1])
+NAMES = "rq", "dramatiq", "celery", "bullmq"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description="Task queues with a large backlog.")
+    parser.add_argument("names", nargs="*", default=NAMES, help=f"of {', '.join(NAMES)} (default all)")
+    parser.add_argument("--jobs", type=int, default=20_000, help="in each backlog (default 20000)")
+    parser.add_argument("--python", default=sys.executable, help="that runs the nodes (default this one)")
+    options = parser.parse_args()
+    if not set(options.names) <= set(NAMES) or options.jobs < 10_000:
+        parser.error(f"the names are {', '.join(NAMES)}, and --jobs is at least 10000")
+    sys.path.insert(0, TESTS)
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [TESTS, os.environ.get("PYTHONPATH")]))
+    from programs.backlogs.trial import Trial
+
+    failed = []
+    for name in options.names:
+        print(f"{name}, {options.jobs:,} jobs", flush=True)
+        with tempfile.TemporaryDirectory(prefix="balsadb-backlog-") as directory:
+            try:
+                with Trial(Path(directory), options.python, options.jobs) as trial:
+                    importlib.import_module(f"programs.backlogs.{name}_backlog").run(trial)
+                    trial.compare_nodes()
+            except Exception:
+                traceback.print_exc()
+                failed.append(name)
+    print(f"failed: {', '.join(failed)}" if failed else "all counts are right")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
