@@ -177,7 +177,10 @@ def test_make_run_sets_up_a_fresh_clone_and_gives_three_nodes_and_the_dashboard(
 def test_make_test_would_set_up_a_fresh_clone_and_run_the_tests(tmp_path):
     require("make")
     asked = [*shlex.split(TEST.command, comments=True), "--dry-run"]
-    done = subprocess.run(asked, cwd=clone(tmp_path / "clone"), capture_output=True, text=True, check=True)
+    alone = {**os.environ, "MAKEFLAGS": ""}  # without the variables of the make that runs this test
+    done = subprocess.run(
+        asked, cwd=clone(tmp_path / "clone"), env=alone, capture_output=True, text=True, check=True
+    )
     assert re.search(r"-m venv .*pip install .*pytest", done.stdout, re.DOTALL), done.stdout
 
 

@@ -68,7 +68,8 @@ DEEP = {
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ENDLESS.values(), ids=ENDLESS)
 def test_a_script_that_takes_too_much_ends(source):
-    with pytest.raises(ScriptError, match=f"^ERR script ended because it took more than {STEPS} steps"):
+    limits = f"it took more than {STEPS} steps|its commands looked at more than {STEPS // 4} elements"
+    with pytest.raises(ScriptError, match=f"^ERR script ended because ({limits})"):
         Script(source).run(Commands(), [], [], steps=STEPS)
 
 

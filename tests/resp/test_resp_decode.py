@@ -98,9 +98,10 @@ def test_nonsense_ends_the_connection(stream, size):
         list(map(parser.feed, pieces(stream, size)))
 
 
-@pytest.mark.slow
-def test_many_large_strings_in_one_reply_end_the_connection():
-    parser, string = ReplyParser(), b"$60000000\r\n%b\r\n" % bytes(60_000_000)
+@pytest.mark.patches
+def test_many_large_strings_in_one_reply_end_the_connection(monkeypatch):
+    monkeypatch.setattr(decode, "REPLY_BYTES_MAX", 2_560_000)
+    parser, string = ReplyParser(), b"$600000\r\n%b\r\n" % bytes(600_000)
     assert parser.feed(b"*9\r\n" + string * 4) == []
     with pytest.raises(ProtocolError):
         parser.feed(string)

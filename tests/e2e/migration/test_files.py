@@ -97,7 +97,7 @@ def test_what_cannot_come_is_named_and_the_counts_are_true(cluster, new, tmp_pat
         FUNCTION,
         key("vectors", b"\x07" + MODULE),
         key("array", array),
-        text("bitmap", bytes(9 << 20)),
+        text("bitmap", bytes(129 << 20)),
         text("expired", b"1", 1_000),
         key("expired vectors", b"\x07" + MODULE, 1_000),
         key("expired fields", expired_fields),

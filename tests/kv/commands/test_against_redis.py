@@ -18,6 +18,7 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST, PLAIN
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, QUEUED, Reply
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
@@ -210,6 +211,9 @@ class Upgraded(Ours):
 
     def __init__(self) -> None:
         super().__init__()
+        self.machine.scale_limits(
+            Limits(entry_work=2**60)
+        )  # no origin would propose the rest of an entry again
         self.ask([[RAISE_LEVEL, b"%d" % NEWEST]], [])
 
 
