@@ -31,7 +31,7 @@ PASSED_KEYS: Final = 16 * SLICE_KEYS
 """Keys per step while sampling boundaries to partition the keys for sorting. Most keys are only skipped."""
 
 SLICE_VALUE_BYTES: Final = 256 * 1024
-"""A step ends after copying a value that is longer than this."""
+"""A value that is longer than this is copied in steps of its own."""
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
 
@@ -201,9 +201,10 @@ class Checkpoint:
                         batch.remove(patch_name(key))
                 else:
                     size += len(cell.value)
-                    _put(batch, key, cell)
                     if len(cell.value) > SLICE_VALUE_BYTES:
-                        yield
+                        yield from _put_in_steps(batch, key, cell)
+                    else:
+                        batch.put(*_encoded(key, cell))
         self.size = size
         yield
         batch.metadata(encode_metadata(self.metadata))
@@ -234,19 +235,27 @@ class Checkpoint:
                 size += len(data)
 
 
-def _put(batch: Batch, name: bytes, cell: Cell) -> None:
-    """Add a record to a write batch; for a page that can be patched, add only its patch."""
+def _encoded(name: bytes, cell: Cell) -> tuple[bytes, bytes]:
+    """Return a record's storage key and encoding; for a page that can be patched, those of its patch."""
     value = cell.joined()
     if not isinstance(value, Page):
-        batch.put(name, encode_record(cell.record()))
-        return
+        return name, encode_record(cell.record())
     sealed = value.seal()
     if sealed.is_patch:
-        batch.put(patch_name(name), encode_record((sealed.data, cell.index, cell.position)))
-    elif cell.deadline_ms:
-        batch.put(name, encode_record((sealed, cell.index, cell.position, cell.deadline_ms)))
-    else:
-        batch.put(name, encode_record((sealed, cell.index, cell.position)))
+        return patch_name(name), encode_record((sealed.data, cell.index, cell.position))
+    if cell.deadline_ms:
+        return name, encode_record((sealed, cell.index, cell.position, cell.deadline_ms))
+    return name, encode_record((sealed, cell.index, cell.position))
+
+
+def _put_in_steps(batch: Batch, name: bytes, cell: Cell) -> Iterator[None]:
+    """Add a long record to a write batch. Encoding and adding each copy it, so each gets its own step."""
+    yield
+    stored, record = _encoded(name, cell)
+    yield
+    batch.put(stored, record)
+    del record
+    yield
 
 
 def _in_order(names: Collection[bytes]) -> Iterator[list[bytes]]:
