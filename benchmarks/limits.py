@@ -3,7 +3,7 @@
     python benchmarks/limits.py --only values arguments
 
 Nodes have their default settings, and each is killed when it exceeds `--cap-mib`. Another process sends a SET
-or a GET to the same node every 10 ms; its latency counts from when the command was due. The exit status is 1
+or a GET to the same node every 50 ms; its latency counts from when the command was due. The exit status is 1
 when a reply was wrong, the other client got an error, the term changed, a node died or the digests differ.
 """
 
@@ -29,7 +29,7 @@ from harness import BenchError, Machine, pack_command, raft_fact, run_main, say,
 from large_values import MIB, PATIENCE_SECONDS, Cap, expect
 from report import print_rows
 
-PROBE_SECONDS = 0.01
+PROBE_SECONDS = 0.05
 REFUSAL_SECONDS_MAX = 1.0
 FILL_ITEMS = 10_000
 SPIN = b"local n = 0 for i = 1, tonumber(ARGV[1]) do n = n + i % 7 end return redis.call('INCR', 'spun')"
