@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.options import OPTIONS_MAX
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import LEGACY, Limits
@@ -97,9 +98,10 @@ def test_large_requests_have_a_memory_limit_of_their_own():
     assert [request.replies for request in requests] == [[OK], [BUSY], [OK]]
 
 
-def test_older_members_get_no_element_that_they_could_not_back_up():
+def test_older_members_get_no_command_beyond_their_limits():
     rig = SizesRig(level=TYPES)
     assert b"runs an older version" in rig.do([b"RPUSH", b"l", bytes(LEGACY.value_bytes + 1)])[0].text
+    assert b"runs an older version" in rig.do([b"SET", b"k", b"v", *[b"NX"] * OPTIONS_MAX])[0].text
     assert rig.do([b"RPUSH", b"l", bytes(LEGACY.value_bytes), b"x"]) == [2]
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.options import OPTIONS_MAX
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED
 from balsadb.kv.protocol.limits import LEGACY
@@ -30,6 +31,8 @@ def _needed(request: Request) -> int:
         return ROBUST
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
+        if len(argv) > OPTIONS_MAX:  # older versions have no limit on options, and would reply differently
+            return ROBUST
         command = lookup(argv[0]) if argv else None
         if command is not None and command.name == b"ONCE":
             command = lookup(inner_name(argv))
