@@ -153,7 +153,7 @@ class _Missing(Exception):
 
 
 class _TooLong(Exception):
-    """A dry run has used up `DRY_RUN_UNITS`."""
+    """Aborts a dry run, which finds the records to prefetch, after `DRY_RUN_UNITS` units of work."""
 
 
 def _give_up() -> None:

@@ -71,7 +71,7 @@ _RESET: Final = Status(b"RESET")
 
 
 def _unchanged(reply: Reply) -> Reply:
-    """Return the reply unchanged. Used as `CommandGroup.then` to make later commands wait for the group."""
+    """Return the reply unchanged. Any `CommandGroup.then`, even this one, makes later commands wait."""
     return reply
 
 
