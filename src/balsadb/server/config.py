@@ -42,7 +42,7 @@ TIMEOUT_MS_MAX = 3_600_000
 CLIENTS_MAX = 1_000_000
 """Upper bound of `--max-clients`; no machine has the ports or the memory for more."""
 IDLE_MS_MAX = 7 * 24 * TIMEOUT_MS_MAX
-"""Upper bound of the client idle timeout: one week. For longer, disable the timeout."""
+"""Upper bound of `--client-idle-ms`: one week. To allow longer idle times, disable the timeout."""
 
 BACKUPS_MAX = 100_000
 """Upper bound of `--backup-keep`."""
@@ -141,8 +141,9 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     def record_cache_bytes(self) -> int:
         """The record cache's share of `cache_bytes`: 1/4 of the first 256 MiB, and 3/4 of the rest.
 
-        RocksDB's block cache would hold a key in a third of the memory. But a lookup in the block cache is
-        about as slow as one in the OS page cache, so extra memory is better spent on records.
+        RocksDB's block cache needs only a third as much memory per key as the record cache. But a hit in the
+        block cache is about as slow as a read from the OS page cache, so extra memory is better spent on the
+        record cache.
         """
         few, more = self._cache
         return few // 4 + more * 3 // 4
@@ -160,7 +161,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def _cache(self) -> tuple[int, int]:
-        """`cache_bytes` split into the first 256 MiB and the rest, which the caches share in other ratios."""
+        """The first 256 MiB of `cache_bytes`, and the rest. Each part has its own split among the caches."""
         few = min(self.cache_bytes, 256 * MIB)
         return few, self.cache_bytes - few
 
@@ -416,7 +417,7 @@ def _flag(name: str) -> str:
 
 
 def _text(value: object, name: str) -> str:
-    # Environment variables set from Windows files keep the line endings and the byte-order mark.
+    # A variable that was set from a file written on Windows may include a line ending or a byte-order mark.
     text = value.strip("\ufeff\r\n") if isinstance(value, str) else ""
     if not text:
         raise UsageError(f"{_flag(name)} must be a text")

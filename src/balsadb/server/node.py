@@ -60,7 +60,7 @@ HTTP_CONNECTIONS_MAX = 32
 MEMBERS_EXPECTED = 8
 """Minimum number of peers for which file descriptors are reserved, since a cluster may grow."""
 BUSY_READY_MS = 60_000
-"""A node that runs one long command stays ready until its state is this stale."""
+"""While a long command runs, /readyz reports ready until the node's state is this stale."""
 DRAIN_SECONDS_MAX = 2.0
 """How long a stopping node waits for requests in flight."""
 
@@ -107,9 +107,9 @@ class Node:
         loop = asyncio.get_running_loop()
         self._started_ms = self._clock.monotonic_ms()
         protection.check(config)
-        # Reserve descriptors for peer and HTTP connections. The factor is 2 because each peer has two
-        # connections, and with TLS the unauthenticated and HTTP limits apply a second time to connections in
-        # their handshake.
+        # Reserve descriptors for peer and HTTP connections. Each count is doubled: a peer has one connection
+        # per direction, and with TLS a port can have as many connections in their TLS handshake as its limit
+        # allows established ones.
         others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + UNAUTHENTICATED_MAX + HTTP_CONNECTIONS_MAX)
         clients_max = descriptors.clients_max(others, config.max_clients)
         self.certificates, self.trust = make_certificates(config), make_trust(config)
@@ -490,7 +490,7 @@ class Node:
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """The number of keys with blocked commands, and how many of them unblock a command if deleted."""
+        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
         return self.replica.waited_keys
 
     @property
@@ -532,7 +532,8 @@ class Node:
         if not self.replica.node.leader:
             return "no leader is known"
         stale_ms = self.replica.stale_ms(self._clock.monotonic_ms())
-        # All nodes run a long write at the same time, and must not all be taken out of service for it.
+        # Tolerate more staleness during a long command. All nodes apply a long write at the same time, so
+        # otherwise they would all fail /readyz together.
         stale_ms_max = BUSY_READY_MS if self.replica.is_busy else self.replica.options.stale_read_ms
         if stale_ms is None or stale_ms > stale_ms_max:
             return "this node is behind the others and catches up"

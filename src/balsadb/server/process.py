@@ -35,8 +35,8 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
             starting = None
 
     def on_signal(number: int, frame: object) -> None:
-        # This is installed with `signal.signal`, not `loop.add_signal_handler`, so that it runs even if the
-        # event loop hangs.
+        # This handler is installed with `signal.signal`, not `loop.add_signal_handler`, so that it runs even
+        # if the event loop hangs.
         watchdog.stopping()
         if not loop.is_closed():
             loop.call_soon_threadsafe(ask_to_stop, signal.Signals(number))

@@ -16,8 +16,8 @@ KEEPALIVE_PROBES: Final = 4
 """A connection is closed after this many unanswered probes."""
 
 HIGH_DESCRIPTOR: Final = 65_536
-"""Upper bound of the descriptor number that `hold_high` picks. It is above the descriptors of most processes,
-yet low enough that the kernel's descriptor table stays small."""
+"""Upper bound of the descriptor number to which `hold_high` duplicates a listening socket. It is higher than
+the descriptors in use in most processes, yet keeps the kernel's descriptor table small."""
 _SPARE_DESCRIPTORS: Final = 16
 
 

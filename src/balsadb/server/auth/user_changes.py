@@ -23,7 +23,8 @@ from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
 Loggable: TypeAlias = list[bytes] | Status | ErrorReply
 """The command for the log, or the reply if nothing is to be logged."""
 HASHED_MAX: Final = 2 * USER_PASSWORDS_MAX
-"""Limit on the passwords in one ACL SETUSER: enough to remove a user's maximum and add as many new ones."""
+"""Limit on the passwords in one ACL SETUSER: twice the limit per user, so that one command can replace all of
+a user's passwords."""
 
 _SIGNS: Final = {b">": b"#", b"<": b"!", b"#": b"#", b"!": b"!"}
 _PATTERN_SIGNS: Final = (b"~", b"%", b"&")
@@ -82,7 +83,7 @@ def make_loggable(argv: Sequence[bytes], accounts: Accounts) -> Loggable:
 
 
 def _is_name(name: bytes, users: Users) -> bool:
-    """Return whether an argument is a plausible user name, and not a password rule in the name's place."""
+    """Return whether an argument is a plausible user name, rather than a rule such as `>password`."""
     return is_user_name(name) and (name[:1] not in _SIGNS or users.get(name) is not None)
 
 

@@ -165,7 +165,8 @@ class BackupSchedule:
             await self._check(cluster, status.id)
         if not self._is_due():
             return
-        # A node that can't take backups asks too, because it reports the age of the cluster's newest backup.
+        # Ask the other members even if this node can't take backups, because its status reports the age of
+        # the cluster's newest backup.
         others = await self._ask_others()
         if ages_ms := [other.age_ms for other in others if other.age_ms >= 0]:
             at_ms = self._clock.monotonic_ms() - min(ages_ms)

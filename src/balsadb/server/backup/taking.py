@@ -35,8 +35,8 @@ CHECKPOINT_SECONDS_MAX: Final = 60.0
 """How long a durable checkpoint may take before a backup is refused."""
 FILE_PIECE_BYTES: Final = 256 * 1024
 STALL_SECONDS_MAX: Final = 300.0
-"""A backup subprocess that makes no progress for this long counts as hung. This is longer than its retries of
-a request to an object store take."""
+"""A backup subprocess that makes no progress for this long counts as hung. The limit exceeds the time that
+the subprocess may spend retrying one request to an object store."""
 END_SECONDS: Final = 1.0
 """Grace period after SIGTERM, and again after SIGKILL: a hung subprocess must not delay shutdown."""
 

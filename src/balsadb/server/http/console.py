@@ -294,7 +294,8 @@ class Console:
 def _refuse_change(argv: list[bytes]) -> ErrorReply | None:
     """Return an error reply if a read-only dashboard may not run the command, else None."""
     name = b"|".join(argv[:2]).upper()
-    # The permission for CONFIG GET would also allow these two.
+    # SLOWLOG and LATENCY need only the ACL permission for CONFIG GET, which a read-only dashboard has. So
+    # refuse their RESET subcommands explicitly.
     if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):
         return no_permission(_READER, name)
     return _READING.refuse(argv)

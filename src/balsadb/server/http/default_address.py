@@ -29,7 +29,8 @@ def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
     if host is None:
         return
     usual = parse_address(config.listen)[1] + ABOVE_CLIENTS
-    # Avoid the ports of all members: one that is down now may run on this machine and need its port again.
+    # Skip the default port if it is any member's client or peer port: a member that is down now may run on
+    # this machine and need its port again.
     named = [address for member in members for address in (member.peer_address, member.client_address)]
     if usual <= PORT_MAX and usual not in {parse_address(address)[1] for address in named if address}:
         yield format_address(host, usual)
@@ -39,7 +40,7 @@ def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
 
 
 def _host(config: ServeConfig) -> str | None:
-    """Return a listen host that protects the HTTP port as well as the client port; None if none does."""
+    """Return a host on which the HTTP port is no less protected than the client port, or None."""
     host, _ = parse_address(config.listen)
     if protection.is_exposed(config.listen):
         # Without client authentication only a firewall protects the node, and its rules may not cover the

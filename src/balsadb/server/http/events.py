@@ -57,7 +57,7 @@ class _Stream:
             self.pieces.put_nowait(piece)
         except asyncio.QueueFull:
             if self.transport is not None:
-                self.transport.abort()  # this fails the write in which the stream's handler is stuck
+                self.transport.abort()  # unblocks the stream's handler, which is stuck in a write
 
     def end(self) -> None:
         """End the stream: gracefully if no events are queued, otherwise by aborting the connection."""

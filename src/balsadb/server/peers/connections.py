@@ -45,10 +45,10 @@ from balsadb.wire.transfer import Transfer
 OUTBOX_BYTES_MAX: Final = 32 * 1024 * 1024
 """Limit on the unsent bytes for one peer. Beyond it, further messages to that peer are dropped."""
 UNAUTHENTICATED_MAX: Final = 32
-"""Inbound connections allowed beyond two per peer.
+"""Number of inbound connections allowed in addition to two per peer.
 
-At the limit the oldest connection without a completed handshake is closed; if there is none, the newest
-connection is. Unauthenticated connections must neither exhaust descriptors nor lock out members.
+At the limit, the oldest connection without a completed handshake is closed, or the newest connection if all
+have completed theirs. So unauthenticated connections neither exhaust descriptors nor lock out members.
 """
 BACKLOG: Final = 128
 """The listen backlog of the peer port."""
@@ -346,7 +346,7 @@ class Peers:
         me, known = self.driver.replica.node.id, self.driver.replica.node.configuration
         if me not in known.everyone() and me not in known.removed:
             await nudge.wait()  # a joining node waits until the peer has learned of it and dials it
-        while not self._stopping:  # the flag ends the task even if an error has masked its cancellation
+        while not self._stopping:  # `_stopping` ends this task even if an error masks its cancellation
             nudge.clear()
             try:
                 reason = await self._connect(node)

@@ -95,8 +95,9 @@ async def find(host: str) -> list[str]:
         return [host]
     try:
         async with asyncio.timeout(LOOKUP_SECONDS_MAX):
-            # Several attempts may wait for this lookup. A timeout here can't cancel it for the others,
-            # because its future is already marked as running.
+            # Several connection attempts may wait for this lookup. One attempt's timeout does not cancel the
+            # lookup for the others, because a `concurrent.futures.Future` that is marked as running can't be
+            # cancelled.
             return await asyncio.wrap_future(_look_up(host))
     except TimeoutError:
         raise socket.gaierror(socket.EAI_AGAIN, "no name server answers in time") from None

@@ -156,8 +156,9 @@ class SnapshotSender:
         except (LocalFault, OSError) as error:
             event_log.say("state-not-sent", "error", peer=follower, message=str(error))
         finally:
-            # Always report the end, or Raft would wait forever and the log would never be compacted.
-            # Before notifying the replica, which may ask for a new transfer at once.
+            # Always tell the replica that the transfer has ended, or Raft would wait forever and the log
+            # would never be compacted. Remove the transfer's task first, because the replica may ask for a
+            # new transfer at once.
             self._tasks.pop(follower, None)
             self.progress.pop(follower, None)
             self._let_go(self._copies.pop(follower, None))
@@ -166,7 +167,10 @@ class SnapshotSender:
             self._forget_later()
 
     async def _current_copy(self, follower: NodeId, least: Index) -> Outgoing:
-        """Return a snapshot whose following entries are still in the log, and retain them (rule C5)."""
+        """Return a snapshot from which the follower can catch up with this node's log.
+
+        The log entries after that snapshot are kept from compaction (rule C5).
+        """
         replica = self._driver.replica
         async with self._copying:
             copy = self._copy

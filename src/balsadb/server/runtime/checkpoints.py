@@ -28,13 +28,14 @@ from balsadb.storage.state.rocksdb import STALL_SECONDS, StateStore
 REST_SECONDS: Final = 0.0015
 """Minimum pause between two slices of checkpoint work; halved when the next checkpoint is almost due.
 
-All nodes checkpoint at almost the same entry, and without pauses the p99 latency doubles.
+Without the pauses, the p99 latency of requests doubles, because all nodes build their checkpoints at almost
+the same time.
 """
 PATIENCE_SECONDS: Final = 0.004
-"""How long a slice of checkpoint work waits for a turn to end before it runs anyway; halved when the next
-checkpoint is almost due.
+"""Maximum delay of a slice of checkpoint work; halved when the next checkpoint is almost due.
 
-A slice that does not follow a turn delays newly arrived requests, which raises the p99 latency by a third.
+A slice normally runs right after a turn, while the node waits for the disk or its peers anyway. At other
+times it may delay newly arrived requests, which raises the p99 latency by a third.
 """
 KEYS_A_SLICE: Final = 32
 """Backpressure: while checkpoints queue up, one slice of checkpoint work runs per this many changed keys.
@@ -85,11 +86,12 @@ class CheckpointWriter:
         self._next: asyncio.Handle | None = None
         """The scheduled call of `_step`."""
         self._next_from = 0.0
-        """The earliest time at which `pause` may run the scheduled `_step` early."""
+        """The earliest time at which the method `pause` may run the scheduled `_step` ahead of its timer."""
         self._working: asyncio.Future[int] | None = None
         """The worker thread's job for the oldest checkpoint."""
         self._postponed: tuple[Callable[[int], None], asyncio.Future[int]] | None = None
-        """A job that finished while a command was suspended, and whose result must wait (rule B4)."""
+        """The callback and future of a worker thread's job that finished while a command was suspended. The
+        callback is called once that command has finished (rule B4)."""
         self._collecting = False
         self._changed_keys = 0
         """Number of keys in the delta at the last `_step`."""

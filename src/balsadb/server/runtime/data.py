@@ -69,7 +69,7 @@ class NodeData:
         stack.callback(self.wal.close)
 
     def _check_boot(self) -> None:
-        """Refuse a `META` file that is older than the state, as a boot counter would be reused (rule P2)."""
+        """Refuse a `META` file that is older than the state: its boot counter would be reused (rule P2)."""
         origins = () if self._state is None else self._state.origins
         boot = next((boot for node, boot, _ in origins if node == self._config.id), 0)
         if boot >= self.directory.meta.boot:
@@ -77,7 +77,10 @@ class NodeData:
             raise DataError(path, None, later_start(boot, self.directory.meta.boot), OLD_META)
 
     def _check_state(self) -> None:
-        """Warn if the state ends before the log begins; fail if no other node has a copy (rule W5)."""
+        """Warn if entries are missing between the state's last index and the log's first (rule W5).
+
+        Raise DataError instead if there is no other node from which to fetch a snapshot.
+        """
         index = 0 if self._state is None else self._state.index
         if index >= self._recovered.first_index - 1:
             return

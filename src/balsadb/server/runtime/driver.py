@@ -157,13 +157,13 @@ class Driver:
         self._awake = False
         """True while a turn is due."""
         self._deciding = False
-        """True if the pending turn must run the replica, and not only `on_turn_end`."""
+        """True if the next turn must run the replica; False if it only has to call `on_turn_end`."""
         self._turning = False
-        """True during a turn. A wake-up then schedules nothing, because the turn schedules its successor
-        itself."""
+        """True during a turn. `wake` then only sets flags, and the next turn is scheduled when the current
+        one ends."""
         self._tick_due = False
         self._called = False
-        """True while a delayed turn is scheduled, for work that no other event would trigger."""
+        """True while a timer is set to run a turn that the replica asked for with `Effects.soon`."""
         self._timer: asyncio.TimerHandle | None = None
         self._stopped = False
         self._applied: Configuration | None = None
@@ -215,8 +215,8 @@ class Driver:
             raise  # a malformed message closes its connection, but does not stop this node
         except EntriesLost as lost:
             with contextlib.suppress(StorageError):
-                # Record the loss, so that after a restart this node does not vote before it hears from a
-                # leader.
+                # Record the last index that this node had acknowledged, so that after a restart it still
+                # knows of the lost entries and does not vote before it hears from a leader.
                 self._wal.note_end(lost.index)
             _stop(lost)
         except Exception as error:
@@ -268,7 +268,7 @@ class Driver:
         if self._cold is not None:  # prefetch only now, so that this turn's replies don't wait for the disk
             cold, self._cold = self._cold, None
             self._prefetch(cold)
-        self.on_measure(began)  # last, so that measuring delays no other work
+        self.on_measure(began)  # record the turn's metrics last, so that they delay no other work
 
     def _is_slice_over(self) -> bool:
         return self._clock.seconds() - self._turn_began >= SLICE_SECONDS
@@ -311,7 +311,8 @@ class Driver:
         if effects.missed:
             self.on_missed()
         if effects.published:
-            # Before `on_finished`, because the reply to PUBLISH is the number of receivers.
+            # Deliver Pub/Sub messages before calling `on_finished`, because the reply to PUBLISH is the
+            # number of receivers.
             self.on_published(effects.published)
         if effects.finished:
             self.on_finished(effects.finished)

@@ -8,15 +8,16 @@ import gc
 from typing import Final
 
 COLLECTION_AFTER: Final = 2_000
-"""Allocations between young-generation collections.
+"""Allocations between young-generation garbage collections.
 
-The new objects are mostly records, and a collection traverses each once. That is fast while they are still in
-the CPU cache: 2,000 take 5 ms, but 20,000 take 25 to 60 ms.
+A collection traverses each new object once, which is fast only while the objects are still in the CPU cache:
+2,000 objects (mostly records) take 5 ms, but 20,000 take 25 to 60 ms.
 """
 OLDER_COLLECTIONS_AFTER: Final = 100
-"""Young-generation collections per middle-generation one (default 10).
+"""Young-generation garbage collections per middle-generation one (Python's default is 10).
 
-A middle-generation collection traverses a few large survivors, such as the dict of all recently changed keys.
+Middle-generation collections are kept rare because they traverse a few large objects, such as the dict of all
+recently changed keys.
 """
 FULL_COLLECTIONS_AFTER: Final = 100
 """Middle-generation collections per full one (default 10).

@@ -12,7 +12,7 @@ from balsadb.replica.prefetch import Prefetch
 from balsadb.storage.state.reading import KEYS_AT_ONCE
 
 SHORT_KEYS_MAX: Final = 64
-"""Number of keys that can be read in a millisecond from the page cache."""
+"""Maximum number of keys in a short prefetch: about a millisecond of reads from the OS page cache."""
 _HEADER: Final = Need.HEADER
 _VALUE: Final = Need.VALUE
 

@@ -30,11 +30,12 @@ EXIT_HUNG: Final = 4
 """Exit status of a node that the watchdog has stopped. A restart may help."""
 LOOK_SECONDS: Final = 0.25
 STOPPING_HANG_SECONDS: Final = 3.0
-"""After SIGTERM the event loop may stall for this long."""
+"""After SIGTERM, the watchdog exits the process if the event loop stalls for this long."""
 STOP_SECONDS_MAX: Final = 25.0
 """Time limit for the whole shutdown after SIGTERM. Kubernetes kills the process after 30 s."""
 COMMAND_FACTOR: Final = 10
-"""A single command that keeps yielding to the event loop may take this many times as long as a stall."""
+"""The watchdog exits the process if one command runs for this many times `--watchdog-ms`, even if the command
+keeps yielding to the event loop."""
 _COMPUTING_SHARE: Final = 0.05
 _TIMER_LATER_SECONDS: Final = 2.0
 _STANDARD_ERROR: Final = 2

@@ -25,7 +25,7 @@ class Sample(msgspec.Struct, frozen=True):
     time_ms: Millis
     """Wall-clock time at the end of the sampled second."""
     commands_per_second: float
-    """Client commands that arrived."""
+    """Rate at which client commands arrived during the sampled second."""
     commit_p50_ms: float | None
     """Median time from appending a batch to its commit; None if there was no batch."""
     commit_p99_ms: float | None

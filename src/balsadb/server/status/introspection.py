@@ -134,7 +134,7 @@ class Introspection:
         return self.reach.silent_ms(self.parts.clock.monotonic_ms())
 
     def figures(self) -> Facts:
-        """Return the fields that RAFT STATUS shows after the Raft state."""
+        """Return the metrics that RAFT STATUS lists after its Raft fields, and the last fault's traceback."""
         fault = self.parts.incidents.last_fault
         return {**self._open_figures(), "failure_trace": "" if fault is None else fault.traceback}
 

@@ -39,7 +39,8 @@ class Reloaded(Generic[T]):
         """The current value, reloaded first if the files have changed and are valid."""
         stamp = self._look()
         if stamp != self._stamp:
-            # Set before the files are read, so that a change during the read triggers another reload.
+            # Store the files' new modification times, sizes and inodes before reading the files, so that a
+            # change during the read triggers another reload.
             self._stamp = stamp
             self._take()
         return self._thing

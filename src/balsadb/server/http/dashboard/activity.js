@@ -26,7 +26,7 @@ function panel(title, id, ...actions) {
   box.setAttribute("aria-label", title);
   return box;
 }
-/** Run a panel's action and show any error in that panel, since a user may lack the permission for just one. */
+/** Run a panel's action and show any error in that panel: a user's ACL may deny only that panel's command. */
 async function attempt(id, does) {
   try {
     await does();

@@ -37,7 +37,7 @@ function show() {
   backup.href = "backup";
   backup.download = "";
   offer(members, free);
-  // The form stays where it is, with the focus in it.
+  // Redraw everything except the membership form, so that the form keeps the keyboard focus.
   for (const other of [...byId("cluster").children]) if (other !== card) other.remove();
   card.before(
     make("section", "card", make("h2", "", "Members"), make("table", "rows", make("thead", "", make("tr", "", ...["Node", "Role", "Client address", "Peer address"].map((head) => make("th", "", head)))), make("tbody", "", ...rows))));

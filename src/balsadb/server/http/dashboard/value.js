@@ -7,7 +7,7 @@ import {Refused, TooLong, ask, binary, good, hex, roughly, run, shown, text, unh
 
 const PAGE = 100, STRING_PAGE = 32 * 1024, CELL_MAX = 300, LINE_MAX = 60, HEX_LINE = 16, SEARCH_MS = 1500;
 
-// A list element's index may have changed since it was read; these scripts then do nothing.
+// Lua scripts that edit a list element by index. They do nothing if that index now holds another value.
 const AT_PLACE = "if redis.call('LINDEX', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end ";
 const SET_PLACE = AT_PLACE + "redis.call('LSET', KEYS[1], ARGV[1], ARGV[3]) return 1";
 const REMOVE_PLACE = AT_PLACE + "redis.call('LSET', KEYS[1], ARGV[1], ARGV[3]) redis.call('LREM', KEYS[1], 1, ARGV[3]) return 1";
