@@ -50,9 +50,9 @@ CONNECT_TIMEOUT: Final = 1.0
 WAKE_SECONDS: Final = 60.0
 """Longest single wait in seconds, after which the deadlines are checked again."""
 ABSENCE: Final = 1.0
-"""A caller that was away for this many seconds first reads the replies that arrived meanwhile.
+"""If the application has not used a connection for this many seconds, buffered replies are read first.
 
-This keeps its calls from timing out although their replies are already in the socket buffer.
+This keeps pending calls from timing out although their replies are already in the socket buffer.
 """
 
 LISTENING: Final = frozenset(b"SUBSCRIBE PSUBSCRIBE SSUBSCRIBE MONITOR".split())
@@ -93,7 +93,7 @@ class Answer:
         self.refusal: redis.RedisError | None = None
         """The exception that redis-py's parser made of the last error reply."""
         self.rounds = rounds
-        """For a blocking command, its copies with shorter timeouts, sent in turn until one returns data."""
+        """Copies of a blocking command with shorter timeouts, sent one by one until one returns data."""
 
 
 class Packed(list[list[bytes]]):
@@ -136,7 +136,7 @@ class FailOver(Base):
             settings |= {"socket_keepalive": True, "socket_keepalive_options": KEEPALIVE}
         self._options = ClerkOptions(
             connect_timeout=settings["socket_connect_timeout"],
-            # The core would need a second socket; `_move` switches to the leader instead.
+            # With `prefer_leader`, `ClerkCore` would need a second socket; `_move` finds the leader instead.
             prefer_leader=False,
             calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
@@ -195,7 +195,7 @@ class FailOver(Base):
         return reply
 
     async def _passes_by(self, words: Sequence[Any]) -> bool:
-        """Tell whether a command bypasses `ClerkCore`. SUBSCRIBE, MONITOR and MULTI start that mode."""
+        """Tell whether a command bypasses `ClerkCore`, as all do from a SUBSCRIBE, MONITOR or MULTI on."""
         name = self._split(words[:1])[0].upper()
         if name in LISTENING or name == b"MULTI":
             if not self._is_busy:
@@ -291,8 +291,8 @@ class FailOver(Base):
     async def _catch_up(self, answer: Answer) -> None:
         """Read the replies that arrived while the caller was busy, and extend deadlines by the time away.
 
-        A Celery worker leaves the reply with its next task unread while it runs the current task. Retrying
-        the pop instead could fail, because its session may have expired by then.
+        For example, a Celery worker sends the pop for its next task, and reads the reply only after it has
+        run the current task. Retrying that pop could fail, because the session may have expired by then.
         """
         absence = monotonic() - self._left_at
         if absence < ABSENCE:

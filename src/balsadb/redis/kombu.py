@@ -128,7 +128,7 @@ class BatchedPop:
     _is_busy: bool
     _took = False
     others: tuple[bytes, list[bytes]] | None = None
-    """The queue of the last pop, and the messages that it returned after the first."""
+    """The name of the queue that the last BLMPOP popped from, and all popped messages but the first."""
 
     def send_command(self, *words: Any, **options: Any) -> None:
         """Send a command, replacing BRPOP with BLMPOP if `at_a_time` is above 1."""
@@ -295,7 +295,7 @@ class Transport(theirs.Transport):
     can_parse_url = True
 
     def __init__(self, client: Any, **options: Any) -> None:
-        # Otherwise `client` is a clone whose URL is already parsed.
+        # Parse the URL, unless `client` is a cloned kombu connection whose URL is already parsed.
         if not client.hostname or "://" in client.hostname:
             found, tls = read_url(client.hostname or None)
             client.hostname = found.pop("host")
@@ -316,7 +316,7 @@ class Transport(theirs.Transport):
 
         def disconnected(connection: Any) -> None:
             forget(connection)
-            # Up to 5.5, kombu stops polling on a disconnect, so register its callbacks again.
+            # Up to version 5.5, kombu stops polling on a disconnect, so register its callbacks again.
             loop.on_tick.update(ours)
 
         cycle._on_connection_disconnect = disconnected

@@ -24,10 +24,11 @@ from balsadb.kv.protocol.reply import (
 from balsadb.util.doubles import shortest
 
 PIECE_BYTES: Final = 128 * 1024
-"""A longer reply is encoded in pieces, while the client reads it."""
+"""A reply longer than this is encoded piece by piece, as the client reads it."""
 _PIECE_ITEMS: Final = 512
 _ITEM_BYTES: Final = 32
-"""Each element counts as this many more bytes, which bounds the time for encoding a piece."""
+"""Bytes added to each element's size when a long reply is split into pieces. This bounds the number of
+elements in a piece, and so the time to encode it."""
 _UNLIMITED: Final = 2**60
 _OK: Final = OK  # a local alias saves a lookup per use, even under mypyc
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
@@ -140,7 +141,10 @@ def _pair_header(reply: Reply, resp3: bool) -> bytes | None:
 
 
 def _encode_items(items: list[Any], lead: bytes | None, resp3: bool, parts: list[bytes], room: int) -> int:
-    """Append elements or, unless `lead` is None, pairs; return the remaining room as `_encode` does."""
+    """Append the encoding of an aggregate's items to `parts`; return `room` minus their approximate size.
+
+    If `lead` is None the items are single elements. Otherwise they are pairs, each preceded by `lead`.
+    """
     room -= _ITEM_BYTES * len(items)
     if room < 0:
         return room

@@ -15,8 +15,8 @@ nested arrays as arguments. The checks needed to make it strict cost more time t
 
 The limits ensure that a client can make the server buffer at most `command_bytes_max` plus one read, and that
 each byte is examined a bounded number of times, however the stream is split (bad inputs 4, 8, 15 in
-docs/bad-inputs.md). A command beyond them is read to its end and discarded, so that its client, which is
-still sending, can read the error.
+docs/bad-inputs.md). A command beyond the limits is read to its end and discarded, so that its client, which
+is still sending, can read the error.
 """
 
 from __future__ import annotations
@@ -42,10 +42,12 @@ TOO_MANY_ARGUMENTS: Final = b"(too many arguments)"
 ARGUMENT_TOO_LONG: Final = b"(argument too long)"
 COMMAND_TOO_LONG: Final = b"(command too long)"
 NO_MEMORY: Final = b"(no memory)"
-"""A discarded command is returned as one of these four names, without arguments."""
+"""The parser returns a discarded command as a placeholder name without arguments: `TOO_MANY_ARGUMENTS`,
+`ARGUMENT_TOO_LONG`, `COMMAND_TOO_LONG` or `NO_MEMORY`."""
 _DISCARDED_ARGUMENTS_MAX: Final = 2**31 - 1
 _DISCARDED_BULK_BYTES_MAX: Final = 512 * 1024 * 1024
-"""Larger counts and lengths are protocol errors."""
+"""The largest argument count and argument length for which a command is only discarded. A larger one is a
+protocol error, which closes the connection."""
 
 _EMPTY_LINES: Final = re.compile(rb"(?:[ \t\r\n]{0,1000}\n|\*(?:0|-[1-9]\d{0,17})\r\n)+")
 """Blank lines and empty arrays, which are ignored.
@@ -237,8 +239,8 @@ class CommandParser:
             begin = position
             line, position = self._take_line(data, begin, b"\n", b"too big inline request")
             if data.find(b"\0", begin, position) >= 0:
-                # Redis' search for the line ending stops at a NUL, so a line with one can only end in this
-                # error. Report it at once (bad inputs 11, 25 in docs/bad-inputs.md).
+                # Redis' search for the line ending stops at a NUL, so a line with a NUL can only end in
+                # "too big inline request". Report that at once (bad inputs 11, 25 in docs/bad-inputs.md).
                 self._fail(b"too big inline request")
             elif line is not None:
                 self._inline(line, commands)

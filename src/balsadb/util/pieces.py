@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 SMALL_BYTES: Final = 4096
-"""Smaller pieces are coalesced, so that input arriving byte by byte costs no extra memory."""
+"""Pieces smaller than this are coalesced, so that input arriving byte by byte costs no extra memory."""
 
 
 class Pieces:

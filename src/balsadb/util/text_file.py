@@ -21,7 +21,7 @@ TEXT_BYTES_MAX: Final = 4 * 1024 * 1024
 MARK: Final = codecs.BOM_UTF8
 """The UTF-8 byte order mark, which Windows editors and shells prepend."""
 _OTHER_BOMS: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # listed before UTF-16 LE, whose BOM is a prefix of this one
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # must precede UTF-16 LE, whose BOM is a prefix of UTF-32 LE's
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),

@@ -120,7 +120,7 @@ def show(context: ssl.SSLContext, cert: str, key: str, what: str, key_what: str)
     """Load the certificate chain and private key that this end presents. Raises UsageError."""
 
     def passphrase() -> NoReturn:
-        # Without this callback OpenSSL would prompt on the terminal, and the server would hang.
+        # Without this callback, OpenSSL would hang at a terminal prompt for an encrypted key's passphrase.
         raise UsageError(f"{key_what} {key}: the key is encrypted; give it without a passphrase")
 
     try:

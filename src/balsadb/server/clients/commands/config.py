@@ -152,7 +152,7 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         elif value.lower() != parameters[name]:
             return _failed(written, b"can't set immutable config")
     for name in _REPLICATED:
-        values.pop(name, None)  # the dispatcher sends these through the log
+        values.pop(name, None)  # the dispatcher sends cluster-wide settings through the log
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
     if b"maxmemory-policy" in values:
@@ -170,7 +170,8 @@ def logged_form(view: NodeView, argv: list[bytes]) -> list[bytes] | None:
     if EVENTS in values and view.events & FOLLOWED:
         values[EVENTS] += b"d"  # class `d` enables the change feed, which a CONFIG SET must not turn off
     if values.keys() == {EVENTS}:
-        return [b"CONFIG.EVENTS", values[EVENTS]]  # nodes below feature level 4 know only this command
+        # Nodes below feature level 4 know CONFIG.EVENTS, but not the general `CONFIG_SET` command.
+        return [b"CONFIG.EVENTS", values[EVENTS]]
     return [CONFIG_SET, *(word for pair in values.items() for word in pair)] if values else None
 
 

@@ -111,7 +111,8 @@ def _memory(status: NodeStatus, view: NodeView) -> Fields:
     peak = max(peak_bytes(), resident)
     scripts, libraries, functions = status.programs
     return [
-        # Python does not report how much of its memory holds data, so both values are the process's RSS.
+        # `used_memory` is the process's RSS, like `used_memory_rss`, because Python does not report how much
+        # of its memory holds data.
         ("used_memory", resident),
         ("used_memory_human", _human(resident)),
         ("used_memory_rss", resident),

@@ -196,7 +196,7 @@ class NodeView(Protocol):
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """The number of keys with blocked commands, and how many of them unblock a command if deleted."""
+        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
         ...
 
     @property

@@ -38,7 +38,7 @@ _TOO_LARGE: Final = {
         b"TRYAGAIN too many large commands are arriving at this node; nothing was done"
     ),
 }
-"""The errors for the commands that the parser has discarded."""
+"""The error replies for commands that the parser discarded because they exceeded a size or memory limit."""
 
 
 def unknown_command(argv: list[bytes]) -> ErrorReply:

@@ -59,7 +59,7 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"maxmemory-samples": Number(5, least=1, most=64),
     # Redis' per-command timing for LATENCY HISTOGRAM.
     b"latency-tracking": Choice(b"no"),
-    # The time after which Redis lets other clients kill a script. BalsaDB limits scripts without it.
+    # The time after which Redis lets other clients kill a script. BalsaDB limits scripts by steps instead.
     b"busy-reply-threshold": Number(5000),
 }
 """Settings that are stored but ignored, validated as Redis 7.4 does."""

@@ -231,7 +231,7 @@ class CommandGroup:
             self.ended = True
 
     def log_transaction(self) -> None:
-        """Send the group's read-only transaction through the log, as other commands share the group."""
+        """Move the group's read-only transaction into `writes`, because the group has other commands too."""
         transaction = self.special
         assert isinstance(transaction, ReadTransaction)
         header = [b"EXEC", b"%d" % len(transaction.commands)]

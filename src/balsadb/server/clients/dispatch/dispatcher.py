@@ -71,7 +71,7 @@ _RESET: Final = Status(b"RESET")
 
 
 def _unchanged(reply: Reply) -> Reply:
-    """Return the reply unchanged. Any `CommandGroup.then`, even this one, makes later commands wait."""
+    """Return the reply unchanged. Used as a `CommandGroup.then` only to make later commands wait."""
     return reply
 
 
@@ -267,11 +267,11 @@ class Dispatcher:
             group.add_write(write)
             group.then, group.ended = _unchanged, True  # a following CONFIG GET must see the change
         elif command is _OBJECT:
-            group.take(command, argv)  # only the state machine knows whether the key exists
+            group.take(command, argv)  # OBJECT FREQ: only the state machine knows whether the key exists
             group.then = partial(self._view.registry.key_frequency.answer, self._state.database, argv[2])
             group.ended = True
         elif command.name == b"RANDOMKEY":
-            # The random seed comes from here because the state machine must be deterministic (rule S4).
+            # The dispatcher supplies RANDOMKEY's seed, as the state machine must be deterministic (rule S4).
             group.add_read([b"RAFT.RANDOMKEY", urandom(8)])
         elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
             # SENTINEL must not report a leader that has just died, so first do a linearizable read, which

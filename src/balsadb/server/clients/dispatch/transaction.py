@@ -167,7 +167,8 @@ class Transactions:
         elif command.name == b"UNWATCH":
             answer = partial(_same, OK)  # UNWATCH has nothing to do, since EXEC unwatches all keys
         elif command.name in SCANS and self._view.level >= ROBUST:
-            transaction.writes |= command.handler is None  # RANDOMKEY draws from its log entry's generator
+            # RANDOMKEY makes the transaction a write, because it needs the random generator of a log entry.
+            transaction.writes |= command.handler is None
         elif (
             command.kind not in (_READ, _WRITE)
             or command.unlogged
@@ -230,7 +231,8 @@ class Transactions:
     def _await(self, group: CommandGroup, transaction: Transaction) -> None:
         """Expect the replica's reply to an EXEC."""
         group.answers += 1
-        # Assume that the transaction has scripts: searching it would cost as much as it could save.
+        # `scripts` makes the replica check for slow scripts. Always set it, because searching the
+        # transaction for scripts here would cost as much as that check.
         group.scripts = True
         if transaction.local:
             group.then = transaction.complete

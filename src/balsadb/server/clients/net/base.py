@@ -56,7 +56,7 @@ class Client:
         raise NotImplementedError
 
     def shed_command(self) -> bool:
-        """Discard an unfinished command that is most of the client's memory; tell whether there was one."""
+        """Discard the unfinished command if it takes half the client's memory or more; return True if so."""
         return False
 
     def flush(self) -> None:

@@ -416,7 +416,8 @@ class ClientConnection(Client):
                 self._registry.scheduler.write_later(self)
         if parts:
             transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
-        stall = flow.stall  # read after the write, which may have made the client write-blocked
+        # Check `flow.stall` only now, because the write may have filled the transport's write buffer.
+        stall = flow.stall
         if stall is not None:
             # Measure the reply queue only here. It may hold thousands of replies, so measuring is slow, and
             # their size changes only when a request is answered.
@@ -426,7 +427,7 @@ class ClientConnection(Client):
             if not out and flow.stall is None:
                 transport.close()
                 # With TLS, asyncio's `close` never completes if the client disconnected while reading was
-                # paused. The stuck timer then aborts the connection.
+                # paused. The timeout for stuck clients then aborts the connection.
                 flow.start_stuck_timer(self)
         elif incoming.backlog or incoming.deferred.length or flow.reading_paused:
             self._registry.scheduler.schedule(self)
@@ -495,7 +496,7 @@ class ClientConnection(Client):
             self._registry.buffers.update(self, size)
 
     def shed_command(self) -> bool:
-        """Discard an unfinished command that is most of the client's memory; tell whether there was one."""
+        """Discard the unfinished command if it takes half the client's memory or more; return True if so."""
         parser = self._input.parser
         if 2 * parser.memory_bytes < self.buffered_bytes or not parser.shed():
             return False

@@ -68,7 +68,7 @@ class WriteStall:
         self.queued_bytes = 0
         """Memory of the replies and push messages in the reply queue."""
         self.largest_bytes = 0
-        """The most that the replies of one request add to `queued_bytes`."""
+        """Memory of the largest answer to a single request in the reply queue."""
 
 
 class FlowControl:

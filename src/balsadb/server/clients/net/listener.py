@@ -36,7 +36,8 @@ class Listener:
         """Connections whose TLS handshake failed."""
         self._server: asyncio.Server | TlsListener | None = None
         self._held: list[int] = []
-        """Duplicated descriptors of the listening sockets (`sockets.hold_high`)."""
+        """High-numbered duplicates of the listening sockets' descriptors. If the process is killed, they make
+        Linux close the port before the client connections (`sockets.hold_high`)."""
 
     async def start(self, host: str, port: int) -> None:
         """Listen. Raises OSError when the address is taken."""

@@ -47,7 +47,10 @@ class ClientMemoryLimit:
         """Clients that are not reading their replies, in the order in which they stopped reading."""
 
     def update(self, connection: Client, size: int) -> None:
-        """Record a client's memory use, and shed the largest clients while the total is over the limit."""
+        """Record a client's memory use, and enforce the limit on the total.
+
+        While the total is too high, the largest client loses its unfinished command, or else its connection.
+        """
         self.total_bytes += size - connection.buffered_bytes
         connection.buffered_bytes = connection.state.held_bytes = size
         if size >= LARGE_CLIENT_BYTES:

@@ -81,7 +81,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         """Input not fully parsed yet; the next command starts at `_at`."""
         self._at = 0
         self._received = self._sent = 0
-        """Bytes of all input and of all replies."""
+        """Total bytes received from the client (`_received`) and sent to it (`_sent`)."""
         self._eof = False
         """True when the client has closed its sending side."""
         self._looping = False

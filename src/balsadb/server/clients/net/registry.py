@@ -315,7 +315,9 @@ class ClientRegistry:
         """Send all ready replies, in one write per connection; then serve clients with deferred work."""
         self._time_due = True
         if self.slow_log.stopwatch.slow:
-            self.slow_log.look()  # the remaining slow commands came from clients of other nodes
+            # `finished` has logged the slow commands of the answered requests. Any others, such as writes
+            # from other nodes, count only for LATENCY.
+            self.slow_log.look()
         if self.pause.active and self.pause.is_over:
             self.resume()
         while self._barriers:

@@ -13,7 +13,7 @@ from balsadb.replica.request import Request
 
 
 def unread_bytes(waiting: Iterable[bytes | Request]) -> tuple[int, int]:
-    """Return the memory of all queued replies, encoded or not, and the most that one request's take."""
+    """Return two sizes in bytes: of all queued replies, and of the largest answer to a single request."""
     seen: set[int] = set()
     size = largest = 0
     for item in waiting:

@@ -103,7 +103,8 @@ class Sweeper:
         elif self.idle_ms_max and self._is_idle(connection, now_ms):
             connection.transport.abort()
         elif connection.buffered_bytes or connection.transport.get_write_buffer_size():
-            connection.update_memory()  # the connection itself does not report a small write buffer
+            # Measure again, because a flush updates the client's memory use only if the write buffer is full.
+            connection.update_memory()
             self.active.add(connection)
 
     def _is_idle(self, connection: Client, now_ms: int) -> bool:

@@ -81,7 +81,7 @@ class SlowLog:
             self.entries.pop()
 
     def look(self, answered: Sequence[Request] = ()) -> None:
-        """Log this turn's slow commands. Their clients are looked up in the requests in `answered`."""
+        """Log this turn's slow commands, using the requests in `answered` to find each command's client."""
         slow, self.stopwatch.slow = self.stopwatch.slow, []
         # Match commands by object identity, because several clients may have sent equal commands.
         senders: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}

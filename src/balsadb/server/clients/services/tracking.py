@@ -119,7 +119,9 @@ class Tracking:
             tracker: TrackingState | None = request.tracker
             if tracker is None or tracker.ended:
                 continue
-            if request.progress is not None:  # answered in steps, so a key may have changed since it was read
+            if request.progress is not None:
+                # The request was answered in several steps, so a key may have changed since it was read.
+                # Invalidate its keys at once instead of tracking them.
                 for key in keys_read(request):
                     self._send(tracker, [key])
                 continue
