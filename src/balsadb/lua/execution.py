@@ -58,9 +58,8 @@ class Program:
     def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
         """Run the program and return its reply. Raises ScriptError."""
         run = Run(host, steps)
-        _set_recursion_limit(
-            _get_recursion_limit() + FRAMES_MAX
-        )  # so the result never depends on the caller's stack depth
+        # Raise the recursion limit, so that the script's result never depends on the caller's stack depth.
+        _set_recursion_limit(_get_recursion_limit() + FRAMES_MAX)
         try:
             return self.execute(run, keys, arguments)
         except INTERNAL_ERRORS as error:
@@ -68,7 +67,8 @@ class Program:
                 raise
             raise ScriptError(internal_error_text(error)) from error
         finally:
-            # Relative, because the suspended runs of simulated nodes end in any order.
+            # Subtract instead of restoring the old recursion limit, because the suspended runs of simulated
+            # nodes end in any order.
             _set_recursion_limit(_get_recursion_limit() - FRAMES_MAX)
             self.steps = run.steps_used + ITEM_STEPS * run.looked
             if self.steps > self.longest:

@@ -46,7 +46,7 @@ class Library:
         """
         host = host or Host()
         self.is_legacy = host.is_legacy()
-        """Whether the library was compiled for a legacy host. It must run only with hosts of that kind."""
+        """Whether the library was compiled for a feature level below 4. Must match the host that runs it."""
         name, text = split_library(source)
         try:
             self._chunk = Chunk(text, b"@user_function", FUNCTION, host, LOADING)
@@ -109,7 +109,8 @@ class LibraryFunction(Program):
 
         def call(run: Run) -> Value:
             found = self._library.register(run)
-            if name not in found and not run.is_legacy:  # the top-level code did not register it this time
+            # The library's top-level code may register different functions than it did at FUNCTION LOAD.
+            if name not in found and not run.is_legacy:
                 raise LuaError(error_table(b"ERR Function not found"))
             return found[name].function(run, array(run, [*keys]), array(run, [*arguments]))
 

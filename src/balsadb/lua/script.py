@@ -26,7 +26,7 @@ class Script(Program):
         self.sha = sha1(source, usedforsecurity=False).hexdigest().encode()
         host = host or Host()
         self.is_legacy = host.is_legacy()
-        """Whether the script was compiled for a legacy host. It must run only with hosts of that kind."""
+        """Whether the script was compiled for a feature level below 4. Must match the host that runs it."""
         self.flags, text = _flags(source)
         try:
             self._chunk = Chunk(text, b"@user_script", SCRIPT, host)

@@ -87,7 +87,7 @@ class ExpressionWriter:
         """
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Emit a closure. `own` is the local that holds it, if there is one that is never reassigned."""
+        """Emit a closure. `own` is the local variable that holds it, unless that variable is reassigned."""
         raise NotImplementedError
 
     # ------------------------------------------------------------------------- lines
@@ -360,7 +360,7 @@ class ExpressionWriter:
         return Variable(node.line, name)
 
     def several(self, node: Call | Vararg) -> str:
-        """Return Python code for all values of a call or `...`: a `*` unpacking, unless it is always one."""
+        """Return Python code for all values of a call or `...`, unpacked with `*` if their number varies."""
         if isinstance(node, Vararg):
             return "*rest"
         name = self.module.temporary()

@@ -101,7 +101,7 @@ class FunctionWriter(ExpressionWriter):
         return [(min(place, 1), text, site) for place, text in enumerate(head)] + self.lines
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Emit a closure. `own` is the local that holds it, if there is one that is never reassigned."""
+        """Emit a closure. `own` is the local variable that holds it, unless that variable is reassigned."""
         module, self.steps = self.module, self.steps + NEW_STEPS
         inner = f"f{node.number}" if own is None else own.text
         takes = ", ".join(local.text for local in node.upvalues if local is not own)
@@ -131,7 +131,10 @@ class FunctionWriter(ExpressionWriter):
             self.statement(statement)
 
     def inner(self, body: Sequence[Statement]) -> None:
-        """Emit a branch of an `if`, or `pass` if it is empty. A long one charges its own steps."""
+        """Emit a branch of an `if`, or `pass` if it is empty.
+
+        From feature level 4 on, a branch that costs over `_BRANCH_STEPS_MAX` steps is charged only if taken.
+        """
         self.depth += 1
         before, steps = len(self.lines), self.steps
         self.statements(body)
@@ -246,7 +249,7 @@ class FunctionWriter(ExpressionWriter):
         if isinstance(target, Name):
             place = [self.environment(), Constant(target.line, target.name)]
             if self.module.are_fixed:
-                # Assigning to a global must fail, so emit a store into a read-only table: same error.
+                # Assigning to a global must fail. A store into any read-only table raises the right error.
                 place[0] = Constant(target.line, self.known.strings)
         table, key = place
         self.steps += ELEMENT_STEPS
@@ -271,7 +274,10 @@ class FunctionWriter(ExpressionWriter):
         return name
 
     def cases(self, cases: Sequence[tuple[Node, list[Statement]]], otherwise: list[Statement]) -> None:
-        """Emit `if ... elseif ... else ...`, which is charged the most that `inner` adds for a branch."""
+        """Emit `if ... elseif ... else ...`.
+
+        Of the branches that don't charge their own steps, the costliest is charged, whichever one is taken.
+        """
         depth, more, longest = self.depth, "", 0
         if len(cases) > _CASES_MAX:
             more = self.module.temporary()

@@ -61,7 +61,8 @@ class Chunk:
             """The number of generated Python lines."""
             self._codes = [compile(text, GENERATED, "exec", dont_inherit=True) for text in module.parts()]
         finally:
-            # Relative, because suspended compilations and runs end in any order.
+            # Subtract instead of restoring the old recursion limit, because suspended compilations and runs
+            # end in any order.
             sys.setrecursionlimit(sys.getrecursionlimit() - _FRAMES_MAX)
         self.are_fixed = module.are_fixed
         self.items = {name: parser.longest[name] for name in items}

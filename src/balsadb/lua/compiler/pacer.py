@@ -12,7 +12,7 @@ _TICKS_MAX: Final = 256
 
 
 class Pacer:
-    """Counts the compiler's work. Unlike a script's steps, the count decides nothing."""
+    """Counts the compiler's work, only so that the host can suspend it; the count has no limit."""
 
     def __init__(self, host: Host) -> None:
         self._host = host

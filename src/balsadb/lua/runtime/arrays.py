@@ -42,9 +42,8 @@ def ordered_keys(run: Run, table: dict[Value, Value]) -> list[Value]:
     if table.get(1.0) is None:
         return list(run.paced(table, size))
     length = border(table)
-    run.surcharge(
-        max(0, length - size)
-    )  # with holes, the length can be far more than the caller has paid for
+    # The caller has charged steps by the number of entries, but a table with holes can be far longer.
+    run.surcharge(max(0, length - size))
     numbers = list(indexes(run, length))
     if length == size and all(map(table.__contains__, run.paced(numbers, size))):
         return numbers
@@ -62,7 +61,7 @@ def present_keys(run: Run, table: dict[Value, Value]) -> list[Value]:
 
 
 def indexes(run: Run, count: int) -> Iterable[Value]:
-    """Return the keys 1 to `count`. Iterating over many of them pauses."""
+    """Return the keys 1 to `count`. The host may suspend the script during a long iteration over them."""
     return COUNTED[:count] if count <= len(COUNTED) else run.paced(map(float, range(1, count + 1)), count)
 
 

@@ -22,7 +22,7 @@ _FALSE: Final = FALSE  # a local alias saves a lookup per use, even under mypyc
 _CALL_STEPS: Final = 4
 """The base cost of a command, in steps."""
 _CALL_ITEMS: Final = 10
-"""A command also counts as reading this many elements, since it takes time but no memory in Lua."""
+"""Each command counts as this many elements towards the script's limit on elements read (`ITEM_STEPS`)."""
 _LEGACY_CALL_STEPS: Final = 40
 
 

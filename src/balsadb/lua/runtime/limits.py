@@ -9,7 +9,7 @@ SOURCE_BYTES_MAX: Final = 1024 * 1024
 LINES_MAX: Final = 200_000
 """Maximum number of generated Python lines. A typical line of Lua becomes three to ten."""
 FUNCTION_LINES_MAX: Final = 20_000
-"""Maximum number of generated lines of one function, which Python compiles without a pause."""
+"""Maximum number of generated lines of one function, since compiling a function can't be suspended."""
 LEGACY_SOURCE_BYTES_MAX: Final = 128 * 1024
 LEGACY_LINES_MAX: Final = 20_000
 """The limits on source and generated lines below feature level 4."""
@@ -22,7 +22,8 @@ SCRIPT_STEPS: Final = 100_000_000
 BYTES_A_STEP bytes costs one, so the budget also limits memory."""
 SCRIPT_STEPS_MIN: Final = 100_000
 SCRIPT_STEPS_MAX: Final = 1_000_000_000
-"""The range of the setting `script-max-steps`. A script that outlasts the watchdog would stop every node."""
+"""The range of the setting `script-max-steps`. The maximum keeps a script from running so long that the
+watchdog, which ends a stuck process, would stop every node."""
 STEPS_MAX: Final = 4_000_000
 """The step budget for loading a library, and of a script or function below feature level 4."""
 BYTES_A_STEP: Final = 16

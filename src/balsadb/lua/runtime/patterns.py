@@ -27,7 +27,7 @@ _SPAN_BYTE_STEPS: Final = 3
 """A greedy repetition costs _SPAN_STEPS, plus _SPAN_BYTE_STEPS for each byte that it takes."""
 _WINDOW: Final = 256
 _SCAN_BYTES_MAX: Final = 256 * _WINDOW
-"""A scan is charged at least once for this many bytes, so that the script can be suspended."""
+"""Maximum number of bytes scanned between two points at which the script can be suspended."""
 _FAILED: Final = -1
 _OPEN: Final = -1
 _POSITION: Final = -2
@@ -58,7 +58,7 @@ class Match:
         while at <= len(text):
             steps = _ATTEMPT_STEPS
             if not anchored and at < len(text) and pattern.is_skipped[text[at]]:
-                # These attempts would all fail on their first byte, so they are only charged.
+                # Skip the bytes with which no match can start, but charge for an attempt at each.
                 reach = _scan(text, at, pattern.skipped)
                 steps += (reach - at) * pattern.skip_steps
                 at = reach

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
 """Python stack frames that a run may need: at most twelve per Lua call, plus a pattern match or a command."""
 PORTION_STEPS: Final = 4_096
-"""A run tells its host after about this many steps, so that the host can suspend a long script."""
+"""A run calls `Host.worked` about once per this many steps, so that the host can suspend a long script."""
 
 
 class LibraryState:
@@ -101,13 +101,16 @@ class Run:
         self.spend_bytes(size)
 
     def check_string(self, size: int) -> None:
-        """Raise LimitExceeded if a string of `size` bytes is too long. A legacy run lacks the steps."""
+        """Raise LimitExceeded if a string of `size` bytes is too long.
+
+        Below feature level 4 there is no check: the step budget is too small to build such a string.
+        """
         if size > STRING_BYTES_MAX and not self.is_legacy:
             text = b"ERR script ended because it made a string of more than %d bytes; nothing was done"
             raise LimitExceeded(text % STRING_BYTES_MAX)
 
     def surcharge(self, steps: int) -> None:
-        """Charge steps that a legacy run does not pay, and whose absence its small budget made harmless."""
+        """Charge steps from feature level 4 on; below it, step counts must match release 0.3.0."""
         if not self.is_legacy:
             self.spend(steps)
 
@@ -123,7 +126,7 @@ class Run:
             self.pause()
 
     def paced(self, items: Iterable[Value], count: int) -> Iterable[Value]:
-        """Return `items`, of which there are at most `count`, such that iterating over them pauses.
+        """Wrap `items` (at most `count`) so that the host can suspend the script while they are iterated.
 
         Unlike `tick`, this also works for loops that run in C.
         """

@@ -316,7 +316,7 @@ def pcall(run: Run, function: Value = ABSENT, *given: Value) -> Value:
         value = caught(run, found)
         run.depth = depth
         if type(value) in TABLES and type(get(value, b"err")) in (bytes, float):
-            value = get(value, b"err")  # as in Redis, `pcall` returns an error table as its message
+            value = get(value, b"err")  # as in Redis, `pcall` returns the `err` field, not the table
         return FALSE, value
     return (TRUE, *spread(result))
 

@@ -24,7 +24,7 @@ _ESCAPES: Final = {
 _ESCAPED: Final = bytes(_ESCAPES) + b"\\"
 _PLAIN: Final = bytes(range(256)).translate(None, _ESCAPED)
 _MASK: Final = bytes.maketrans(_ESCAPED, b"x" * len(_ESCAPED))
-"""A translation that changes exactly the strings that need escaping."""
+"""A table for `bytes.translate` that changes a string if and only if the string needs escaping."""
 _PIECE_BYTES: Final = 65_536
 """A long string is escaped in pieces of this size, with a pause after each."""
 _DEFAULT_DIGITS: Final = 14
@@ -90,7 +90,8 @@ class _Encoder:
     def escape(self, text: bytes) -> bytes:
         found = text.translate(None, _PLAIN)
         self.run.spend(self.escape_steps * len(found))
-        text = text.replace(b"\\", b"\\\\")  # first, since the other sequences add backslashes
+        # Escape backslashes first, since the other escape sequences add backslashes.
+        text = text.replace(b"\\", b"\\\\")
         found = found.replace(b"\\", b"")
         while found:
             text = text.replace(found[:1], _ESCAPES[found[0]])

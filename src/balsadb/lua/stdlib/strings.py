@@ -19,7 +19,7 @@ from balsadb.lua.stdlib.formats import format_
 _SPECIAL: Final = b"^$*+?.([%-"
 """A pattern without any of these characters is a literal string."""
 _SLICE_STEPS: Final = 4
-"""Steps charged for the positions of `string.byte` and `string.sub`."""
+"""Steps charged for handling the start and end arguments of `string.byte` and `string.sub`."""
 
 
 def _place(position: int, length: int) -> int:
@@ -225,7 +225,7 @@ def _filled(template: bytes, match: Match) -> bytes:
             return sign or b"\0"  # after a trailing `%`, Lua reads the terminating NUL
         found = match.text[match.start : match.end] if sign == b"0" else match.capture(int(sign) - 1)
         text = to_string(found) or b""
-        # Charged before the result is allocated.
+        # Charge for each substituted capture before the whole replacement string is allocated.
         match.run.spend(_REFERENCE_STEPS + len(text) // BYTES_A_STEP)
         return text
 

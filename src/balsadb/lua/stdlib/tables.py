@@ -20,7 +20,7 @@ _CALL_STEPS: Final = 4
 _GROUP_PARTS: Final = 256
 """`table.concat` joins its parts in groups of this many, since the cost of a join grows with their number."""
 _COMPARED_BYTES_MAX: Final = 1_024
-"""Sorting longer strings is charged for each comparison."""
+"""If a string is longer than this, `table.sort` charges steps per comparison instead of once in advance."""
 
 
 def _set(run: Run, table: Table, place: int, value: Value) -> None:

@@ -110,7 +110,7 @@ class BucketClient:
 
 
 def _describe(failure: Exception, status: int) -> str:
-    """Describe a failure without per-request details: the text is used for deduplication and in metrics."""
+    """Describe a failure without per-request details, so that repeated failures have the same text."""
     text = str(failure).partition("\n")[0].replace(" (reached max retries: 0)", "")
     text = re.sub(r"(https?://[^/\s\"]+)[^\s\"]*", r"\1", text)
     return f"{text.rstrip('.')} (status {status})" if status else text

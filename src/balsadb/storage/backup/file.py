@@ -152,7 +152,7 @@ def write_backup(
 
 
 def _records_version(level: int) -> int:
-    """Return the record format version for a feature level, so that older releases reject the backup."""
+    """Return a feature level's record format version, by which older releases reject a newer backup."""
     if level >= ROBUST:
         return RECORDS_VERSION
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES

@@ -59,7 +59,8 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
         members = configuration_in_force(held, recovered, report.meta)
         if members.voters == (report.meta.node_id,) and not members.outgoing:
             last = max(last, recovered.last_index)  # a sole voter commits every entry that is on its disk
-        # With an installed snapshot, the log may hold entries that were never committed.
+        # The log can be replayed from index 1 only if no snapshot was installed: otherwise it may hold
+        # entries that were never committed.
         grown = report.state is None or not report.state.installed
         whole = grown and recovered.first_index == 1 and recovered.last_index >= last
         times = [] if held is None or whole else [held.log_time_ms]
@@ -85,7 +86,7 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
 
 
 def _copy(source: str, target: str) -> None:
-    """Copy an SST file. A hard link is unsafe, since a writable `StateStore` truncates deleted files."""
+    """Copy an SST file instead of linking it, so that the writable copy shares no file with the node."""
     try:
         shutil.copyfile(source, target)
     except OSError as error:  # the OSError names only the source, even if the target's disk is full

@@ -32,13 +32,13 @@ from balsadb.storage.state.rocksdb import StateStore
 
 KEPT_FREE_SHARE: Final = 0.1
 KEPT_FREE_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""Cap on the space that a backup leaves free on the node's data disk, otherwise a tenth of the disk."""
+"""A backup to the node's data disk leaves a tenth of that disk free, or this many bytes if that is less."""
 ABANDONED_SECONDS: Final = 3_600
 """A partial file or upload that has been idle for this long is taken to be abandoned."""
 EXPANSION_MAX: Final = 4
 """Assumed maximum ratio of a backup's size to the size of RocksDB's files, which compress key prefixes."""
 CPU_SHARE: Final = 0.25
-"""Share of one CPU that a backup may use. A low priority would not help under a shared CPU quota."""
+"""Share of one CPU that a backup may use. A low priority alone would let it use up the node's CPU quota."""
 _DIFFERS: Final = "what was written is not what is there"
 
 
@@ -230,7 +230,7 @@ class Throttle:
 
 
 class _Pace:
-    """Throttles a backup's writes (`storage.io.writeback`), and keeps disk space free for the node."""
+    """Throttles a backup, starts the writeback of each block, and keeps disk space free for the node."""
 
     def __init__(self, directory: str, data: str) -> None:
         usage = shutil.disk_usage(directory)
@@ -256,7 +256,10 @@ class _Pace:
 
 
 def _lives(process: int) -> bool:
-    """Tell whether another process has this pid. Our own pid counts as dead, since containers reuse pids."""
+    """Tell whether a process other than this one has the given pid.
+
+    In a container, this process may have the same pid as a killed predecessor.
+    """
     if process == os.getpid():
         return False
     try:

@@ -113,8 +113,8 @@ def _take_back(directory: str) -> None:
 def _hand_over(directory: str, name: str) -> None:
     """As root, chown a file or tree to the owner of the directory that contains it.
 
-    The directory's owner can rename files meanwhile, so symlinks are not followed and directories are changed
-    last.
+    Symlinks are not followed and directories are changed last, so that the new owner can't redirect the chown
+    to other files by swapping in a symlink.
     """
     owner = os.stat(directory)
     if os.geteuid() != 0 or (owner.st_uid, owner.st_gid) == (0, 0):

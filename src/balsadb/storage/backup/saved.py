@@ -67,7 +67,7 @@ def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: i
 def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outcome:
     """Write a backup of the snapshot at `copy`, and then remove the oldest backups.
 
-    Raises LocalFault and UsageError when there is no new backup.
+    Raises LocalFault or UsageError if the backup could not be written.
     """
     place = find_place(where)
     place.check(0, f"{cluster}-{node}")
@@ -94,7 +94,7 @@ def _remove_oldest(place: Place, new: str, cluster: str, cluster_id: bytes, keep
     # Never remove the new backup, even if it looks oldest because a clock was set back.
     others = [name for name, _ in _of_cluster(place, cluster) if name != new]
     for old in others[: max(0, len(others) + 1 - keep)]:
-        # If the header is unreadable, as in an archive storage class, trust the file name.
+        # If the header is unreadable, as in S3 Glacier, trust the cluster id in the file name.
         with suppress(DataError, StorageError), place.open(old) as file:
             if BackupReader(file, old).info.cluster_id != cluster_id:
                 continue

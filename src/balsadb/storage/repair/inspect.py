@@ -99,7 +99,7 @@ class LogReport(msgspec.Struct):
     """The newest configuration in the log; None if it has none."""
     verdicts: list[Verdict] = []
     tail: list[EntrySummary] = []
-    """The first entries not known to be committed. An entry that raises when applied would be among them."""
+    """The first entries after the highest known commit index, at most `TAIL_MAX` of them."""
 
 
 class StateReport(msgspec.Struct):

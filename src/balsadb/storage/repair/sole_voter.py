@@ -77,7 +77,8 @@ def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: byte
         wal, _ = open_log(files, directory.wal_path, meta.store_id, WalOptions(), held, installed)
         wal.close()
         # If `META` came from an old copy, its boot counter is below the one in the state, and the node would
-        # refuse to start. Raising it is safe, because no earlier proposal can arrive any more (rule P2).
+        # refuse to start. Raising the counter is safe, because no proposal from before the recovery can
+        # arrive any more (rule P2).
         boot = next((boot for node, boot, _ in held.origins if node == meta.node_id), 0)
         directory.update_meta(
             msgspec.structs.replace(meta, cluster_id=new.cluster_id, boot=max(meta.boot, boot))

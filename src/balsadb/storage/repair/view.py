@@ -34,7 +34,7 @@ from balsadb.storage.wal.log_end import NAME, LogEnd, check_present, check_reach
 from balsadb.storage.wal.recovery import REPLACE, Replay
 
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Bytes of entries that are looked up at a time."""
+"""Maximum total size of the log entries that `read_entries` locates with one `LogIndex` lookup."""
 
 
 class StoredEntryFailed(LocalFault):

@@ -50,7 +50,7 @@ class StateReader:
         raise NotImplementedError
 
     def _cursor(self, for_range: bool = False) -> RdictIter:
-        """Return an iterator. One `for_range` keeps its position during other reads."""
+        """Return a RocksDB iterator. With `for_range`, it keeps its position during other reads."""
         raise NotImplementedError
 
     def get(self, key: bytes, /) -> Record | None:

@@ -333,7 +333,7 @@ def _options(block_cache_bytes: int) -> Options:
     options.set_level_zero_stop_writes_trigger(LEVEL0_STOP_FILES)
     options.set_write_buffer_size(CHECKPOINT_BYTES_MAX)
     options.set_max_background_jobs(2)
-    # Write in small pieces: WAL syncs queue behind other writes.
+    # Write SST files in small pieces, because the Raft log's syncs queue behind other disk writes.
     options.set_writable_file_max_buffer_size(HANDED_BYTES)
     options.set_auto_tuned_ratelimiter(COMPACTION_BYTES_MAX, COMPACTION_SLICE_US, COMPACTION_FAIRNESS)
     options.set_target_file_size_base(FILE_BYTES)

@@ -42,7 +42,7 @@ class Outgoing:
         os.makedirs(os.path.dirname(directory), mode=0o700, exist_ok=True)
         copy = store.copy_to(directory)
         try:
-            # Read from the snapshot, since the running node may be further ahead (rule C2).
+            # Read the metadata from the snapshot, since `store` may have a newer checkpoint (rule C2).
             metadata = copy.metadata
         finally:
             copy.close()

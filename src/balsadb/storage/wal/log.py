@@ -412,7 +412,10 @@ class Wal:
             raise
 
     def _rest(self, filled: float) -> None:
-        """Pause zero-filling if the fraction `filled` is over twice the newest segment's used fraction."""
+        """Pause the zero-filling of the next segment while it is well ahead of the log's writes.
+
+        It is well ahead if the fraction `filled` is over twice the used fraction of the newest segment.
+        """
         if filled * self._length > 2 * self._end:
             time.sleep(self._options.fill_rest_seconds)
 

@@ -107,7 +107,7 @@ class Replay:
         self._last_time_ms: Millis = 0
         self._fed = 0
         self._floating = True
-        """No entry has been seen yet, so the log may begin anywhere."""
+        """True until a replayed entry or a restart of the log has fixed the index at which the log begins."""
         self._path = ""
 
     @property
