@@ -16,7 +16,7 @@ from balsadb.util.address import is_loopback, parse_address
 
 HOST: Final = "127.0.0.1"
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7001, 8001, 9001
-"""The default ports, as of node 1 of `balsadb demo`. A Clerk and `balsadb backup` look there by default."""
+"""The default ports of a server, the same as those of node 1 in `balsadb demo`."""
 PORTS_TRIED: Final = 100
 """Number of consecutive ports to try when the default peer or HTTP port is taken."""
 ASK_SECONDS: Final = 5.0
@@ -63,7 +63,7 @@ def _beside(given: Mapping[str, object]) -> dict[str, object]:
     if "data_dir" not in given:
         raise UsageError("--data-dir is missing; each node has a directory of its own: write --data-dir DIR")
     meta = _identity(str(given["data_dir"]))
-    # If this node's first start failed, another node may since have taken the id in its `META` file.
+    # A node that has never reached a member picks a new id: another node may have taken its stored one.
     if meta is None or meta.unknown:
         node = _next_id(given)
     else:
@@ -115,7 +115,7 @@ def _known_ids(given: Mapping[str, object]) -> set[int]:
 
 
 def _began_as(directory: str) -> dict[int, str]:
-    """Return the `--cluster` setting of a directory's first start; empty unless it was a single node."""
+    """Return the `--cluster` value that a data directory was created with; empty unless it names one node."""
     meta = _identity(directory)
     if meta is not None and meta.joined:
         raise UsageError(

@@ -87,7 +87,7 @@ class Contact:
 
     @property
     def is_default(self) -> bool:
-        """True if the default addresses are used. Some of them may legitimately have no server."""
+        """True if neither `--servers` nor BALSADB_SERVERS is set, so that the addresses are only guesses."""
         return self.servers is None and not os.environ.get(SERVERS_VARIABLE)
 
     def ask(self, address: Address, command: Sequence[Word], seconds: float) -> Any:

@@ -13,7 +13,7 @@ from balsadb.errors import AuthenticationError, BalsaError, UsageError
 FAILED = 1
 WRONG_USAGE = 2
 NO_ANSWER = 3
-"""Exit status when no server replies, for commands that use FAILED for a result such as "no such key"."""
+"""Exit status when no server replies, in commands such as `get`, where status 1 means "no such key"."""
 INTERRUPTED = 130
 """The conventional exit status after Ctrl-C."""
 

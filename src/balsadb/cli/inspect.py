@@ -155,8 +155,8 @@ def _plain(value: Any) -> Any:
     """Convert a report to JSON types: structs become dicts, and bytes become hex strings."""
     if isinstance(value, StateMetadata):
         fields = msgspec.structs.asdict(value)
-        # Drop the encoded configuration, which the report also has decoded. Digests are text and need no hex
-        # encoding.
+        # Omit the binary Raft configuration: the report has it in decoded form too. State digests are already
+        # text, so they are not hex-encoded.
         del fields["configuration"]
         fields["digests"] = {index: digest.decode() for index, digest in value.digests}
         return _plain(fields)

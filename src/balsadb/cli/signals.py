@@ -28,7 +28,7 @@ def stopped_like_ctrl_c() -> Iterator[None]:
             return
         received.append(number)
         interrupt = signal.getsignal(signal.SIGINT)
-        if not callable(interrupt):  # there is no handler: a shell's background job ignores SIGINT
+        if not callable(interrupt):  # SIGINT has no handler, as in a shell's background job
             raise KeyboardInterrupt
         interrupt(signal.SIGINT, frame)
 

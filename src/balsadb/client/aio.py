@@ -65,7 +65,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     docs/errors.md lists all errors.
     """
 
-    if TYPE_CHECKING:  # tells type checkers how `decode_responses` determines `Text`
+    if TYPE_CHECKING:  # these overloads type replies as `str` with `decode_responses`, else as `bytes`
 
         @overload
         def __init__(
@@ -312,7 +312,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     def _another(self) -> Clerk[Any]:
         other: Clerk[Any] = object.__new__(Clerk)
         vars(other).update(vars(self))
-        other._decodes = False  # the primary Clerk decodes the result
+        other._decodes = False  # the Clerk that created this secondary client decodes its replies
         other._begin()
         other._core = other._make_core(self._core.server_selector.in_turn())
         self._others.append(other)

@@ -60,7 +60,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     docs/errors.md lists all errors.
     """
 
-    if TYPE_CHECKING:  # tells type checkers how `decode_responses` determines `Text`
+    if TYPE_CHECKING:  # these overloads type replies as `str` with `decode_responses`, else as `bytes`
 
         @overload
         def __init__(

@@ -210,7 +210,8 @@ class CallQueue:
             session.opened(call.reply, session.asked_at or call.first_sent)
             self._session_trouble = ""
             return
-        # Keep the nonce, so that a delayed duplicate of the request can't open a second session.
+        # SESSION OPEN failed. The retry reuses its nonce, from which the session id is derived, so a delayed
+        # copy of the failed attempt can't open a second session.
         session.asked_at = session.asked_at or call.first_sent
         if call.error is None:
             call.error = CommandError(f"ERR the server answered {call.reply!r} to SESSION OPEN")

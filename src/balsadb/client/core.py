@@ -186,7 +186,7 @@ class ClerkCore:
         self.server_selector.reset_attempts()
 
     def turned_away(self, number: int, text: bytes, now: float) -> None:
-        """Report a rejected login, for a frontend that authenticates itself; `text` is the error reply."""
+        """Report a rejected login, for a frontend that sends AUTH on its own; `text` is the error reply."""
         self._now = now
         words = text.decode(errors="replace")
         link = self._links.get(number)

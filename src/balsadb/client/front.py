@@ -106,7 +106,7 @@ class Front(Generic[Text]):
 
     @property
     def timeout(self) -> float | None:
-        """The limit for one call in seconds, retries included. None waits forever, even for a server."""
+        """The limit for one call in seconds, retries included. None waits forever, even in an outage."""
         return None if self._patience == inf else self._patience
 
     @timeout.setter

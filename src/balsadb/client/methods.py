@@ -76,7 +76,8 @@ class CommandHost:
         super().__init_subclass__()
         own = vars(cls)
         for kind, run in (Method, own.get("_as_method")), (Scan, own.get("_as_scan")):
-            if run is None:  # this class inherits the methods, or does not support this kind
+            # A class without its own `_as_method` or `_as_scan` inherits those commands, or lacks them.
+            if run is None:
                 continue
             for base in cls.__mro__:
                 for name, found in list(vars(base).items()):

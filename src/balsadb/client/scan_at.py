@@ -27,7 +27,7 @@ Part = tuple[int, Iterable[Any]]
 
 
 class ScanAt:
-    """Produces the SCAN and CHANGES operations of a scan at a revision, for `Scan`."""
+    """The state of one `scan(at=revision)`. Each call returns the next SCAN or CHANGES operation to run."""
 
     def __init__(self, match: Word | None, count: int, revision: int) -> None:
         self._match = match

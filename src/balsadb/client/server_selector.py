@@ -43,14 +43,14 @@ class ServerSelector:
         """The server to try next."""
         self.paused_until = -inf
         """End of the current backoff; no connection is attempted before this time."""
-        # The next three fields are cleared when a command gets a final reply.
+        # `_unreachable`, `_answering` and `_tried` are cleared when a command gets a reply that ends it.
         self._unreachable: dict[Address, Failure] = {}  # the latest connection failure, by server
         self._answering: set[Address] = set()  # servers that have replied, even if only with an error
         # Servers that failed to connect since the last successful connection.
         self._tried: set[Address] = set()
         self._options = options
         self._random = random
-        self._failures = 0  # consecutive failures without a reply in between
+        self._failures = 0  # failed attempts on any server since `succeeded`; determines the backoff
         self._members: set[Address] = set()  # addresses that the cluster has listed as members
 
     def failed(self, address: Address, now: float, again: bool = False) -> None:

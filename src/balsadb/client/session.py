@@ -4,8 +4,8 @@
 
 The Clerk sends a random nonce, from which the servers derive the session id. So opening is idempotent, and an
 id is never reused. Every write carries its sequence number and the lowest number that still awaits a reply.
-For numbers below that one, the servers discard the stored replies and reject writes. So a delayed duplicate
-can't run after its call has finished.
+The servers discard the stored replies for all lower numbers, and reject writes that use them. So a delayed
+duplicate can't run after its call has finished.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from balsadb.client.encoding import Command, bulk
 from balsadb.kv.protocol.limits import SESSION_WINDOW
 
 RENEWALS: Final = 3
-"""How often a session is renewed within its TTL, so that it survives one failed renewal."""
+"""Number of renewals per session TTL; with three, a session survives one failed renewal."""
 
 
 class Session:

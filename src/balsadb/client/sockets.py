@@ -209,7 +209,7 @@ class Sockets:
 
     def _wake(self) -> None:
         if self._worker and self._waker is not None:
-            # If the buffer is full, the worker thread will wake anyway.
+            # If the wake-up socket's buffer is full, the bytes already in it will wake the worker thread.
             with contextlib.suppress(BlockingIOError):
                 self._waker[1].send(b"!")
 

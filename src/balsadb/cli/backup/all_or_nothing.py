@@ -23,8 +23,8 @@ def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]
     """Guard a block of work, which calls the yielded callback once its result is complete.
 
     If the block fails before that, `nothing` (such as "No backup was made") is added to the error message. If
-    a call hangs for twice `seconds`, longer than any socket timeout, the process exits. A hung disk allows no
-    cleanup, so the next run removes the leftovers.
+    the block hangs for twice the socket timeout `seconds`, the disk is assumed to be stuck and the process
+    exits without cleanup; the next run removes the temporary files.
     """
     done = threading.Event()
     limit = max(2 * seconds, STALL_SECONDS_MIN)
@@ -47,7 +47,7 @@ def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]
             )
             raise
         except (UsageError, AuthenticationError, DataError, BrokenPipeError):
-            raise  # these errors need no advice to retry, which would not help
+            raise  # a retry would not fix these errors, so don't suggest one
         except (BalsaError, OSError) as error:
             if done.is_set():
                 raise

@@ -61,7 +61,7 @@ def restore(
         try:
             summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, members, seconds)
         except DataError as error:
-            if of_node:  # this command just wrote the corrupt backup, so blame the disk
+            if of_node:  # the corrupt file is a temporary backup that we just wrote, so blame the disk
                 raise StorageError(
                     f"{file}: what was written is not what is there; check the disk"
                 ) from error

@@ -53,7 +53,7 @@ class Commands:
         self._values = [random.randbytes(value_bytes) for _ in range(values)]
 
     def source(self, kind: str) -> Callable[[], bytes]:
-        """Return a function that gives the next command of a kind, ready to be sent."""
+        """Return a function that produces a new encoded command of `kind`, such as `set`, on each call."""
         words = {"set": 3, "get": 2, "append": 3, "incr": 2}[kind]
         name, stem = kind.upper().encode(), self.prefix + _STEMS[kind]
         head = b"*%d\r\n$%d\r\n%b\r\n$%d\r\n%b" % (words, len(name), name, len(stem) + 10, stem)
@@ -69,7 +69,7 @@ class Commands:
             yield encode_command([b"SET", self._key("set", number), next(values)])
 
     def remove(self, kinds: set[str]) -> Iterator[bytes]:
-        """Return the commands that remove every key that commands of these kinds may have made."""
+        """Yield DEL commands for every key that the commands in `kinds`, such as `set`, may have created."""
         for kind in {_STEMS[kind]: kind for kind in sorted(kinds)}.values():
             for first in range(0, self.keys, _DELETE_KEYS):
                 numbers = range(first, min(first + _DELETE_KEYS, self.keys))

@@ -33,7 +33,7 @@ AGAIN_SECONDS = 0.1
 DRAIN_SECONDS = 5.0
 """How long to wait for outstanding replies at the end of a measurement."""
 TICK_SECONDS = 0.0002
-"""At a fixed rate, how late an operation may be sent so that several can be sent at once."""
+"""Minimum delay of the send timer under `--rate`. Operations that fall due meanwhile are sent together."""
 
 
 def check_login(answer: bytes) -> None:
@@ -273,7 +273,7 @@ class Load:
         rate: float | None,
         greeting: bytes = b"",
     ) -> None:
-        """Create one client for each list in `server_lists`, which has its preferred server first.
+        """Create one client for each list in `server_lists`; the client tries those servers in order.
 
         `greeting` is the encoded AUTH command, if any. A client sends nothing else until AUTH is answered.
         """

@@ -98,8 +98,8 @@ class Copier:
             }
 
         sizes = measure(keys, SAMPLES)
-        # A key of more than SAMPLES bytes may have more than SAMPLES elements, so its size may be an
-        # estimate. Measure it again exactly, unless it will be copied in slices anyway.
+        # MEMORY USAGE only estimates the size of a key with more than SAMPLES elements. Any key of more than
+        # SAMPLES bytes could be one, so measure it exactly, unless it will be copied in slices anyway.
         return sizes | measure([key for key, size in sizes.items() if SAMPLES < size <= WHOLE_BYTES_MAX], 0)
 
     def _sync_whole(self, keys: list[bytes], is_new: bool, outcome: Outcome) -> None:
@@ -160,9 +160,10 @@ class Copier:
             outcome.failed[key] = str(error)
 
     def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
-        """Delete the target's copies of keys gone from the source, unless the source has lost its data."""
+        """Delete `keys`, which the source lacks, from the target, after verifying the source servers."""
         for server in {self._source.server_of(key) for key in keys}:
-            server.verify()  # a replica's or proxy's data can be replaced without our connection breaking
+            # A source that is a replica or a proxy can lose its data while our connection stays open.
+            server.verify()
         for key, reply in zip(
             keys, self._target.run(self._into, [("DEL", key) for key in keys]), strict=True
         ):

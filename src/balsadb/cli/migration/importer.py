@@ -107,7 +107,10 @@ class Importer:
         )
 
     def shortfall(self, count: Callable[[Counts], int]) -> int:
-        """Return how many fewer keys the target has than the source; `count` picks the source's figure."""
+        """Return how many fewer keys the target has than the source.
+
+        `count` selects the field of a source database's `Counts` that is compared with the target's DBSIZE.
+        """
         return sum(
             max(0, count(counts) - self._target.clerk(self._selection.target(number)).execute("DBSIZE"))
             for number, counts in self.databases().items()
@@ -198,9 +201,9 @@ class Importer:
                 differed += self._sync(
                     number, chain([first], islice(groups, PASSED_GROUPS - 1)), work, advance
                 )
-                # No batch is in flight now, so copying the changed keys can't race with an older copy. Stop
-                # doing so once the scan has passed the initial key count, or a scan of the target could chase
-                # newly copied keys forever.
+                # Copy the keys that clients have changed now, when no batch in flight can overwrite them with
+                # older values. Skip this once the scan has covered as many keys as the source had at first:
+                # otherwise a scan of the target could keep finding newly copied keys and never end.
                 if rounds * PASSED_GROUPS * SCANNED <= counts.get(number, 0):
                     self.catch_up()
         return differed

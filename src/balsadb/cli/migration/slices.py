@@ -215,7 +215,7 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
         except CommandError as error:
             if not str(error).startswith(TOO_LONG):
                 raise
-            return False  # only the target's reply is too long, so the values differ
+            return False  # the items fit in the source's reply but not in the target's, so they differ
         start += len(items)
     if value.stream is None:
         return True

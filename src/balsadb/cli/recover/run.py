@@ -164,8 +164,8 @@ def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
 def _recovered(judgement: Judgement) -> int:
     """Return how often the cluster was recovered, if the chosen node is already its only voter; else 0."""
     configuration, chosen = judgement.configuration, judgement.chosen
-    # An earlier recovery counts only if the chosen node is the only voter. Another node may have taken over
-    # that role since, and then been lost.
+    # A cluster that was recovered before needs another recovery unless the chosen node is its only voter. For
+    # example, another node may have become the only voter, and then been lost.
     alone = chosen is not None and {*configuration.voters, *configuration.outgoing} == {chosen.node}
     return len(configuration.former) if alone else 0
 
@@ -187,7 +187,8 @@ def _try_log(report: Report) -> None:
         with committed_machine(f"{report.directory}/group-0", report.meta, current, whole_log=True):
             pass
     except (DataError, FileNotFoundError):
-        if report.process is None:  # if the node is running, it has merely replaced the files meanwhile
+        # Ignore the error if the node is running: it may have replaced its files while they were being read.
+        if report.process is None:
             raise
 
 
@@ -269,7 +270,8 @@ def _report(judgement: Judgement, as_json: bool, step: Callable[[], tuple[str, s
     for line in [*_unfit(judgement.survivors), *_findings(judgement)]:
         say(line)
     say("")
-    say(step()[0])  # print the advice last: `step` replays the log, where an entry may hang
+    # Compute the advice after the report is printed, because `step` replays the log and may hang on an entry.
+    say(step()[0])
     return judgement.chosen is not None
 
 

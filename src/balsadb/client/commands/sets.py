@@ -65,7 +65,7 @@ class Sets(Generic[Text]):
 
     @Method
     def srandmember(self, name: Word, number: int | None = None) -> Operation[Any]:
-        """Return a random member, or a list of `number`. A negative `number` allows repeats."""
+        """Return a random member, or a list of `number` members. A negative `number` allows repeats."""
         return ask(as_it_is, b"SRANDMEMBER", name, *([] if number is None else [number]))
 
     @Method

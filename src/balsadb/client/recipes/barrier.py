@@ -74,8 +74,8 @@ class Barrier(Recipe[AnyClerk]):
             if number >= 0:
                 return number
             left = end - time.monotonic()
-            # If this client was no longer listed as waiting, the barrier may have just opened, so check
-            # again.
+            # On timeout, remove this client from the waiting parties. If it was not among them, the barrier
+            # may have just opened, so loop again instead of raising.
             if left <= 0 and (yield leave):
                 raise TimeoutError(f"fewer than {self.parties} were at the barrier {self._name!r} in time")
             yield from listen(self._keys[2], max(0.001, min(left, self._ttl_ms / 3000)))

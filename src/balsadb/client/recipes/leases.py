@@ -3,9 +3,9 @@
 A client holds a slot under a *lease*, which is measured in log time and renewed while the slot is held. Two
 scripts make all decisions; client clocks only determine when to ask again.
 
-When a slot is released, a message wakes the client that has waited longest on its server, and the slot is
-reserved for that client for one second. Otherwise a client that reacquires in a loop would starve the
-waiters. A dead holder sends no message, so waiters also retry when the first lease expires.
+Waiters block on a list. A release pushes a message to that list, which wakes one waiter, and reserves the
+slot for that waiter for one second. Without the reservation, a client that reacquires in a loop would starve
+the waiters. A dead holder sends no message, so waiters also retry when the earliest lease expires.
 """
 
 from __future__ import annotations

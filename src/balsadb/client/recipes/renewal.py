@@ -27,7 +27,7 @@ def renew(
     ttl: float,
     on_lost: Callable[[], object] | None = None,
 ) -> Steps[None]:
-    """Renew a lease until it is lost, or until its holder (the weak reference `found`) is collected."""
+    """Renew a lease until it is lost, or until its holder (weak reference `found`) is garbage-collected."""
     pause = ttl / 3
     while True:
         yield pause

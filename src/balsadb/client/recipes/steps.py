@@ -147,7 +147,10 @@ def message(messages: bytes, seconds: float) -> Operation[Any]:
 
 
 def listen(messages: bytes, seconds: float) -> Steps[None]:
-    """Wait for a wake-up message. If interrupted, push a new one in case the aborted pop took one."""
+    """Wait up to `seconds` to pop a wake-up message from the list `messages`.
+
+    An interrupted pop may have consumed a message, so in that case push a replacement for the other waiters.
+    """
     yield from interruptible(only(message(messages, seconds)), run(_PASS_ON, [messages]))
 
 

@@ -28,13 +28,13 @@ class Encoded(NamedTuple):
 
 
 class Destination(NamedTuple):
-    """The server that will load an export. The default suits Redis 7.0+, and older versions if possible."""
+    """The Redis or Valkey version that will load an export (`--for`); by default, Redis 7.0 or later."""
 
     name: str = ""
     version: int = dumping.VERSION
     """The newest RDB version that BalsaDB writes and this server loads."""
     is_tight: bool = False
-    """Whether listpack back-lengths omit the leading 0 byte (see `packed.DISPUTED_SIZES`)."""
+    """Whether the server needs the listpack variant of Redis 8.8 and Valkey 9.1 (`packed.DISPUTED_SIZES`)."""
 
     @property
     def has_functions(self) -> bool:

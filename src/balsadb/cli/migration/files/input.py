@@ -42,7 +42,7 @@ class Input(Reader):
     """
 
     def __init__(self, name: str, file: IO[bytes], advance: Callable[[int], object] = int) -> None:
-        """Read `file` from its start. `advance` is told how many more bytes of the file each read took."""
+        """Read `file` from its start. `advance` is a progress callback; it gets the size of each read."""
         super().__init__(b"", Limits(change_bytes=UNLIMITED, items=UNLIMITED))
         self.name = name
         self._file = file

@@ -106,7 +106,7 @@ def _find_manifest(path: Path) -> Path | None:
     path = path.resolve()
     match = _PART.fullmatch(path.name)
     for manifest in _manifests(path.parent):
-        # A base file that came from Redis 6 keeps its name: appendonly.aof.
+        # After an upgrade from Redis 6, the AOF base file is still named appendonly.aof, without a suffix.
         prefix = manifest.name.rpartition(".manifest")[0]
         if prefix == (match["prefix"] if match else re.sub(r"\.(gz|zst)$", "", path.name)):
             if path not in _listed(manifest):

@@ -1,8 +1,8 @@
 """A keyspace in a temporary directory, in which nothing expires.
 
 Redis expires nothing while it loads an AOF, because a later command may extend a TTL that has long passed. To
-do the same, log time is fixed at 1 ms here, and `AHEAD_MS` is added to absolute expiry times. A small expiry
-time therefore came from a relative TTL; it counts from the time of the import, as it would in Redis.
+do the same, log time is fixed at 1 ms here, and `AHEAD_MS` is added to absolute expiry times. A stored expiry
+time far below `AHEAD_MS` therefore came from a relative TTL, which counts from the time of the import.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ from balsadb.kv.types.streams import Stream
 from balsadb.storage.state.rocksdb import StateStore
 
 AHEAD_MS: Final = 2**45
-"""The offset added to absolute expiry times: about 1,100 years, half the maximum for a hash field."""
+"""Added to absolute expiry times during the replay of an AOF, to tell them apart from relative TTLs.
+
+It is about 1,100 years, half of the largest expiry time that a hash field can have.
+"""
 CHECKPOINT_KEYS: Final = 8_192
 CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = 4 * 1024 * 1024
@@ -48,7 +51,7 @@ CACHE_BYTES: Final = 4 * 1024 * 1024
 _PREFIX: Final = "balsadb-import-"
 _SLICE_KEYS: Final = 256
 _NO_BUDGET: Final = -(2**60)
-"""A start value for `Keyspace.spent` so low that no command reaches the work limit of a log entry."""
+"""A start value for the counter `Keyspace.spent`, so low that no command can exceed the write budget."""
 
 
 @contextmanager
@@ -76,8 +79,8 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _remove_abandoned() -> None:
-    # An import locks its directory before it creates `state` there, so an unlocked directory with `state` is
-    # abandoned.
+    # An import locks its temporary directory before it creates the subdirectory `state`. So if `state` exists
+    # and the directory is unlocked, the import has died.
     for state in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*/state"):
         with suppress(OSError), _locked(state.parent):
             if state.parent.stat().st_uid == os.geteuid():
