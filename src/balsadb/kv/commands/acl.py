@@ -26,8 +26,8 @@ def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
     refusal = space.users.change(name, argv[3:], argv[1], space.index, space.level)
     account = space.users.get(name)
     if account is not None and account.user.born == space.index:
-        # A new user must not inherit sessions that a deleted user of the same name left below
-        # `features.TYPES`.
+        # Below `features.TYPES`, deleting a user does not end its sessions. End them now, so that a new user
+        # of the same name does not inherit them.
         space.sessions.end_former(name, space.index)
     return refusal or OK
 

@@ -32,7 +32,8 @@ _CHUNK_BYTES: Final = 32 * 1024
 """Long strings are processed in chunks that fit the CPU's cache. A command can be suspended after each."""
 _CHUNK_UNITS: Final = _CHUNK_BYTES // LOOKED_BYTES
 _STEP_BYTES: Final = 128 * PIECE_BYTES
-"""A step of BITFIELD copies the string's table of pieces: one unit of work for this many bytes of string."""
+"""Each BITFIELD operation copies the table of pieces in which a long string is stored. That counts as one
+unit of work per this many bytes of the string."""
 _FLIPPED: Final = bytes(range(255, -1, -1))
 _FIELD_OPTIONS: Final = {b"OVERFLOW": 1, b"GET": 2, b"SET": 3, b"INCRBY": 3}
 
@@ -147,7 +148,7 @@ def bitpos(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _find_bit(space: Keyspace, value: String, bit: int, first: int, behind: int) -> int:
-    """Return the position of the first such bit in a half-open range, or -1."""
+    """Return the position of the first bit equal to `bit` in a half-open range; -1 if there is none."""
     other = b"\0" if bit else b"\xff"
     while first < behind:
         end = min(behind, (first | 7) + 1)
@@ -157,7 +158,8 @@ def _find_bit(space: Keyspace, value: String, bit: int, first: int, behind: int)
             return end - found.bit_length()
         space.meter.add(_CHUNK_UNITS)
         chunk = part_of(value, end >> 3, min(behind >> 3, (end >> 3) + _CHUNK_BYTES))
-        rest = 0 if chunk == other * len(chunk) else len(chunk.lstrip(other))  # comparing is much faster
+        # Comparing the whole chunk is much faster than `lstrip`, so try that first.
+        rest = 0 if chunk == other * len(chunk) else len(chunk.lstrip(other))
         first = end + 8 * (len(chunk) - rest)
     return -1
 
@@ -190,7 +192,8 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
             space.notify(events.GENERIC, b"del", argv[2])
         return 0
     new = space.is_new(argv[2])
-    result = BytesIO()  # unlike `join`, it grows in steps, and `getvalue` does not copy
+    # Unlike `join`, a BytesIO can be filled between time slices, and `getvalue` does not copy.
+    result = BytesIO()
     for place in range(len(chunks)):
         space.meter.add(_CHUNK_UNITS)
         part = chunks[place].to_bytes(min(_CHUNK_BYTES, size - place * _CHUNK_BYTES), "little")
@@ -316,7 +319,7 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _differs(space: Keyspace, value: String, before: String, changes: list[tuple[int, bytes]]) -> bool:
-    """Tell whether any of the changes remains, since a later step may have undone an earlier one."""
+    """Tell whether BITFIELD changed the string, since one operation may have undone an earlier one."""
     for first, piece in changes:
         space.meter.add(1)
         if part_of(value, first, first + len(piece)) != part_of(before, first, first + len(piece)):

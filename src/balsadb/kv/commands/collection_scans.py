@@ -86,7 +86,8 @@ def scan_tree(
     tree = Tree(space, collection)
     start, count = 0, len(tree)
     if space.in_transaction:
-        # Cursors are local to a node, so all replicas return the whole collection (rule S4).
+        # A script or transaction must get the same reply on all replicas, but cursors are local to a node. So
+        # return the whole collection at once (rule S4).
         space.check_items(count, b"a scan in a script or transaction", b"it outside of them")
         return b"0", _matching(space, tree.item_range(), options.glob)
     if collection.pages:

@@ -12,7 +12,7 @@ from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
 
 _CATEGORY: Final = {"sorted-set": "sortedset", "generic": "keyspace", "transactions": "transaction"}
-"""The ACL category of each command group whose name is not also the name of its category."""
+"""The ACL category of each COMMAND DOCS group whose name differs from that of its category."""
 
 
 class Family:

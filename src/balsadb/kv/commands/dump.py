@@ -231,7 +231,8 @@ def _store_elements(space: Keyspace, key: bytes, content: Elements) -> None:
     elif space.level >= ROBUST:
         content.elements = sort(space.meter, content.elements)
         tree.extend(content.elements, [])
-    else:  # the order of insertion decides the pages, which must stay the same
+    else:
+        # Insert in the order that older versions use, so that all replicas build the same pages.
         for element in content.elements:
             tree.add(element)
 

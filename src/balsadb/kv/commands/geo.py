@@ -190,7 +190,7 @@ class _Search:
         self.unit = _take_unit(unit)
 
     def read_options(self, words: list[bytes], where: bool, may_store: bool) -> None:
-        """Parse the options. With `where` they include the center and the shape, as in GEOSEARCH."""
+        """Parse the options. If `where` is set, also accept GEOSEARCH's options for center and shape."""
         counts = {**_OPTIONS, **_WHERE_OPTIONS} if where else dict(_OPTIONS)
         if may_store:
             counts |= {b"STOREDIST": 0} if where else {b"STORE": 1, b"STOREDIST": 1}

@@ -33,8 +33,8 @@ SCAN_KEYS_MAX: Final = 512
 RANDOM_ALL_MAX: Final = 64
 """In a database with up to this many keys, RANDOMKEY picks each key with the same probability."""
 RANDOM_SLICES_MAX: Final = 4
-"""How many runs of `SCAN_KEYS_MAX` keys RANDOMKEY searches for an unexpired key after its random point, and
-then as many from the first key."""
+"""RANDOMKEY searches up to this many times `SCAN_KEYS_MAX` keys after its random point for an unexpired key.
+If it finds none, it searches as many from the start of the database."""
 SCAN_BYTES_MAX: Final = 64 * 1024
 """Limit on the total length of the keys that one SCAN call matches against its pattern."""
 VISITED_MAX: Final = 16_000_000
@@ -44,7 +44,8 @@ _SLICE_KEYS: Final = 1_024
 PREFETCHED_KEYS: Final = 8_192
 LEGACY_KEYS_MAX: Final = 8_192
 LEGACY_BYTES_MAX: Final = 1 << 20
-"""The number and total length of the keys that a script's KEYS visits below feature level 4."""
+"""Below feature level 4, a script's KEYS visits at most `LEGACY_KEYS_MAX` keys, whose total length is at most
+`LEGACY_BYTES_MAX`."""
 
 _PACK: Final = msgspec.msgpack.Encoder().encode
 _UNPACK: Final = msgspec.msgpack.Decoder().decode
@@ -157,7 +158,8 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
     while position is not None:
         keys, position, _ = space.slice(position, _SLICE_KEYS, glob.prefix)
         length = sum(len(key) for key in keys)
-        # Where a slice ends differs between replicas, so near a limit each key is checked (rule S4).
+        # Slices of keys end at different places on different replicas. Near a limit, check the keys one by
+        # one, so that all replicas fail at the same key (rule S4).
         together = (
             length <= SLICE_BYTES
             and (visited + len(keys) <= VISITED_MAX or space.streams)
@@ -195,7 +197,8 @@ def _legacy_keys(space: Keyspace, glob: Glob) -> Reply:
         looked = looked + count if size <= LEGACY_BYTES_MAX else LEGACY_KEYS_MAX + 1
         if looked <= LEGACY_KEYS_MAX:
             found += [key for key in some if glob.matches(key)]
-    # This count, unlike the number of records read, is the same on all replicas (rule S4).
+    # Charge for the keys visited: unlike the number of records read, their number is the same on all replicas
+    # (rule S4).
     space.look(looked)
     space.tree_looked += _KEYS_LOOKS
     return found if looked <= LEGACY_KEYS_MAX else _too_long(LEGACY_KEYS_MAX)

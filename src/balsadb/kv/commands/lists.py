@@ -424,7 +424,10 @@ def _few(tree: Tree, start: int, count: int) -> list[bytes]:
 
 
 def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int) -> list[Any]:
-    """Return up to `most` indexes of `element` among a list's first (`backwards`: last) `passed` elements."""
+    """Return up to `most` indexes of `element` in a list.
+
+    Only the first `passed` elements are searched, or with `backwards` the last `passed`.
+    """
     found: list[int] = []
     size = len(tree)
     passed = min(passed, size)

@@ -55,7 +55,9 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
         lines = [b"MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
         for subcommand in MEMORY:
             if subcommand.name in OF_NODE:
-                continue  # a session may store the HELP reply, so it must list only what older versions list
+                # Omit the subcommands that older versions don't list: a session may store this reply, so it
+                # must be the same on all replicas.
+                continue
             lines += [subcommand.name, b"    %b." % subcommand.summary]
         return [Status(line) for line in lines]
     if name != b"USAGE":

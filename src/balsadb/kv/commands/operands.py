@@ -68,10 +68,11 @@ class Union:
         """The items in the order of their inputs, with duplicates."""
         self._size = 0
         self._seen: set[bytes] = set()
-        """The members so far. Only below feature level 4, where duplicates don't count towards the limit."""
+        """The members added so far. Used only below feature level 4, where duplicate members don't count
+        towards the reply limit."""
 
     def add(self, items: list[Any]) -> None:
-        """Take all items of one input out of a list. Raises CommandFailed at the reply limit."""
+        """Move one input's items from `items` into the union. Raises CommandFailed at the reply limit."""
         space, part = self._space, self._part
         if space.level >= ROBUST:
             self._size += total_length(space.meter, items, part)
@@ -86,7 +87,10 @@ class Union:
 
 
 def without(items: list[Any], others: list[Operand | None], command: bytes, part: int = -1) -> list[Any]:
-    """Return the members, or with `part` their tuples, that are in none of `others`. `items` is used up."""
+    """Return the items whose member is in none of `others`. `items` may be emptied.
+
+    The items are members, or tuples with the member at index `part`.
+    """
     lookups = 0
     for other in others:
         if other is not None:

@@ -10,7 +10,8 @@ from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 
 OPTIONS_MAX: Final = 262_144
-"""More options than this, which must be repetitions, are a syntax error. Parsing them can't be suspended."""
+"""Maximum number of options in one command, counting repetitions; more are a syntax error. The limit exists
+because parsing options can't be suspended."""
 
 
 def each_option(

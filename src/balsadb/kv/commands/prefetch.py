@@ -19,7 +19,8 @@ from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import has_deadlines
 
 _ARGUMENTS_MAX: Final = 8_192
-"""Pages are prefetched for this many arguments of a command, because the search can't be suspended."""
+"""The most arguments of one command for which pages are prefetched. The limit exists because looking for
+uncached pages can't be suspended."""
 
 
 class Need(IntEnum):

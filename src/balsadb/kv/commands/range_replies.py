@@ -10,25 +10,30 @@ from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.types.btree import Show, Tree
 
 Wrap: TypeAlias = Callable[[list[Any]], list[Reply] | SetReply | MapReply | Pairs]
-"""Makes a reply of its elements or pairs."""
+"""A function that wraps a list of elements or pairs in a reply type: array, set, map or pairs."""
 
 
 def array(items: list[Reply]) -> list[Reply]:
-    """The `Wrap` of an array."""
+    """Return the items unchanged, as an array reply."""
     return items
 
 
 def check_range(space: RecordSpace, count: int, command: bytes, instead: bytes) -> None:
     """Raise CommandFailed if a reply of `count` items is too long to be built in memory."""
     if count > space.limits.items and not space.streams:
-        space.meter.add(count)  # a read moves to a read view here, where the limit does not apply
+        # For a read that is not logged, counting this much work moves it to a read view, where the limit on
+        # items does not apply.
+        space.meter.add(count)
         space.check_items(count, command.upper(), instead)
 
 
 def range_reply(
     tree: Tree, start: int, count: int, show: Show, wrap: Wrap, backwards: bool = False, hidden: int = 0
 ) -> Reply:
-    """Return the reply for `count` existing items from position `start` on. `show` omits `hidden` of them."""
+    """Return the reply for `count` existing items from position `start` on.
+
+    `hidden` is the number of these items that the converter `show` omits, such as expired hash fields.
+    """
     if tree.space.streams:
         return Streamed(wrap([]), count - hidden, _chunks(tree, start, count, show, wrap, backwards))
     items = tree.read(start, count, show)

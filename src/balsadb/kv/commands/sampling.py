@@ -72,7 +72,8 @@ def _repeating(chance: Rng, size: int, count: int) -> Iterator[int]:
 
 def _many(meter: WorkMeter, chance: Rng, size: int, count: int) -> Iterator[int]:
     """Yield `count` distinct random numbers below `size` in ascending order, with no large set or sort."""
-    # Drawing those that are left out keeps the share of repeated draws below one half.
+    # For more than half of the numbers, draw those to leave out instead. So fewer than half of the draws hit
+    # a number that was already drawn.
     inverted = count > size // 2
     missing = size - count if inverted else count
     width = _AT_ONCE_MAX * size // count

@@ -83,7 +83,7 @@ class _Exhausted(Exception):
 
 
 class Compiling(Host):
-    """The host while a script is compiled or a library is loaded. It offers no commands."""
+    """The Lua runtime's `Host` while a script is compiled or a library is loaded: it runs no commands."""
 
     def __init__(self, space: Keyspace) -> None:
         self._space = space
@@ -173,7 +173,8 @@ class _Commands(Host):
 
 
 _TRANSACTION_SCRIPTS: Final = 4
-"""All scripts of a transaction together get this many step budgets, since nothing else runs between them."""
+"""All scripts of a transaction together may run this many times the step limit of one script. They share a
+limit because no other client's command runs between them."""
 _GARBAGE_STEPS: Final = 4_000
 """After a script with more steps than this, the garbage collector is run at once. Such a script may leave
 over 64 KB of cyclic garbage, and Python would collect only after 2,000 new objects."""

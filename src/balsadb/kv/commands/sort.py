@@ -144,7 +144,7 @@ class _Order:
 
 
 def _number(text: bytes | None) -> float:
-    """Parse a number as strtod does: skip leading whitespace and stop at a NUL. Nothing at all is 0."""
+    """Parse a number as strtod does: skip leading whitespace and stop at a NUL. None or empty is 0."""
     text = (text or b"").partition(b"\0")[0]
     number = parse_score(text.lstrip()) if text else 0.0
     # Reject a number that overflows to infinity, but accept a literal `inf`.

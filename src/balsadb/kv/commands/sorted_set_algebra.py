@@ -177,7 +177,8 @@ def _tell(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _store(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     members, _ = _combine(command, space, argv, 2, True)
-    if space.level < ROBUST:  # older versions insert in this order, which decides the pages
+    if space.level < ROBUST:
+        # Insert in score order, as older versions do, so that all replicas build the same pages.
         members = sort(space.meter, members, BY_SCORE)
     return store(space, argv[1], members, argv[0].lower())
 

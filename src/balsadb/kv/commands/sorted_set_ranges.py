@@ -32,8 +32,9 @@ _SCORES_BYLEX: Final = ErrorReply(b"ERR syntax error, WITHSCORES not supported i
 _REBUILT_AFTER: Final = 16_384
 _REBUILT_MAX: Final = 262_144
 _REBUILT_BYTES_MAX: Final = 32 * 1024 * 1024
-"""A removal of at least `_REBUILT_AFTER` members that leaves few, at most `_REBUILT_MAX` of this total
-length, drops all pages unread and inserts those again. Any other removal updates both trees."""
+"""Removing at least `_REBUILT_AFTER` members, and most of a sorted set, rebuilds the set from the remaining
+members if they number at most `_REBUILT_MAX` and take at most this many bytes. The old pages are dropped,
+most of them unread."""
 _OLDER_RANGE_OPTIONS: Final = {b"WITHSCORES": 0, b"LIMIT": 2}
 _RANGE_OPTIONS: Final = {b"WITHSCORES": 0, b"LIMIT": 2, b"REV": 0, b"BYSCORE": 0, b"BYLEX": 0}
 
@@ -246,7 +247,7 @@ def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
 
 
 def _remove_range(space: Keyspace, argv: list[bytes], start: int, count: int, by_name: bool) -> None:
-    """Remove any number of members without holding them in memory; all of them in constant time."""
+    """Remove a range of members without loading it all into memory. Emptying the set takes constant time."""
     space.spend(total_length(space.meter, argv))
     key = argv[1]
     seen = find(space, key)

@@ -206,7 +206,8 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
     first, last = bounds
     left = space.limits.items
     while left:
-        # Older versions read all ids first, which counts towards a script's limit.
+        # Below feature level 4, read all ids at once, as older versions do, so that a script's step count is
+        # the same on all replicas.
         step = left if space.level < ROBUST else min(left, SLICE_ITEMS, SLICE_ITEMS if idle_ms else count)
         ids = _pending_ids(group, words[3] if len(words) > 3 else None, first, last, step)
         for id in ids:

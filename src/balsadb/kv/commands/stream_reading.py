@@ -204,7 +204,10 @@ def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _own_group(space: Keyspace, key: bytes, name: bytes | None, changes: bool) -> tuple[Stream, Group]:
-    """Return an existing group for writing. Unless `changes`, WATCH and blocked clients see no change."""
+    """Return a stream and its existing consumer group for writing.
+
+    If `changes` is False, the write does not count as a change for WATCH and blocked clients.
+    """
     stream = own(space, key) if changes else Stream(space, space.own_unseen(key))
     assert name is not None
     group = stream.find_group(name)

@@ -94,7 +94,7 @@ def show_entries(found: list[Entry]) -> list[Reply]:
 
 
 def show_stored(ids: list[bytes], fields: list[Any]) -> list[Reply]:
-    """The `Show` of a stream's entries."""
+    """Format stream entries for a reply, given their ids and their lists of fields and values."""
     return [[show_id(id), list(fields[at])] for at, id in enumerate(ids)]
 
 
@@ -300,7 +300,8 @@ def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwa
     start, size = stream.positions(*bounds)
     count = size if count < 0 else min(count, size)
     if count > space.limits.items and space.level < ROBUST and space.in_transaction:
-        # Older versions read one entry too many before they refuse, which counts towards a script's limit.
+        # Older versions read one entry past the limit before they fail. Do the same, so that a script's step
+        # count is the same on all replicas.
         count = space.limits.items + 1
         stream.entries.key_range(start + size - count if backwards else start, count)
     check_range(space, count, argv[0], b"COUNT")

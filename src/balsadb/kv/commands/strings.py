@@ -111,7 +111,8 @@ def append(space: Keyspace, argv: list[bytes]) -> Reply:
     former = space.stored(argv[1])
     size = len(string_of(former))
     if former is not None and size + len(argv[2]) > space.limits.value_bytes:
-        return VALUE_TOO_LONG  # before copying, since a failed APPEND is not charged to the write budget
+        # Check the length before copying the value, since a failed APPEND is not charged to the write budget.
+        return VALUE_TOO_LONG
     return overwrite(space, argv[1], former, size, argv[2], b"append") or size + len(argv[2])
 
 

@@ -36,8 +36,9 @@ PLAIN_VERSION: Final = 1
 NUMBER_MAX: Final = 2**62
 """Upper bound of a node id, boot number or sequence number."""
 SEQUENCE_GAP: Final = 2**20
-"""After a batch that ended early, its origin skips this many sequence numbers: more than it can have in
-flight (rule S5)."""
+"""How many batch sequence numbers an origin skips after one of its batches was cut short by the limits of a
+log entry. The gap exceeds the number of batches in flight, so none of those runs before the remaining
+commands are proposed again (rule S5)."""
 EXEC: Final = b"EXEC"
 """The command name in the header that precedes a transaction's commands in a batch."""
 ONCE: Final = b"ONCE"

@@ -48,7 +48,7 @@ SESSION_NONCE_BYTES_MAX: Final = 64
 """Maximum length of the random nonce with which a client opens a session."""
 SESSION_TTL_MS_MIN: Final = 1_000
 SESSION_TTL_MS_MAX: Final = 24 * 60 * 60 * 1_000
-"""A session's TTL must be between `SESSION_TTL_MS_MIN` and this."""
+"""The longest TTL that a session may have."""
 SESSION_WINDOW: Final = 1_024
 """How many sequence numbers a session may use at once, counted from its lowest unacknowledged one."""
 SEQUENCE_MAX: Final = 2**62
@@ -82,7 +82,7 @@ class Limits(msgspec.Struct, frozen=True, gc=False):
     compared_items: int = 100_000_000
     """The higher limit of LREM, LINSERT and LPOS, which only compare the elements."""
     lookups: int = 100_000_000
-    """Limit on the elements times the keys of a command such as SINTER, which looks up each in every key."""
+    """The most member lookups of a command such as SINTER: the members times the number of input keys."""
     change_bytes: int = 1024 * 1024 * 1024
     """The write budget of one command, transaction or script. Below level 4, a whole log entry shares it."""
     reply_bytes: int = 1024 * 1024 * 1024

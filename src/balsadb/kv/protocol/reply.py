@@ -72,7 +72,7 @@ class Blocked(msgspec.Struct, frozen=True):
     otherwise: Reply
     """The reply on timeout, or inside a transaction or script, where commands don't block."""
     since: tuple[int, int]
-    """Log index and position at which the command found no data."""
+    """When the command found no data: the log index, and the position within that entry."""
     argv: list[bytes] | None = None
     """New last arguments for the command's next run, such as an id for XREAD's `$`; None for no change."""
 
@@ -116,8 +116,8 @@ class Streamed(msgspec.Struct, frozen=True):
     count: int
     """Number of elements or pairs in all chunks together."""
     chunks: Iterator[Reply]
-    """Consecutive parts of the reply, of the type of `shape`. Each takes little time to produce, and
-    counts no work. One is empty if it covers only expired hash fields."""
+    """Consecutive pieces of the reply, each of the same type as `shape`. Producing one is quick and counts no
+    units of work. A piece is empty if it covers only expired hash fields."""
 
 
 Reply: TypeAlias = (

@@ -30,7 +30,7 @@ _STRETCH: Final = 6248
 _SHORT: Final = _STRETCH + _DISTANCES[-1]
 """An input with fewer bits than this is not folded; its CRC is computed with the lookup table alone."""
 _PIECE_BYTES: Final = 512 * 1024
-"""How much is folded at a time."""
+"""Bytes of input that are folded (see the module's docstring) at a time."""
 
 
 def _row(index: int) -> int:

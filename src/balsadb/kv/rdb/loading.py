@@ -98,7 +98,7 @@ def _check(reader: Reader, count: int) -> None:
 
 
 def _check_packed(reader: Reader, count: int) -> None:
-    """Check the number of elements of a value in a compact encoding, which older versions don't."""
+    """Check the element count of a compactly encoded value against the limit, from feature level 4 on."""
     if reader.level >= ROBUST:
         _check(reader, count)
 
@@ -174,7 +174,7 @@ def _scores(reader: Reader, pairs: list[tuple[bytes, float]]) -> Content:
 
 
 def _pairs(reader: Reader, words: list[bytes], value: Callable[[bytes], Any]) -> list[tuple[bytes, Any]]:
-    """Return each word at an even index with the `value` of the next one, and empty `words`."""
+    """Pair up consecutive `words`, converting the second of each pair with `value`. Empties `words`."""
     pairs = derive(
         reader.meter, words, lambda some: list(zip(some[::2], map(value, some[1::2]), strict=True))
     )
@@ -364,7 +364,7 @@ def _names(consumers: list[Consumer]) -> list[bytes]:
 
 
 def _take_pending(meter: WorkMeter, left: dict[bytes, None], ids: list[bytes]) -> None:
-    """Remove ids from those that have no consumer yet."""
+    """Remove one consumer's `ids` from `left`, the group's pending ids that have no consumer yet."""
     for id in ids:
         if id not in left:
             raise BadPayloadError("an entry is pending with two consumers, or with none")

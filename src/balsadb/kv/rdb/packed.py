@@ -10,7 +10,8 @@ from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.store.work_meter import WorkMeter
 
 _LEGACY_ELEMENTS_MAX: Final = 3 * LEGACY.items
-"""Maximum number of elements in one listpack or ziplist below feature level 4. A hash field takes three."""
+"""Maximum number of elements in one listpack or ziplist below feature level 4. The factor is 3 because a hash
+field can take three elements: name, value and expiry time."""
 _LISTPACK_HEADER: Final = 6
 _ZIPLIST_HEADER: Final = 10
 _END: Final = b"\xff"

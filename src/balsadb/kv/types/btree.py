@@ -55,7 +55,8 @@ _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
 """In a script, a large item counts as this many extra item reads for every `_LARGE_BYTES` of its size."""
 _FOLDED_BYTES: Final = 4_096
-"""The effects are folded after an item above this size, so that they never hold many large items."""
+"""After a change to an item above this size, the changes queued for the running checksum are hashed at once,
+so that the queue never keeps many large items in memory."""
 _MEASURED_BYTES: Final = 1024 * 1024
 """A removal of about this size or less reads its leaves, to keep `Collection.item_bytes` exact."""
 ROOT: Final = b""
@@ -82,21 +83,22 @@ _Path = list[tuple[bytes, int]]
 
 
 Show: TypeAlias = Callable[[list[bytes], list[Any]], list[Any]]
-"""Converts the keys and values of adjacent items to the elements of a result. It may return an argument."""
+"""A function that converts the keys and values of adjacent items to the elements of a result. It may return
+one of its two input lists without copying it."""
 
 
 def show_keys(keys: list[bytes], _: list[Any]) -> list[bytes]:
-    """The `Show` of the keys."""
+    """Return only the keys of items (a `Show` function)."""
     return keys
 
 
 def show_values(_: list[bytes], values: list[Any]) -> list[Any]:
-    """The `Show` of the values."""
+    """Return only the values of items (a `Show` function)."""
     return values
 
 
 def show_items(keys: list[bytes], values: list[Any]) -> list[tuple[bytes, Any]]:
-    """The `Show` of (key, value) pairs."""
+    """Return items as (key, value) pairs (a `Show` function)."""
     return list(zip(keys, values or [None] * len(keys), strict=True))
 
 
@@ -275,10 +277,10 @@ class Tree:
         return found
 
     def _announce(self, count: int) -> None:
-        """Count a read of `count` items towards a script's limit, and most of its work in advance.
+        """Count a read of `count` items towards a script's step limit, and count most of its work in advance.
 
-        So a long read moves to a read view before it has spent any time (rule R6). Together with what each
-        leaf adds, an item is half a unit of work.
+        Counting in advance moves a long read to a read view before the read has spent any time (rule R6). The
+        rest is counted as each leaf is read, for a total of half a unit of work per item.
         """
         self.space.tree_looked += count
         units = count * 3 // 8
@@ -461,7 +463,7 @@ class Tree:
         return 0 if size == UNKNOWN else size * count // len(self)
 
     def _drop_following(self, path: _Path, most: int) -> int:
-        """Free the siblings after a leaf that hold at most `most` items; return the number of their items.
+        """Free the siblings after a leaf, up to `most` items in total; return the number of items freed.
 
         The siblings are not read, unless the collection tracks its size.
         """
@@ -607,7 +609,7 @@ class Tree:
         return page_name(self.space.generation, self._collection.collection_id, number)
 
     def _child(self, branch: Branch, place: int) -> bytes:
-        """Return a child's storage key, cached in the branch since a new bytes object must be hashed."""
+        """Return a child's storage key. The branch caches it, to avoid building and hashing it each time."""
         generation, collection_id = self.space.generation, self._collection.collection_id
         if not branch.names or branch.generation != generation or branch.collection_id != collection_id:
             branch.names, branch.generation, branch.collection_id = (

@@ -23,7 +23,8 @@ _STEPS: Final = 26
 _MERCATOR_MAX: Final = 20037726.37
 _ROUNDING_FACTOR: Final = 1.001
 _ROUNDING_M: Final = 1.0
-"""These two margins are far above the rounding error of `sphere.distance`."""
+"""`_ROUNDING_FACTOR` and `_ROUNDING_M` (meters) widen the search radius in a quick check by latitude. Both
+margins are far above the rounding error of `sphere.distance`."""
 _STEEP_DEGREES: Final = (66.0, 80.0)
 """Beyond each of these latitudes, geohash cells are so narrow that a search uses the next larger size."""
 _AROUND: Final[tuple[tuple[int, int], ...]] = (
@@ -117,7 +118,8 @@ class Area:
             if distance(place[0], place[1], longitude, place[1]) > self.width / 2:
                 return None
         elif latitude_distance(place[1], latitude) > _ROUNDING_FACTOR * self.radius + _ROUNDING_M:
-            return None  # no path is shorter than that along a meridian, which is much cheaper to compute
+            # The difference in latitude alone is a lower bound of the distance, and cheap to compute.
+            return None
         found = distance(longitude, latitude, place[0], place[1])
         return None if self.height < 0 and found > self.radius else found
 

@@ -90,18 +90,18 @@ class Hash:
         return self.tree.read(0, None, self.show_items)
 
     def show_items(self, fields: list[bytes], stored: list[Any]) -> list[tuple[bytes, bytes]]:
-        """The `Show` of the unexpired fields with their values."""
+        """Convert stored items to (field, value) pairs, omitting expired fields."""
         items = show_items(fields, stored)
         if not self.expires:
             return items
         return [(field, value) for field, found in items if (value := self._value(found)) is not None]
 
     def show_fields(self, fields: list[bytes], stored: list[Any]) -> list[bytes]:
-        """The `Show` of the unexpired fields."""
+        """Convert stored items to field names, omitting expired fields."""
         return [field for field, _ in self.show_items(fields, stored)] if self.expires else fields
 
     def show_values(self, fields: list[bytes], stored: list[Any]) -> list[bytes]:
-        """The `Show` of the values of the unexpired fields."""
+        """Convert stored items to values, omitting those of expired fields."""
         return [value for _, value in self.show_items(fields, stored)] if self.expires else stored
 
     def put(self, field: bytes, value: bytes, deadline_ms: int = 0) -> bool:

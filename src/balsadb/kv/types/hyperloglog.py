@@ -36,9 +36,11 @@ _SPARSE_BYTES_MAX: Final = 3_000
 _SPARSE_RANKS: Final = bytes(range(33))
 """The register values that the sparse encoding can hold."""
 _SURELY_DENSE: Final = _HEADER_BYTES + 2 * _SPARSE_BYTES_MAX
-"""A register spans at most two bytes, so a dense sketch with more nonzero bytes has no sparse encoding."""
+"""A dense sketch with more nonzero bytes than this is too long for the sparse encoding. A register spans at
+most two dense bytes, so at least half that many registers are nonzero."""
 _FEW_ELEMENTS: Final = 16
-"""Up to this many elements are added to a sparse sketch one by one. For more, it is decoded and encoded."""
+"""Up to this many elements are added to a sparse sketch by editing its encoding. For more, the whole sketch
+is decoded, updated and encoded again."""
 _EDIT_UNITS: Final = 32
 """The work of walking through a sparse sketch (`WorkMeter`)."""
 _HASHED_BYTES: Final = 1_024
@@ -80,7 +82,10 @@ def sketch_of(registers: bytearray) -> bytes:
 
 
 def _merge_runs(registers: bytearray, runs: bytes, at: i64) -> bool:
-    """Raise registers to the values that `runs[at:]` encodes. Tell whether it encodes exactly so many."""
+    """Merge the sparse encoding `runs[at:]` into `registers`, keeping the maximum of each register.
+
+    Return False if it does not encode exactly `len(registers)` registers.
+    """
     place: i64 = 0
     count: i64 = len(registers)
     size: i64 = len(runs)
@@ -217,7 +222,8 @@ def _add_to_dense(value: bytes, elements: list[bytes], meter: WorkMeter) -> byte
     for element in elements:
         place, rank = _rank_of(element, meter)
         at, shift = _HEADER_BYTES + (6 * place >> 3), 6 * place & 7
-        behind = at + 1 if shift > 2 else at  # only then does the register reach into the next byte
+        # A 6-bit register reaches into the next byte only if it starts after bit 2.
+        behind = at + 1 if shift > 2 else at
         pair = packed[at] | packed[behind] << 8
         if pair >> shift & 63 < rank:
             pair = pair & ~(63 << shift) | rank << shift
@@ -293,7 +299,7 @@ def _raise_register(value: bytes, target: i64, rank: int) -> bytes | None:
 
 
 def _rank_of(element: bytes, meter: WorkMeter) -> tuple[int, int]:
-    """Return the register of an element, and the least value that the register gets."""
+    """Hash an element to a register index and a rank, the value to which that register must be raised."""
     meter.add(1)
     hashed = _murmur(element, meter)
     rest = hashed >> 14 | 1 << _RANKS
@@ -324,7 +330,8 @@ def estimate(registers: bytearray) -> int:
     for rank in range(1, 64):
         if not used:
             break
-        rest = used.translate(None, bytes((rank,)))  # high ranks are rare, so this soon gets short
+        # High ranks are rare, so `used` shrinks quickly as each rank is removed.
+        rest = used.translate(None, bytes((rank,)))
         counts[rank], used = len(used) - len(rest), rest
     total = REGISTERS * _tau((REGISTERS - counts[_RANKS + 1]) / REGISTERS)
     for rank in range(_RANKS, 0, -1):

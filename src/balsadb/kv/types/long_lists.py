@@ -27,7 +27,7 @@ SortKey: TypeAlias = Callable[[Any], Any] | None
 
 
 def convert(meter: WorkMeter, items: list[Any], function: Callable[[list[Any]], list[Any]]) -> list[Any]:
-    """Convert a list with a function that keeps the length of a slice. `items` may be overwritten."""
+    """Map a list slice by slice; `function` must return as many items as it gets. May overwrite `items`."""
     if len(items) <= SLICE_ITEMS:
         return function(items)
     for start in range(0, len(items), SLICE_ITEMS):
@@ -85,7 +85,7 @@ def total_length(meter: WorkMeter, items: list[Any], part: int = -1) -> int:
 
 
 def has_duplicates(meter: WorkMeter, items: list[Any], part: int = -1) -> bool:
-    """Tell whether two byte strings are equal; with `part`, two of those at that index of each tuple."""
+    """Tell whether a list has duplicates. Items are byte strings, or tuples with one at index `part`."""
     # Many small sets, because growing one large set rehashes all its items at once.
     buckets: list[list[bytes]] = [[] for _ in range(1 + len(items) // _RUN_ITEMS)]
     for item in items:
@@ -136,7 +136,8 @@ def _merge(meter: WorkMeter, runs: list[list[Any]], key: SortKey) -> list[Any]:
         leader = left[lasts.index(pivot)]
         step: list[Any] = []
         for number in left:
-            # Items that equal the pivot wait for those of the leader's run that are behind its window.
+            # `leader` is the first run whose window ends with the pivot, and more equal items may follow that
+            # window. To keep the merge stable, later runs hold back their items that equal the pivot.
             search = bisect_right if number <= leader else bisect_left
             end: int = search(runs[number], pivot, starts[number], ends[number], key=key)
             step += runs[number][starts[number] : end]

@@ -16,7 +16,7 @@ from balsadb.kv.store.pages import PAGE_BYTES, UNKNOWN, Branch, Collection, Leaf
 
 LEAVES_MIN: Final = 16
 LEAVES_MAX: Final = 1_024
-"""`LEAVES_MIN` and this bound the number of B+-tree leaves that MEMORY USAGE samples."""
+"""MEMORY USAGE samples between `LEAVES_MIN` and `LEAVES_MAX` B+-tree leaves."""
 READ_BYTES_MAX: Final = 32 * 1024 * 1024
 """Bytes of pages that one size estimate may read. Beyond that, it reads only one more leaf below each branch
 that it has entered, and in each remaining tree."""

@@ -20,16 +20,16 @@ from balsadb.kv.types.long_lists import convert, release, sort
 TREES: Final = 2
 BY_MEMBER: Final = itemgetter(0)
 BY_SCORE: Final = itemgetter(1)
-"""`BY_MEMBER` and this are the sort keys of (member, score) pairs."""
+"""`BY_MEMBER` and `BY_SCORE` are sort keys for (member, score) pairs."""
 
 
 def show_names(rank_keys: list[bytes], _: list[Any]) -> list[bytes]:
-    """The `Show` of the members of the rank tree."""
+    """Extract the members from keys of the rank tree (a `Show` function)."""
     return [key[SCORE_BYTES:] for key in rank_keys]
 
 
 def show_scored(rank_keys: list[bytes], _: list[Any]) -> list[tuple[bytes, float]]:
-    """The `Show` of the members of the rank tree with their scores."""
+    """Extract (member, score) pairs from keys of the rank tree (a `Show` function)."""
     return [(key[SCORE_BYTES:], score_of(key)) for key in rank_keys]
 
 
@@ -75,7 +75,8 @@ class SortedSet:
     def fill(self, pairs: list[tuple[bytes, float]]) -> None:
         """Add distinct members with their scores to an empty sorted set. `pairs` is used up."""
         meter = self._space.meter
-        if self._space.level < ROBUST:  # the order of insertion decides the pages, which must stay the same
+        if self._space.level < ROBUST:
+            # Insert in the given order, as older versions do, so that all replicas build the same pages.
             for member, score in pairs:
                 self.put(member, score)
             return
@@ -111,7 +112,10 @@ class SortedSet:
         ordered.remove(start, count)
 
     def outside(self, start: int, count: int, by_name: bool, most_bytes: int) -> list[tuple[bytes, float]]:
-        """Return the members that `remove_range` would leave; none if they are longer than `most_bytes`."""
+        """Return the (member, score) pairs that `remove_range` would leave.
+
+        Return an empty list instead if their tree keys take more than `most_bytes` in total.
+        """
         ordered = self.members if by_name else self.ranks
         names: list[bytes] = []
         for first, length in (0, start), (start + count, len(self) - start - count):

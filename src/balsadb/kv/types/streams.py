@@ -104,7 +104,7 @@ def begin(collection: Collection) -> None:
 
 
 def outline(collection: Collection) -> list[Any]:
-    """Return a stream's metadata for the running checksum. Its many consumers are only counted."""
+    """Return a stream's metadata for the running checksum, with only a count of each group's consumers."""
     groups = [
         [group[_GROUP_NAME], group[_DELIVERED], group[_ENTRIES_READ], len(group[_CONSUMERS])]
         for group in collection.extra[_GROUPS]
