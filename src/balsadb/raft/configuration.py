@@ -97,7 +97,7 @@ class ConfigurationLog:
     def rebase(self, index: Index, configuration: Configuration) -> None:
         """Restart from the configuration of a snapshot at `index`, keeping those of later entries.
 
-        Earlier configurations are dropped: a node that had lost its state may never have known them.
+        Configurations up to `index` are dropped, since the snapshot's configuration supersedes them.
         """
         later = [step for step in self._steps if step[0] > index]
         self._steps = [(index, configuration), *later]

@@ -149,8 +149,8 @@ class Core:
         since it counts toward no majority.
 
         After a snapshot install that discarded the log, nothing is acknowledged until the new log start is
-        durable. Otherwise, if the snapshot were lost, a log that still started at index 1 would hide the
-        loss.
+        durable. Otherwise, if the snapshot were then lost, the node could restart from its old log, which
+        looks complete, and not notice that it lacks acknowledged entries.
         """
         disk = self.disk
         return (

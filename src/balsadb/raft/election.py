@@ -130,14 +130,14 @@ def handle_vote_request(core: Core, message: VoteRequest) -> None:
     if (
         message.term < core.term
         or not core.may_grant()
-        or core.vote not in (NO_NODE, message.source)  # a candidate or leader has its own vote
+        or core.vote not in (NO_NODE, message.source)  # a candidate or leader has voted for itself
         or state.leader not in (NO_NODE, message.source)
         or not core.log.up_to_date(message.last_index, message.last_term)
     ):
         _refuse(core, message)
         return
     core.vote = message.source
-    # Reset the election timer, but keep `hurry_until`, so that a fast failover continues.
+    # Reset the election timer, but keep the short retry delays of a fast failover (rule M3).
     become_follower(core, core.term, state.leader, _hurry_of(core))
     # One vote per term, also across a crash: the vote is durable before it is given.
     core.hold(_response(core, message, core.term, True))

@@ -57,7 +57,7 @@ def handle_append(core: Core, message: Append) -> None:
     if end > follower.verified:
         follower.verified = end
     if end <= log.durable_index:
-        follower.ack_due = True  # otherwise the acknowledgement follows the log write
+        follower.ack_due = True  # entries that are not yet durable are acknowledged after their write
     if message.commit > follower.leader_commit:
         follower.leader_commit = message.commit
     _take_commit(core, follower)

@@ -34,7 +34,7 @@ HANDOVERS_MAX: Final = 2
 
 
 class Verdict(IntEnum):
-    """The leader's answer to a change request."""
+    """The leader's answer to a `ChangeRequest`; unrelated to the verdicts that skip commands."""
 
     BEGUN = 1
     """The change is in progress, or there was nothing left to do."""
@@ -45,7 +45,7 @@ class Verdict(IntEnum):
 
 
 class Denial(Exception):
-    """Raised when a change can't start, with the verdict and the reason."""
+    """Raised when a membership change or leadership transfer can't start; says why, and whether to retry."""
 
     def __init__(self, verdict: Verdict, reason: str) -> None:
         super().__init__(reason)

@@ -223,14 +223,14 @@ class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
     reached: Number = 0
     """The highest index that this process has ever applied; above `applied` after a rollback."""
     returned: Number = 0
-    """The sender has given up the permissions to apply entries that `Appliers` entries up to this index
-    granted it (`replica/appliers.py`)."""
+    """A log index. If the sender was admitted to apply entries at or before it, the sender has given up that
+    admission (`replica/appliers.py`)."""
     failed: Number = 0
     """Index of the entry at which the sender is stuck because applying it raised; 0 for none."""
     position: Number = 0
     """Position of the failed command within the entry `failed`."""
     verdicts: Number = 0
-    """Number of verdicts that the sender already obeyed for the entry `failed` when it raised."""
+    """Number of verdicts on the entry `failed` that were in force on the sender when that entry raised."""
     forced: bool = False
     """True if the entry `failed` has not run at all, because an operator named it in `--skip-entry`."""
     diverged: bool = False

@@ -386,7 +386,7 @@ class Node:
         applying.rewind(self._core, index)
 
     def want_state(self, index: Index) -> None:
-        """Accept a snapshot at `index` or later even if it is no newer than the state; 0 cancels this."""
+        """Accept a snapshot at `index` or later, even one at the applied index, for repair; 0 cancels."""
         self._core.wanted_index = index
 
     def compact(self, index: Index) -> None:
@@ -514,7 +514,7 @@ def _reconcile_term(core: Core, message: Message) -> bool:
     if kind is VoteRequest or kind is VoteResponse or kind is Removed:
         return True
     if message.term > core.term:
-        # Only leaders send these three kinds, so their sender is the leader of the new term.
+        # The sender of an `Append`, `Heartbeat` or `CommitAdvance` is the leader of the new term.
         leads = kind is Append or kind is Heartbeat or kind is CommitAdvance
         become_follower(core, message.term, message.source if leads else NO_NODE)
         return True

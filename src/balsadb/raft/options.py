@@ -45,8 +45,8 @@ class Options(msgspec.Struct, frozen=True):
     reads_max: int = 65_536
     """Limit on the reads that wait for ReadIndex confirmation; further reads are rejected (rule R4)."""
     origins_max: int = 65_536
-    """Limit on the uncommitted entries whose origin the leader remembers, to tell the origin of the commit at
-    once (rule P7). The origins of older entries learn of it with the next message."""
+    """Limit on the uncommitted entries whose origin the leader remembers, to notify that node as soon as
+    the entry commits (rule P7). Origins of older entries learn of the commit with the next message."""
 
     def validate(self) -> None:
         """Raise ValueError when the values make no sense together."""

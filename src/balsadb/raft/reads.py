@@ -143,7 +143,7 @@ def _answer(core: Core, leader: Leader, read: PendingRead) -> None:
     if read.index <= core.log.commit_index:
         leader.notify.add(read.source)
     else:
-        # An uncommitted read index is the term's no-op, so it goes first.
+        # `origins` is sorted, and an uncommitted read index is the term's no-op: the lowest index there.
         leader.origins.appendleft((read.index, read.source))
 
 

@@ -57,7 +57,8 @@ class Follower:
         self.deadline = deadline
         """Election timeout in ticks: the node campaigns when `elapsed` reaches it."""
         self.hurry_until = hurry_until
-        """Tick until which a rejected pre-vote is retried after a short delay (rule M3); 0 if it is not."""
+        """Tick at which a fast failover ends (rule M3); 0 if none is in progress. Until then, a rejected
+        pre-vote is retried after a short delay."""
         self.verified: Index = verified
         """The log is known to match the leader's up to this index, but may not be durable that far."""
         self.leader_commit: Index = 0
@@ -183,8 +184,8 @@ class Leader:
         (`thrifty.py`)."""
         self.race_index: Index = NUMBER_MAX
         self.race_round: Round = NUMBER_MAX
-        """The first index and ReadIndex round that go to all followers, to find the fastest quorum
-        (`thrifty.py`). `NUMBER_MAX` while no such measurement runs."""
+        """The leader finds the fastest quorum by sending to all followers from log index `race_index` and
+        ReadIndex round `race_round` on (`thrifty.py`). `NUMBER_MAX` while no such measurement runs."""
         self.late_index: Index = 0
         self.late_round: Round = 0
         """The last index and ReadIndex round as of the previous tick. If either still lacks a quorum, the

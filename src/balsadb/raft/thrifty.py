@@ -34,7 +34,7 @@ because its clients wait for it to apply them."""
 
 
 def tick(core: Core, leader: Leader) -> None:
-    """Flush the delayed (spared) followers; stop delaying them if a commit or read is a tick overdue."""
+    """Send to the followers that are served once per tick; stop delaying them if a commit or read is late."""
     pending = leader.reads_pending
     if core.log.commit_index < leader.late_index or (pending and pending[0][0] <= leader.late_round):
         begin_race(core, leader)
@@ -61,8 +61,8 @@ def end_race(core: Core, leader: Leader) -> None:
 def end_race_of_reads(core: Core, leader: Leader) -> None:
     """Go back to serving slow followers only once per tick, when all other voters have confirmed a read.
 
-    If no follower is marked slow and no write is in flight, do this to the followers that have not confirmed
-    the read yet.
+    If no follower is marked slow and all entries are committed, the followers that have not confirmed the
+    read yet are served once per tick instead.
     """
     slow = [peer for peer in leader.peers if peer.slow]
     late = [peer for peer in leader.peers if leader.rounds.get(peer.id, 0) < leader.race_round]

@@ -126,7 +126,7 @@ def revise(
     elif failed > floor and not admitted:
         positions = _what_to_skip(waiting)
     elif failed > floor:
-        return Appliers(floor, tuple(admitted))  # a newly admitted process would delay the verdict
+        return Appliers(floor, tuple(admitted))  # admit no new process: a verdict needs none admitted
     known = {one.node for one in admitted}
     for node, report in reports.items():
         goes_on = not report.failed or (bool(positions) and report.failed == failed)

@@ -125,7 +125,7 @@ class BlockedCommands:
     def end_waits(self, now_ms: int, deadline_ms: int) -> None:
         """End the blocked commands whose timeout has passed.
 
-        A blocked ONCE makes a final attempt through the log, with `deadline_ms` as its deadline.
+        A session's command (wrapped in ONCE) is proposed one last time, with `deadline_ms` as its deadline.
         """
         for request, blocked in self._waiters.overdue(now_ms):
             if request.kind is _READ:

@@ -66,7 +66,7 @@ class Checkpoints:
         machine, options = self._machine, self._options
         return (
             self.urgent
-            # After all keys were deleted, the cache evicts nothing until a checkpoint has put that on disk.
+            # After all keys were deleted, the cache evicts nothing until the deletion is checkpointed.
             or machine.store.buffer.cleared
             or machine.changed_keys >= options.checkpoint_keys_max
             or machine.changed_bytes >= options.checkpoint_bytes_max
@@ -75,7 +75,7 @@ class Checkpoints:
 
     @property
     def near(self) -> bool:
-        """Tell whether the next checkpoint is at least halfway to its trigger, so pending ones are urgent."""
+        """Tell whether changed keys, changed bytes or log bytes are halfway to triggering a checkpoint."""
         machine, options = self._machine, self._options
         return (
             2 * machine.changed_keys >= options.checkpoint_keys_max

@@ -67,7 +67,7 @@ cheap."""
 _STEP_BYTES: Final = 16
 """One step of a script's budget counts as this many written bytes, which take about as long."""
 _TURN_SHARE: Final = 4
-"""A pipeline of reads lets other clients go first after 1/n of the work that makes a single read long."""
+"""A pipeline of reads yields to other clients after `long_read_units // _TURN_SHARE` units of work."""
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
 _DIGEST_PENDING: Final = DIGEST_PENDING
 _COMMAND_UNITS: Final = COMMAND_UNITS
@@ -76,7 +76,7 @@ _UNIT_BYTES: Final = UNIT_BYTES
 
 @mypyc_attr(native_class=False)
 class _ReadIsLong(BaseException):
-    """Aborts a read on the live state. It is no `Exception`, so that no command handler catches it."""
+    """Aborts a long read, to rerun it on a read view. Not an `Exception`, so no handler catches it."""
 
 
 class Executor:
@@ -149,7 +149,7 @@ class Executor:
         """True from the first suspension of an entry or a read until it has finished."""
         self._effects = Effects([])
         self._now_ms = 0
-        """The output and the time of the current turn. A suspended job sees them change."""
+        """The `Effects` and the time of the current turn. Both change while a command is suspended."""
         self._deadline_ms = 0
         """The new deadline of a request that makes progress in the current turn."""
         self._reading: Request | None = None
@@ -172,7 +172,7 @@ class Executor:
             self._command = None
             if self._reading is not None and not self._reading.waits and self.long_reads.takes(command):
                 raise _ReadIsLong
-        # A snapshot could replace the state under a suspended read.
+        # Don't suspend during a snapshot install, which could replace the state under the suspended read.
         if not self.installing and self.slices.must_yield():
             self.is_busy = self._effects.again = True
             self.slices.suspend()
@@ -350,7 +350,7 @@ class Executor:
             else self._proposals.ran(sequence, outcome.replies, now_ms)
         ):
             request.order.written = index
-            request.seen_index = index - 1  # later commands in the entry may change keys that it read
+            request.seen_index = index - 1  # the entry may go on to change keys that the request read
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)
             elif self.long_reads.jobs:
@@ -423,7 +423,7 @@ class Executor:
             self.freeze()
 
     def unanswered_reads(self) -> list[Request]:
-        """Abort the long reads. Return them, the suspended read and the runnable ones, if unanswered."""
+        """Abort the long reads, and return all unanswered reads: long, suspended or ready to run."""
         self.long_reads.give_back(True)
         reads = [*self.due] if self._reading is None else [self._reading, *self.due]
         return [request for request in reads if request.replies is None]
@@ -456,7 +456,7 @@ class Executor:
             request.seen_keys = [*request.seen_keys, *[key for _, key in self._observed.reads]]
             self._observed.reads = []
         if replies is None or request.replies is not None:
-            return  # to be continued, or refused while it was suspended because the node stops or was removed
+            return  # the request continues later, or a stopping or removed node has already refused it
         if replies and replies[-1] is NOT_KEPT and machine.level >= TYPES and self._own_entries.idle:
             self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.events | FOLLOWED)])
         if request.waits:

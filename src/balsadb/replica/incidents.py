@@ -18,7 +18,8 @@ class Skipped(msgspec.Struct, frozen=True):
 
 
 class Unresolved(msgspec.Struct, frozen=True):
-    """An entry raised a request timeout ago, and there is still no verdict and no node that applied it."""
+    """An entry raised an exception, and after `request_timeout_ms` no verdict skips it and no node has
+    applied it."""
 
     fault: Fault
 

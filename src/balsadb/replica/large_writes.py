@@ -19,7 +19,7 @@ from balsadb.replica.refusals import NOT_APPLIED
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 
 PARTS_IN_FLIGHT_MAX: Final = 4
-"""Other writes of this node queue behind at most this many parts."""
+"""Limit on a large request's parts in flight, so that this node's other writes queue behind only a few."""
 
 
 class LargeWrites:
@@ -55,7 +55,10 @@ class LargeWrites:
         self.waiting.append(request)
 
     def advance(self, deadline_ms: int) -> None:
-        """Propose what can be proposed now. Each applied part extends all deadlines to `deadline_ms`."""
+        """Propose the next parts of the oldest large request or, once all are applied, the request itself.
+
+        Each applied part extends the deadlines of all large requests to `deadline_ms`.
+        """
         while self.waiting:
             request = self.waiting[0]
             self._retire_parts(deadline_ms)
@@ -64,7 +67,7 @@ class LargeWrites:
                     self._send_parts(request)
                 return
             if self._count:
-                self._propose([PART])  # a request that has not run to its end leaves its parts behind
+                self._propose([PART])  # a bare RAFT.PART discards any parts that the request left behind
             self.waiting.popleft()
             self._unsent, self._count, self._is_proposed = None, 0, False
 
@@ -81,7 +84,7 @@ class LargeWrites:
         in_flight = self._in_flight
         if self._unsent is None:
             if in_flight:
-                return  # without a leader, the parts of one failed request after another would pile up
+                return  # wait for the previous request's parts, or parts would pile up while no node leads
             self._unsent = split(request.commands, self._options.part_bytes)
         while len(in_flight) < PARTS_IN_FLIGHT_MAX and (part := next(self._unsent, None)) is not None:
             self._propose([PART, b"%d" % self._count, part])
@@ -101,6 +104,6 @@ class LargeWrites:
             request for request in unproposed if request.replies is None and request.deadline_ms <= now_ms
         ]
         for request in late:
-            if request is not self.waiting[0]:  # `advance` cleans up after the first
+            if request is not self.waiting[0]:  # `advance` removes the oldest request, with its parts
                 self.waiting.remove(request)
         return late

@@ -31,7 +31,7 @@ def _needed(request: Request) -> int:
         return ROBUST
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
-        if len(argv) > OPTIONS_MAX:  # older versions have no limit on options, and would reply differently
+        if len(argv) > OPTIONS_MAX:  # older versions don't enforce OPTIONS_MAX, so replies would differ
             return ROBUST
         command = lookup(argv[0]) if argv else None
         if command is not None and command.name == b"ONCE":

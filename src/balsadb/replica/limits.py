@@ -15,7 +15,8 @@ WRITE_BYTES: Final = 512
 It dominates small writes, and must be counted so that a log of small writes is compacted in time.
 """
 ENTRY_REQUEST_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Limit on a request that must fit into one log entry: a blocking command, or any below feature level 4."""
+"""Size limit of a request that can't be split into parts: a blocking command, or any request while the
+cluster is below feature level 4."""
 
 _CHECKPOINT_SHARE_MIN: Final = 0.7
 _GOLDEN: Final = 0.618034

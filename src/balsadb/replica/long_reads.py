@@ -1,4 +1,4 @@
-"""Runs long reads and the digests of large states on read views, beside entries and other reads (rule R6).
+"""Runs long reads, and RAFT DIGEST of a large state, as background jobs on read views (rule R6).
 
 A read view is the state on disk as of one checkpoint. So a job first waits until a checkpoint covers what was
 applied when the job began. Then it gets one time slice in each turn.
@@ -26,19 +26,19 @@ from balsadb.replica.request import Command, Request
 from balsadb.replica.time_slices import TimeSlices
 
 RUNNING_MAX: Final = 4
-"""Only the oldest jobs, up to this many, take turns, since each may build a large reply in memory."""
+"""Limit on the long reads and digests that run at once, since each may build a large reply in memory."""
 _DATA_GROUPS: Final = frozenset(
     b"bitmap generic geo hash hyperloglog list set sorted-set stream string".split()
 )
-"""The command groups whose reads need nothing but the records."""
+"""The Redis command groups (as in COMMAND DOCS) whose reads need only records, and so can use a read view."""
 
 
 class _Job:
-    """One long read, or one digest."""
+    """One long read, or one computation of the state's digest for RAFT DIGEST."""
 
     def __init__(self, index: Index, request: Request | None, argv: Command) -> None:
         self.index = index
-        """The view must have this log index or, for a read, a later one."""
+        """Log index of the read view that the job needs: exact for a digest, a minimum for a read."""
         self.request = request
         """The request whose next command is `argv`; None for a digest."""
         self.argv = argv
@@ -50,9 +50,9 @@ class _Job:
         self.reply: Reply = None
         self.reply_bytes = 0
         self.unfilled: list[list[Reply]] = []
-        """For a digest, the replies `[index, digest]` that lack it."""
+        """The RAFT DIGEST replies, `[index, digest]`, whose digest this job has yet to fill in."""
         self.held: list[tuple[Request, list[Reply]]] = []
-        """For a digest, the requests whose replies include one of `unfilled`."""
+        """The requests that can't be answered until this job has filled in their RAFT DIGEST reply."""
 
     def start(self, is_over: Callable[[], bool]) -> None:
         """Run the first time slice."""
@@ -113,7 +113,7 @@ class LongReads:
         return any(job.view is not None for job in self.jobs)
 
     def takes(self, argv: Command) -> bool:
-        """Tell whether a read can run on a view now. Cursors and the change feed are not part of one."""
+        """Tell whether a read can run on a read view now; never true of SCAN commands or the change feed."""
         command = lookup(unwrap_run_as(argv)[0])
         if command is None or command.group not in _DATA_GROUPS:
             return False
@@ -140,7 +140,7 @@ class LongReads:
         job.unfilled, digests.in_background = digests.in_background, []
         digests.local[job.index] = b""
         self.jobs.append(job)
-        # The next entry waits for the checkpoint, which therefore has exactly this index.
+        # Request a checkpoint. The next entry waits for it, so its read view has exactly the digest's index.
         self._checkpoints.wanted = True
         if len(digests.local) > DIGESTS_KEPT:
             oldest = next(iter(digests.local))
@@ -158,14 +158,14 @@ class LongReads:
         self._requests.finish(request, replies)
 
     def open_views(self) -> None:
-        """Give the last written checkpoint to the jobs that wait for it. No checkpoint may be in progress."""
+        """Open read views for the jobs whose checkpoint is durable. No checkpoint may be in progress."""
         for job in self.jobs:
             if job.view is None and job.index <= self._checkpoints.durable_index:
                 job.view = self._machine.open_view(job.request is None)
 
     def advance(self, is_over: Callable[[], bool], deadline_ms: int) -> None:
         """Ask for the checkpoint that jobs wait for, and give one job a time slice."""
-        if not self._machine.store.checkpoints:  # so that these checkpoints never queue up and stall entries
+        if not self._machine.store.checkpoints:  # a backlog of checkpoints for read views would stall entries
             self.open_views()
             self._checkpoints.wanted |= any(job.view is None for job in self.jobs)
         running = [job for job in self.jobs if job.view is not None][:RUNNING_MAX]

@@ -31,7 +31,7 @@ class OpenRequests:
         """The pseudo-connection of the requests that the node makes itself."""
 
     def hold(self, request: Request) -> bool:
-        """Count the memory of a new request; tell whether it is within the limit or alone (rule B1)."""
+        """Count a new request's bytes; tell whether it fits the memory limit or is the only one (rule B1)."""
         request.order.held_bytes += request.size
         if request.size > self.large_bytes:
             self.held_large_bytes += request.size
@@ -48,7 +48,7 @@ class OpenRequests:
         return request
 
     def finish(self, request: Request, replies: list[Reply]) -> None:
-        """Answer a request. `replies` follow those that it has got in earlier steps."""
+        """Answer a request with any replies already in `request.progress`, followed by `replies`."""
         if request.replies is not None:
             raise InvariantError("a request was answered twice")
         request.replies = replies if request.progress is None else request.progress.replies + replies

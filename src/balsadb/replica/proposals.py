@@ -12,7 +12,8 @@ the state machine requires (rule P2).
 
 A payload is *dead* when it can never run (rule P1). A payload proposed in term T can enter the log only as an
 entry of term T, and terms never decrease along the log. So once this node applies an entry of a later term,
-every payload of T that has not run is dead. So are the payloads behind an entry that ends early (rule S5).
+every payload of T that has not run is dead. If an entry ends early because it has changed too many bytes, its
+origin's later payloads in flight are dead too (rule S5).
 """
 
 from __future__ import annotations
@@ -226,10 +227,10 @@ class Proposals:
     def ran_partly(
         self, sequence: int, replies: list[Reply], stop: int, now_ms: int, deadline_ms: int
     ) -> list[tuple[Request, list[Reply]]]:
-        """Retire a payload whose entry ended at position `stop`; return the requests that it completed.
+        """Retire a payload that ran only up to command position `stop`; return its completed requests.
 
         The other requests in flight have not run and never will, so they are queued again, with a deadline
-        of at least `deadline_ms`. The connection that used up the entry's budget goes last.
+        of at least `deadline_ms`. The connection whose command reached the entry's byte limit goes last.
         """
         payload = self._retire(sequence, now_ms)
         completed: list[tuple[Request, list[Reply]]] = []
@@ -259,7 +260,7 @@ class Proposals:
         return [(request, some) for request, some in completed if request.replies is None]
 
     def could_reach(self, last: int) -> bool:
-        """Tell whether this process's payloads can have brought its last sequence number to `last`."""
+        """Tell whether this process's payloads can explain `last`, its sequence number in a snapshot."""
         ended_early = last - SEQUENCE_GAP
         return last <= self.sequence or any(one.batch.sequence == ended_early for one in self._window)
 
@@ -300,7 +301,7 @@ class Proposals:
             node.propose_again([payload.data for payload in self._window], node.term)
 
     def tick(self, now_ms: int, late_ms: int) -> tuple[list[Request], list[Request]]:
-        """Resend payloads that made no progress, and return the requests whose deadline is up to `late_ms`.
+        """Resend stalled payloads, and return the requests whose deadline is at or before `late_ms`.
 
         The first list holds requests in flight, whose outcome is unknown. The second holds those that were
         certainly not applied.

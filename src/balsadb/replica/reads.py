@@ -159,7 +159,7 @@ class Reads:
         return requests
 
     def tick(self, now_ms: int, late_ms: int) -> Iterator[Request]:
-        """Abandon unanswered ReadIndex requests, and yield the reads whose deadline is up to `late_ms`."""
+        """Abandon overdue ReadIndex requests; yield the reads whose deadline is at or before `late_ms`."""
         lost = [
             context
             for context, batch in self._asked.items()

@@ -225,7 +225,7 @@ class Repair:
                     self._checkpoints.wanted = effects.again = True
 
     def _release_verdict(self, others: dict[NodeId, ApplyReport], now_ms: int) -> None:
-        """Give up the permission to apply entries if this node lags behind one that awaits a verdict."""
+        """Give up the permission to apply entries if a verdict is due on an entry not yet reached here."""
         failed = majority_failed(others, self._node.core.halves)
         if failed != self._awaited[0]:
             self._awaited = failed, now_ms

@@ -61,8 +61,8 @@ _LONG_WRITE: Final = RequestKind.LONG_WRITE
 _WAIT: Final = RequestKind.WAIT
 
 WAITING_MS: Final = 1_000
-"""A node still reports subscribers, tracking clients or blocked clients for this long after the last one is
-gone, because most clients soon block again."""
+"""For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
+to announce each commit at once (rule P7), because most clients soon block again."""
 READY_ROUNDS_MAX: Final = 16
 """Rounds of Raft `Ready` processing per turn, after which the replica yields to the event loop."""
 
@@ -263,7 +263,7 @@ class Replica:
         order, requests = request.order, self.requests
         self.now_ms = max(self.now_ms, now_ms)
         request.deadline_ms = self.now_ms - self._busy_ms + self._timeout_ms
-        if not requests.hold(request):  # rule B1: it is refused before it is queued, so it never runs
+        if not requests.hold(request):  # rule B1: a request refused before it is queued never runs
             order.in_flight += 1
             requests.refuse(request, BUSY)
         elif order.admits(request.kind):
@@ -282,7 +282,7 @@ class Replica:
         elif self._executor.loading:
             requests.refuse(request, LOADING)
         elif request.deadline_ms <= self.now_ms - self._busy_ms:
-            requests.refuse(request, NOT_APPLIED)  # it timed out in its connection's backlog
+            requests.refuse(request, NOT_APPLIED)  # the request timed out in its connection's backlog
         elif request.kind is _WRITE:
             if self.machine.level < NEWEST and self._levels.is_early(request):
                 refusal = self._levels.hold(request)
@@ -464,7 +464,8 @@ class Replica:
         self._ticked_ms, late_ms = now_ms, now_ms - self._busy_ms
         if is_usable and node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
-            # Checkpoint the new clock offset: after a restart, a leader needs it before the log is replayed.
+            # Checkpoint the new offset between log time and wall clock: a restarted leader needs it to resume
+            # log time, before the log is replayed.
             self._checkpoints.wanted = True
         if self._listened or self._observed.tracking or len(self._waiters):
             self._waited_ms = now_ms
@@ -693,7 +694,7 @@ class Replica:
 
     def prefetched(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
         """Accept the results of `prefetch`."""
-        # The cache must not change under a suspended command, so the keys are read again when needed.
+        # While a command is suspended the cache must not change, so the records are dropped and reread later.
         self._executor.prefetcher.take(prefetch, () if self.is_busy else records)
 
     # ------------------------------------------------------------------------- checkpoints
@@ -705,7 +706,7 @@ class Replica:
 
     @property
     def checkpoint_near(self) -> bool:
-        """Tell whether the next checkpoint is at least halfway to its trigger (`Checkpoints.near`)."""
+        """Tell whether changed keys, changed bytes or log bytes are halfway to triggering a checkpoint."""
         return self._checkpoints.near
 
     @property

@@ -37,7 +37,7 @@ class RequestKind(IntEnum):
 
 
 class Progress:
-    """How far a request has got that is answered in several steps (rules S5, P8, R6)."""
+    """The progress of a request that runs over several log entries or turns (rules S5, P8, R6)."""
 
     __slots__ = ("commands", "parts", "reads", "replies", "reply_bytes")
 
@@ -149,7 +149,7 @@ class Request:
         return self.progress
 
     def extend(self, deadline_ms: int) -> None:
-        """Move the deadline of this request and of those behind it, because it is making progress."""
+        """Extend the deadline of this request and of its connection's backlog to at least `deadline_ms`."""
         for request in [self, *self.order.backlog]:
             request.deadline_ms = max(request.deadline_ms, deadline_ms)
 

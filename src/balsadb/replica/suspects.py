@@ -1,8 +1,8 @@
 """Logs, before they run, the entries that may have crashed the previous process.
 
 A node killed by the OOM killer can't report which entry it was applying. After the restart, that entry is
-among the first entries that no process is known to have applied. If it kills the node again, the last line of
-the event log names it.
+among the first entries that no process is known to have applied. If the entry kills the node again, the last
+line of the event log names it.
 """
 
 from __future__ import annotations

@@ -22,13 +22,13 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
 
 TENTHS_ENOUGH: Final = 9
-"""Once this many tenths of the expected commands have arrived, the wait ends at the first poll that finds no
-new command."""
+"""Writes that wait for the next commands of just-answered clients stop waiting once this many tenths of those
+commands have arrived and a poll finds no new one."""
 BACK_SHARE: Final = 3 / 4
 """Writes wait for more only if at least this fraction of the previously answered clients sent their next
 command promptly."""
 PATIENCE: Final = 2
-"""Longest wait, as a multiple of the previous batch's latency.
+"""Longest wait for answered clients to send again, as a multiple of the previous batch's latency.
 
 A slower client loses less by joining the next batch than all the others would by waiting for it.
 """

@@ -10,8 +10,8 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
 
 LONE_REQUESTS: Final = 2
-"""With at most this many requests queued or in flight, writes don't wait for the batch in flight. So few
-clients would only take turns, which would halve their throughput."""
+"""With at most this many requests queued or in flight, writes don't wait for the batch in flight. Otherwise
+two clients would alternate, each idle during the other's batch, which would halve their throughput."""
 
 
 class WriteBatching:
