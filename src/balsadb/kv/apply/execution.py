@@ -70,8 +70,8 @@ def run_batch(
     runs before the command at its position or, if that command is part of a transaction, after the
     transaction.
 
-    From feature level 4 on, an entry that uses up its budget ends early, at `space.stop` (rule S5). It may
-    read one more item for each of its `size` bytes, since a bulk load needs no more than that.
+    From feature level 4 on, an entry that uses up its budget ends early, at `space.stop` (rule S5). The
+    entry's limit on items read grows by one for each of its `size` bytes, which is enough for a bulk load.
     """
     space.spent = space.read_bytes = space.looked = space.tree_looked = 0
     space.spent_max, space.stop = space.limits.change_bytes, len(commands)
@@ -92,7 +92,8 @@ def run_batch(
             reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
         except Exception as error:
             reply = read_failed(space, argv, error)
-        space.looked, space.tree_looked = looked, tree_looked  # other replicas don't run this read
+        # Don't charge the read to the entry, since other replicas don't run it.
+        space.looked, space.tree_looked = looked, tree_looked
         added = len(reply) if type(reply) is bytes else reply_bytes(reply, space.meter.end_interval)
         space.read_bytes += added
         space.meter.add_command(added)

@@ -414,7 +414,8 @@ class StateMachine:
         replies = run_batch(space, commands, reads, askers, size)
         outcome = Outcome(batch.node, batch.boot, batch.sequence, True, replies)
         if space.stop < len(commands):
-            # The origin's later batches must not overtake the remaining commands, so none of them may run.
+            # The entry ended early. Reject the origin's later batches, so that they don't overtake the
+            # commands that did not run.
             outcome.stop = space.stop
             self.origins[batch.node].last += SEQUENCE_GAP
         elif in_parts:
@@ -534,7 +535,7 @@ class StateMachine:
         return [found for argv in commands if (found := place(argv, self._space)) is not None]
 
     def cold_due_keys(self, time_ms: int, entries: int) -> list[bytes]:
-        """Return the uncached keys due by `time_ms` that the next `entries` log entries will expire."""
+        """Return the uncached keys that expire by `time_ms`, as many as `entries` log entries can remove."""
         store = self.store
         next_ms = store.deadlines.next_ms
         if next_ms is None or next_ms > time_ms:
@@ -697,7 +698,7 @@ class StateMachine:
         view._space.newest_limits, view._space.streams = self._space.newest_limits, True
         view.restore(base, self._written, None if with_sessions else Sessions())
         view._space.random_reads = self._space.random_reads
-        view._space.events = 0  # the first attempt, on the live state, has published any key misses
+        view._space.events = 0  # the read's first attempt, on the live state, already published `keymiss`
         return view
 
     def abort_read(self) -> None:

@@ -30,7 +30,7 @@ _CHANNELS: Final = {
     **dict.fromkeys((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"), None),
     **dict.fromkeys((b"PUBLISH", b"SPUBLISH"), 2),
 }
-"""The commands that name channels, each with the argv index at which they end; None for the end of argv."""
+"""For each command that names channels, the argv index after its last channel; None for the end of argv."""
 
 _MEANT: Final = {
     b"RAFT.DIGEST": b"RAFT|DIGEST",

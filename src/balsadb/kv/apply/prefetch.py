@@ -34,8 +34,8 @@ Needs: TypeAlias = dict[bytes, Need]
 """For each storage key to prefetch, whether its value or only its header is needed; in the order of use."""
 
 EXAMINED_MAX: Final = 16_384
-"""Limit on the commands of a batch, and the keys of a command, that are examined; this can't be suspended.
-The rest read their keys on demand."""
+"""The most commands per batch, and keys per command, that are examined for prefetching, which can't be
+suspended. Any further keys are read from disk when their command runs."""
 DRY_RUN_UNITS: Final = 4_096
 """Work limit of a dry run, which can't be suspended. A longer command reads its remaining pages on demand."""
 _HEADER: Final = Need.HEADER
@@ -184,7 +184,8 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
     if command is None or command.handler is None or not command.check_arity(len(argv)):
         return None
     if b"no_multi" in command.flags:
-        return None  # a dry run of a command such as a nested ONCE would really change sessions (rule S4)
+        # No dry run for commands such as ONCE, whose session changes can't be discarded (rule S4).
+        return None
     inner = space.within(_Resident(space.store))
     inner.meter = WorkMeter(_give_up, DRY_RUN_UNITS)
     if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)

@@ -22,7 +22,7 @@ _EXTEND: Final = google_crc32c.extend
 
 
 def _outline(value: object) -> object:
-    """Return what the checksum covers of a modified stream: its metadata when the effects are encoded."""
+    """Return a modified stream's current metadata, which represents the stream in the checksum."""
     assert isinstance(value, Collection)
     return outline(value)
 
@@ -40,10 +40,11 @@ def extend(checksum: int, effects: list[object]) -> int:
 
 
 def fold(effects: list[object]) -> list[object]:
-    """Return a short list that stands for the effects so far."""
+    """Return the checksum of a log entry's changes so far, followed by the last change to a stream."""
     folded: list[object] = [extend(0, effects)]
     for effect in reversed(effects):
         if isinstance(effect, tuple) and isinstance(effect[-1], Collection):
-            folded.append(effect)  # the running command may still change this stream's metadata
+            # Keep the stream in the list, since the running command may still change its metadata.
+            folded.append(effect)
             break
     return folded

@@ -43,10 +43,10 @@ class Digests:
         """Hex digests by log index, ascending. They are replicated state, so each digest also hashes the
         earlier ones that are kept."""
         self.local: dict[int, bytes] = {}
-        """The digests of large states, which this process has computed in the background; empty while one is
-        being computed. Not replicated."""
+        """Digests of large states that this process computes in the background, by log index. A digest is
+        empty until it is finished. Not replicated."""
         self.in_background: list[list[Reply]] = []
-        """The replies of the last entry whose digest the replica must compute in the background."""
+        """The last entry's RAFT.DIGEST replies that wait for a digest to be computed in the background."""
         self._waiting: list[list[Reply]] = []
 
     def load(self, kept: Iterable[tuple[int, bytes]]) -> None:

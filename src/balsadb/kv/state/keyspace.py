@@ -54,11 +54,13 @@ if TYPE_CHECKING:
 _NOTED_BYTES_MAX: Final = 4_096
 """A longer value enters the running checksum (`kv.state.checksum`) as its CRC, so that it is not copied."""
 _REWRITTEN_SHARE: Final = 256
-"""Rewriting a string within an entry is charged one byte for this many, which bounds the time for copying."""
+"""When a log entry rewrites a string that it has already written, this many bytes count as one byte of the
+write budget. The charge bounds the time spent copying."""
 _COPIED_BYTES: Final = 4_096
-"""Rewriting this many bytes of a string counts towards a script's limit like reading one item."""
+"""Rewriting this many bytes of a string counts as one item read towards a script's step limit."""
 _EDITED_STRINGS: Final = 4
-"""An entry can edit this many strings of any length, so that a pipeline's first SETBIT doesn't end it."""
+"""Outside transactions, editing a long string is charged at most 1/_EDITED_STRINGS of a log entry's byte
+limit for the string's length. Otherwise one SETBIT on a huge string would end the entry early."""
 
 
 def _noted(value: Value) -> object:
@@ -66,7 +68,7 @@ def _noted(value: Value) -> object:
     if isinstance(value, bytes):
         return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
     if isinstance(value, EditedString):
-        return value.size  # `Keyspace.edit` adds what has changed
+        return value.size  # `Keyspace.edit` adds the changed bytes to the checksum
     assert isinstance(value, Collection)
     return value.kind, value.count
 
@@ -156,9 +158,10 @@ class Keyspace(RecordSpace):
         self.origin = 0
         """The node that proposed the current entry."""
         self.stop: i64 = 0
-        """Where the current entry ends: after its last command, unless it has used up its budget."""
+        """Batch position at which the current entry stops running: after its last command, or earlier if the
+        entry has used up its budget (rule S5)."""
         self.work_max = 0
-        """Limit on the items that the current entry reads; 0 below feature level 4, where it has none."""
+        """Limit on the items that the current entry reads; 0 (no limit) below feature level 4."""
         self.read_bytes = 0
         """Total size of the replies to the reads that are served with the current entry. Not replicated."""
         self.steps: i64 = 0
@@ -396,8 +399,8 @@ class Keyspace(RecordSpace):
             if former is not None and value is former[VALUE]:
                 value = self.records.own(name, self.index, self.position)
             else:
-                # RENAME and COPY pass in the source key's collection.
-                value = value.copy()  # another key may hold it
+                # Copy the collection: for RENAME and COPY it is still the source key's value.
+                value = value.copy()
         self._set(name, value, deadline_ms)
         self._move_expiry_entry(name, former_ms, deadline_ms)
         if isinstance(value, Collection) and has_deadlines(value):
@@ -426,7 +429,8 @@ class Keyspace(RecordSpace):
         if former is not None and self.level >= ROBUST:
             self.look_in_tree(len(value) // _COPIED_BYTES)
             if former[INDEX] == self.index and isinstance(former[VALUE], bytes):
-                # The new value takes the memory of one that this entry was already charged for (rule S5).
+                # This log entry has already charged the old value to the write budget. The new value replaces
+                # it in memory, so most of that charge is refunded (rule S5).
                 reused = min(len(value), len(former[VALUE]))
                 reused -= reused // _REWRITTEN_SHARE
         self.spent -= reused
@@ -450,7 +454,8 @@ class Keyspace(RecordSpace):
             return KEY_TOO_LONG
         if value.size > self.limits.value_bytes:
             return VALUE_TOO_LONG
-        # The next command may have to join the pieces, and won't count that as its work.
+        # Count the work of joining the `EditedString` into `bytes` now, because a later command that joins it
+        # does not count that work.
         if self.scripting:
             self.look_in_tree(value.size // _COPIED_BYTES)
         else:
@@ -561,8 +566,9 @@ class Keyspace(RecordSpace):
             self._set(name, Collection(kind, roots), 0)
         elif found.size > LONG_ROOT_BYTES:
             cell = self.records.cell(name)
-            if cell is not None and cell.index != self.index:  # a large root record is charged once per entry
-                # If this exceeds the write budget, the next command fails, not this one.
+            if cell is not None and cell.index != self.index:
+                # A large collection root is charged to the write budget once per log entry. If the charge
+                # exceeds the budget, the next command fails, not the current one.
                 self.spent += self.rewritten_bytes(found)
         self.observed.note(name, self.position)
         page = self.own_page(name)
@@ -582,7 +588,8 @@ class Keyspace(RecordSpace):
     def _note_owned(self, key: bytes, collection: Collection) -> None:
         """Add a collection's key to the entry's checksum input, ahead of the changes to its items."""
         if len(self.effects) >= EFFECTS_MAX:
-            self.fold_effects()  # before appending, since a new stream has no metadata to encode yet
+            # Shorten the list before appending: a new stream can't be encoded until it has metadata.
+            self.fold_effects()
         self.effects.append(
             (self.database, key, collection if collection.kind == STREAM else collection.kind)
         )
@@ -681,8 +688,8 @@ class Keyspace(RecordSpace):
         """Scan up to `count` records from `start` on for keys with a prefix.
 
         Return the unexpired keys, the key to resume at (None at the end), and the number of keys found
-        including expired ones. Where one call stops differs between replicas, but the sum of that number over
-        a whole scan does not, so a script's step count may depend on it.
+        including expired ones. Replicas may stop a call at different keys, but a whole scan finds the same
+        number of keys on all of them, so that total may be charged to a script's step limit.
         """
         found, then = self.records.slice(self.name(start), count)
         self.meter.add(len(found))

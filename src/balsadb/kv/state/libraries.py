@@ -52,7 +52,7 @@ class Libraries:
         return (0 if library is None else _function_of(library, function.lower()).longest) or STEPS_MAX
 
     def find(self, function: bytes, host: Host, compiles: bool = True) -> Program | None:
-        """Return the function with a name; None if there is none, or it is not compiled and may not be."""
+        """Return the named function; None if it is unknown, or needs compiling and `compiles` is False."""
         function = function.lower()
         kept = self._owners.get(function)
         if kept is None:

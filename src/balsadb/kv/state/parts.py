@@ -23,7 +23,7 @@ from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 PART: Final = b"RAFT.PART"
 WHOLE: Final = b"RAFT.WHOLE"
 ARGUMENT_BYTES: Final = 16
-"""What each argument counts towards the size of a part besides its length, to bound the time for decoding."""
+"""Bytes added to each argument's length when a part is sized, to bound the time for decoding the part."""
 
 _COMMANDS: Final = b"c"
 _ARGUMENTS: Final = b"a"
@@ -103,7 +103,7 @@ class Parts:
             self._by_origin.setdefault(_ID.unpack(id)[0], []).append(part)
 
     def add(self, origin: int, number: int, part: bytes) -> bool:
-        """Add a part; number 0 starts a new request. Return False, dropping all, if one is missing."""
+        """Add a part; number 0 starts a new request. On a gap, drop the origin's parts and return False."""
         if number == 0 or number != len(self._by_origin.get(origin, ())):
             self.drop(origin)
             if number:
@@ -126,7 +126,7 @@ class Parts:
             return None
 
     def counts(self) -> list[tuple[int, int]]:
-        """Return each origin that has parts with their number, sorted."""
+        """Return (origin, number of parts) for each origin that has parts, sorted."""
         return sorted([(origin, len(parts)) for origin, parts in self._by_origin.items()])
 
     def freeze(self) -> dict[bytes, bytes | None]:

@@ -39,7 +39,7 @@ class Rng:
             while len(found) < count:
                 found.add(self.below(end))
             return sorted(found)
-        # Partial shuffle: redrawing duplicates would be slow for a third of the range or more.
+        # Use a partial Fisher-Yates shuffle: rejection sampling is slow when `count` is at least `end` / 3.
         left = list(range(end))
         for place in range(count):
             other = place + self.below(end - place)

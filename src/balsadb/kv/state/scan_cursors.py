@@ -46,7 +46,7 @@ class Cursors:
         self._open: OrderedDict[int, int] = OrderedDict()
         """For each cursor, the number of scans that have yet to continue from it; oldest first."""
         self._spent: OrderedDict[int, None] = OrderedDict()
-        """The other cursors, oldest first."""
+        """The cursors that every scan has already continued from, oldest first. Kept for repeated calls."""
         self._bytes = 0
 
     def cursor(self, position: bytes) -> int:

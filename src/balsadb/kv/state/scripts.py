@@ -21,8 +21,8 @@ LINES_MAX: Final = 32
 LINE_BYTES_MAX: Final = 1_024
 """Limits on `redis.log`: `LINES_MAX` lines are buffered, and each is truncated to this many bytes."""
 _TRIAL_BYTES_MAX: Final = 1_024
-"""A dry run compiles no longer script. It would reach its work limit first, and the dry run of each following
-call would start over."""
+"""Size of the longest script that a dry run compiles. Compiling a longer one would exceed the dry run's work
+limit, and be repeated in vain for every call of the script."""
 _FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
     % (SCRIPTS_MAX, LEGACY.scripts_bytes)
@@ -96,7 +96,8 @@ class Scripts:
     def find(self, sha: bytes, host: Host) -> Script | None:
         """Return the compiled script for a SHA-1, or None. Raises LuaSyntaxError."""
         if sha not in self._sources:
-            # Checked first, since a dry run may have left an uncached script in `_compiled` (`for_trial`).
+            # Check `_sources` before `_compiled`: a dry run may have compiled a script that was never added
+            # to the script cache (`for_trial`).
             return None
         script = self._compiled.get(sha)
         if script is None or script.is_legacy != host.is_legacy():

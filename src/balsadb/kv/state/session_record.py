@@ -143,7 +143,8 @@ class RecentRecords:
         self._bytes -= size
         self._count -= len(notes)
         for note in notes:
-            # A dropped record needs no checksum; if a checkpoint still holds it, it keeps the payload alive.
+            # A command record that its session has dropped needs no checksum. If a checkpoint still holds
+            # such a record, the record's reference keeps the payload in memory.
             if note.wanted:
                 note.release_payload()
 

@@ -67,7 +67,8 @@ _OK_BYTES: Final = reply_bytes(OK)
 """The size of the reply OK, precomputed because almost all stored replies are OK."""
 _NEVER: Final = 2**63
 _NEW: Final = 0
-"""The `Session.epoch` of a session that this process has not modified, so that the first change copies it."""
+"""The `Session.epoch` of a session that this process has not modified. It never equals the current checkpoint
+epoch, so the first change copies the session (copy-on-write)."""
 
 _KEPT_FOR_DEFAULT: Final = 4
 """A quarter of the session limits is reserved for the user `default`, so that the operator's clients are
@@ -282,8 +283,7 @@ class Sessions:
             self.end_former(owner, created_indexes.get(owner, _NEVER))
 
     def end_former(self, owner: bytes, created_index: int) -> None:
-        """End the sessions that deleted users named `owner` opened, which are those up to log index
-        `created_index`."""
+        """End the sessions of deleted users named `owner`: those opened up to log index `created_index`."""
         share = self._shares.get(owner)
         if share is None or not self.by_user:
             return

@@ -44,8 +44,8 @@ FILTER_SHARE: Final = 1 / 4
 CHANGE_BYTES: Final = 64
 """Bytes added to the write buffer's size for each further change to a page that is already in the buffer."""
 DISCARDED_FACTOR: Final = 4
-"""Bounds the dict entries that FLUSHALL leaves for `LazyFree`, per record that fits in memory. Each record
-has an entry in the `RecordTable`, and one or two in the read cache's groups."""
+"""Dict entries that may wait to be freed after FLUSHALL, per record that fits in memory, before checkpoints
+wait for `LazyFree`. Each record has an entry in the `RecordTable`, and one or two in the read cache."""
 CHANGES_ABOUT: Final = 100_000
 """Roughly how many unwritten records are in memory on top of the cache's budget."""
 CHANGES_BYTES_ABOUT: Final = 128 * 1024 * 1024
@@ -179,7 +179,8 @@ class CachedStore(Records):
         shard = table.shards[hashed >> SHARD_SHIFT & mask]
         former = shard.get(key, _MISSING)
         if former is not None and former.epoch == buffer.epoch:
-            # A transaction's copy of a page, or an edited string, whose size is already in `changed_bytes`.
+            # A transaction's copy of a page, or an `EditedString`, replaces a value that `changed_bytes`
+            # already includes. Don't count that size twice.
             if isinstance(value, Page):
                 buffer.changed_bytes -= min(value.size, len(former.value))
             former.value, former.index, former.position = value, index, position

@@ -28,10 +28,12 @@ from balsadb.kv.store.records import Record, encode_record
 SLICE_KEYS: Final = 256
 """Keys processed in one step of background work, which then takes well under a millisecond."""
 PASSED_KEYS: Final = 16 * SLICE_KEYS
-"""Keys per step while sampling boundaries to partition the keys for sorting. Most keys are only skipped."""
+"""Keys that one step of building a checkpoint iterates over to sample the boundaries of its sort partitions.
+Larger than `SLICE_KEYS`, because the step only skips most of them."""
 
 SLICE_VALUE_BYTES: Final = 256 * 1024
-"""A value that is longer than this is copied in steps of its own."""
+"""While a checkpoint is built, a value longer than this is encoded in one step and added to the write batch
+in another, so that each step stays short."""
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
 
@@ -151,7 +153,8 @@ class Checkpoint:
         dropped: list[Range] | None = None,
     ) -> None:
         self.metadata = metadata
-        """Metadata as of the checkpoint's index. The key count is exact once `blind` is checked on disk."""
+        """Metadata as of the checkpoint's index. Its key count is exact only after the keys that were written
+        without a read (`blind`) have been looked up on disk."""
         self.changes = changes
         """The new record of every changed key; None for a deleted key. Immutable."""
         self.layer = Layer(changes)

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 EFFECTS_MAX: Final = 1_024
-"""`RecordSpace.effects` is folded when it has this many items. Part of the checksum's format."""
+"""When a log entry's list of changes (`RecordSpace.effects`) has this many items, they are replaced by their
+checksum. The running checksum depends on this number, so all replicas must use the same."""
 
 
 class RecordSpace:
@@ -79,9 +80,10 @@ class RecordSpace:
         """The limits at `level`."""
         self.newest_limits = CURRENT
         self.streams = False
-        """True if a command may return a `Streamed` reply, because the records never change."""
+        """True on a read view. Its records never change, so a command may produce its reply in chunks
+        (`Streamed`)."""
         self.looked = 0
-        """Items read by commands that count towards a script's step limit at every feature level."""
+        """Number of item reads that count towards a script's step limit at every feature level."""
         self.tree_looked = 0
         """Items read that count towards a script's step limit from `features.ROBUST` on. Most are B+-tree
         items, and the number does not depend on the page layout."""
@@ -114,12 +116,12 @@ class RecordSpace:
         self.effects.clear()
 
     def look(self, items: int) -> None:
-        """Count items that a command reads, as work and towards a script's limit."""
+        """Charge the items that a command reads to the work meter and to a script's step limit."""
         self.looked += items
         self.meter.add(items)
 
     def look_in_tree(self, items: int) -> None:
-        """Count B+-tree items that a command reads: as work, and from level 4 on for a script's limit."""
+        """Charge B+-tree item reads to the work meter and, from feature level 4 on, to the step limit."""
         self.tree_looked += items
         self.meter.add(items)
 

@@ -19,7 +19,7 @@ _T = TypeVar("_T")
 
 
 def keys_among(records: int, databases: Plain) -> int:
-    """Return the number of keys in all databases, given that of all records. The other records are pages."""
+    """Return the number of keys in all databases: the number of `records` minus the number of pages."""
     return records - sum(pages for _, _, pages in databases)
 
 

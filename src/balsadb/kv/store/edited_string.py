@@ -25,7 +25,8 @@ class EditedString(Page):
     def __init__(self, base: bytes, pieces: dict[int, bytes], size: int) -> None:
         self.base = base
         self.pieces = pieces
-        """The replaced pieces by number. Whatever `base` or a short piece lacks up to `size` is zeros."""
+        """The replaced pieces, by offset divided by `PIECE_BYTES`. Bytes of the string that are beyond the
+        end of `base` or of a short piece read as zeros."""
         self.size = size
         self.patchable = False
 

@@ -78,8 +78,8 @@ class ExpiryIndex:
         self._near = SortedBytes()
         self._horizon = b""
         self._far: list[bytes] | None = None
-        """A heap with at least the unwritten entries beyond the horizon, so that `refill` need not search all
-        changes each time. None until `refill` needs it."""
+        """A heap that includes every unwritten entry that sorts after the cached range (`_near`), so that
+        `refill` need not search all changes each time. None until `refill` needs it."""
         self._changes: dict[bytes, bool] = {}
         self._fresh: set[bytes] = set()
         """Added entries that are certainly in no earlier checkpoint. If such an entry is deleted again, as

@@ -62,7 +62,7 @@ class KeyCount:
     def counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
         """Correct the key counts after `present` of the `keys` from `uncounted` were found on disk."""
         if keys[0] not in checkpoint.blind:
-            return  # `exact` has checked these keys while a worker thread was looking them up
+            return  # `exact` already corrected the count for these keys during the worker thread's lookup
         checkpoint.blind.difference_update(keys)
         later = False
         for other in self._buffer.checkpoints:

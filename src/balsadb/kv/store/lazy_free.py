@@ -57,7 +57,7 @@ class LazyFree:
 
     @property
     def leaving(self) -> bool:
-        """Tell whether a checkpoint may go ahead of the freeing: there is a backlog, but within its limits.
+        """Tell whether records are waiting to be freed, but few enough that a checkpoint may run first.
 
         Freeing millions of records takes seconds, and checkpoints should not wait for that. But checkpoints
         must wait when repeated FLUSHALLs exceed the limits, or memory would grow without bound.

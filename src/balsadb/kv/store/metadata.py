@@ -15,7 +15,7 @@ STATE_VERSION: Final = 7
 """Newest version of the on-disk state format. A node that finds an unknown version stops with an error
 message."""
 STATE_VERSION_WITHOUT_ROBUST: Final = 6
-"""The state format version until the cluster reaches `features.ROBUST`, which older nodes can read."""
+"""The state format version until the cluster reaches `features.ROBUST`. Older nodes can read this format."""
 STATE_VERSION_WITHOUT_TYPES: Final = 4
 """The state format version until the cluster reaches `features.TYPES`."""
 STATE_VERSION_WITHOUT_USERS: Final = 3

@@ -59,7 +59,7 @@ _UNREADABLE: Final = msgspec.MsgspecError, ValueError, TypeError, LookupError, O
 
 @mypyc_attr(acyclic=True)
 class Page:
-    """A record value that is not a string. Code may modify it only after getting it from `Records.own`."""
+    """A record value that is not `bytes`. Code may modify it only after getting it from `Records.own`."""
 
     __slots__ = ("patchable", "size")
 

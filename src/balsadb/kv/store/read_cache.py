@@ -31,7 +31,8 @@ STALE_FACTOR: Final = 2
 """The cache starts to drop the entries of overwritten records when its queue has this many times as many
 entries as there are keys in memory."""
 OVER_BUDGET_STALE_FACTOR: Final = 1.25
-"""Replaces `STALE_FACTOR` when the cache is over its budget and would otherwise evict live keys."""
+"""Replaces `STALE_FACTOR` while the cache is over its budget, so that the entries of overwritten records are
+dropped sooner, before live keys are evicted."""
 
 
 class Group:
@@ -80,9 +81,10 @@ class ReadCache:
         self._queued_bytes = 0
         self._queued_keys = 0
         self._draining = Group({}, 0, False)
-        """The rest of the group that is being evicted or compacted."""
+        """The remaining records of the `Group` that is being evicted or cleared of stale entries."""
         self._survivors: Group | None = None
-        """Collects the live records of `_draining` during a compaction; None during an eviction."""
+        """Collects the live records while the oldest `Group` is cleared of stale entries; None while that
+        group is evicted instead."""
 
     @property
     def cached_bytes(self) -> int:
@@ -111,12 +113,12 @@ class ReadCache:
         self._table.count += 1
         self.headers.discard(key)
         group.size += len(key) + (0 if cell is None else len(cell.value)) + RECORD_MEMORY_BYTES
-        # The group's size is checked after every record, because a group with more keys than one `trim`
-        # evicts would let memory grow.
+        # Close the group of newly read records as soon as it is full. If it had more keys than one `trim`
+        # call evicts, the cache would grow faster than it is trimmed.
         if group.size >= READ_GROUP_BYTES:
             self._reading = Group({}, 0, False)
             self._enqueue(group)
-            # Evict in proportion to the new group's size, since one record may be larger than a thousand
+            # Evict in proportion to the bytes just cached, since one record may be larger than a thousand
             # others.
             for _ in range(0, group.size, READ_GROUP_BYTES):
                 if not self.trim():

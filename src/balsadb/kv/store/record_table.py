@@ -18,10 +18,11 @@ SHARD_KEYS: Final = 4_096
 """When the cache is full, a shard has between half this many and this many keys. A dict of that size is
 rehashed within a millisecond."""
 SHARDS_MIN: Final = 64
-"""Minimum number of shards, because keys with unwritten changes stay in memory however small the cache is."""
+"""Minimum number of shards. Even with a tiny cache the table can be large, because it also holds all keys
+with unwritten changes."""
 SHARDS_MAX: Final = 4_096
-"""Maximum number of shards, because FLUSHALL replaces them all. With a cache above 3 GiB, shards grow beyond
-`SHARD_KEYS`."""
+"""Maximum number of shards. It bounds the time of FLUSHALL, which replaces every shard. With a cache above 3
+GiB, shards grow beyond `SHARD_KEYS`."""
 SHARD_SHIFT: Final = 24
 """The shard is selected by the bits of a key's hash from this bit up, because each dict uses the low bits."""
 

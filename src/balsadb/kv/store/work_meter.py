@@ -27,9 +27,9 @@ class WorkMeter:
         self.left: i64 = interval
         """Units until the next call of `end_interval`. The loops over commands update it directly."""
         self.units: i64 = 0
-        """All work up to the end of the last interval."""
+        """Total units of work counted up to the last call of `end_interval`."""
         self.commands: i64 = 0
-        """Number of commands that have finished, by which the watchdog tells slow from stuck."""
+        """Number of finished commands. The watchdog uses it to tell a slow node from a stuck one."""
 
     def add_command(self, size: i64) -> None:
         """Count a finished command that has written or returned `size` bytes."""
