@@ -68,7 +68,7 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     drifts: float = 0.0
     """Probability that a command of `workloads.prober` has a different result on one server."""
     slow_commands: float = 0.0
-    """Probability that a step of a command takes so long that the command is suspended."""
+    """Probability that a command is delayed, and so suspended, each time it counts units of work."""
     scaled_limits: bool = False
     """Scales down the limits at which entries, requests and reads are split (`sim.scaling`)."""
     election_ticks: int = 50
@@ -105,7 +105,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     def some(strengths: tuple[float, ...]) -> float:
         return rng.choice(strengths) if rng.random() < 0.5 else 0.0
 
-    # Draw the following options from a copy of `rng`, so that they don't affect the rest of a seed's plan.
+    # Options drawn from this copy of `rng` don't change the values that a seed gives the other options.
     aside = random.Random()
     aside.setstate(rng.getstate())
     changes = aside.choice((20.0, 60.0)) if aside.random() < 0.25 else 0.0

@@ -1,8 +1,8 @@
 """Counts the membership changes and leadership transfers of a run.
 
-A passing run says little about membership changes if hardly any happened in it. They are counted from
-reliable evidence: the configurations that servers have applied, and the terms started by a TimeoutNow. A
-configuration is missed if every server applies the next one in the same turn.
+A passing run says little about membership changes if hardly any happened in it. The counts come from the
+configurations that servers have applied, and from the terms started by a TimeoutNow. Servers are observed
+only between turns, so a configuration is missed if every server applies the next one in the same turn.
 """
 
 from __future__ import annotations

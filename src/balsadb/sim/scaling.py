@@ -1,4 +1,4 @@
-"""Scales down the limits at which work is split, so that the small data of a simulated run reaches them."""
+"""Scales down the limits for large entries, requests and reads, so that a run's small data reaches them."""
 
 from __future__ import annotations
 
@@ -12,12 +12,15 @@ from balsadb.replica.limits import ReplicaOptions
 
 
 def draw_limits(rng: random.Random) -> Limits:
-    """Return the limits of a cluster, at which entries end early (rule S5)."""
+    """Return tiny per-entry limits, so that an entry's last commands are often proposed again (rule S5)."""
     return Limits(entry_bytes=rng.choice((15, 60, 400)), entry_work=rng.choice((1, 1_000)))
 
 
 def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) -> ReplicaOptions:
-    """Return a server's options, with which requests go in parts (rule P8) and reads to views (rule R6)."""
+    """Return `options` with tiny thresholds for large requests and long reads.
+
+    Even small requests are then logged in parts (rule P8), and short reads run on read views (rule R6).
+    """
     return structs.replace(
         options,
         large_bytes=rng.choice((40, 600)),

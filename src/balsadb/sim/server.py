@@ -123,7 +123,7 @@ class Server:
         self.id = node_id
         self.joins = joins
         self._admitted = joins is None
-        """Whether the server may vote. A joining server may once the log records its store id (rule W5)."""
+        """Whether the server may vote. A joining one may vote once the log has its store id (rule W5)."""
         self.replica: Replica | None = None
         """The running replica; None while the process is down."""
         self.paused = False
@@ -374,7 +374,7 @@ class Server:
         )
 
     def _unreleased_bytes(self) -> int:
-        """Return the bytes by which the log exceeds `_tail_bytes`; always 0 if the plan sets no log limit."""
+        """Return the log's size beyond the bytes kept for slow followers; 0 if the plan has no log limit."""
         assert self._wal is not None
         return max(0, self._wal.bytes - self._tail_bytes) if self._world.plan.log_bytes_max else 0
 

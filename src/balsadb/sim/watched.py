@@ -120,7 +120,7 @@ class WatchedMachine(StateMachine):
         self._reference = reference
         self._bugs = bugs
         self._joined: list[list[bytes]] = []
-        """The commands of the last entry, if they came in parts."""
+        """The commands of the large request that the last entry reassembled from parts; otherwise empty."""
         self._ran: list[list[bytes]] = []
         """The commands that the last entry has run."""
 

@@ -128,9 +128,9 @@ class World:
         """When each server was last probed."""
         self._finals: list[Operation] = []
         self._answered: set[NodeId] = set()
-        """The ids of the servers that have answered their liveness probe.
+        """The liveness probe requests that were answered. Each server gets two.
 
-        A probe has two requests: `id` stands for the write followed by reads, `-id` for the separate read.
+        The server's id stands for the write followed by reads, and the negated id for the separate read.
         """
 
     def _add_clients(self, rng: random.Random) -> None:
@@ -233,7 +233,7 @@ class World:
             raise LivenessViolation(self._describe_standstill())
 
     def _probe(self, server: Server, node: NodeId) -> None:
-        """Send a server a liveness probe: a write and reads of all keys. Skip it if answered or in flight."""
+        """Send a server a liveness probe (a write, reads of all keys) unless one is answered or pending."""
         # Wait until no client has a request in flight, so that nothing changes after the values are read.
         if any(client.waiting for client in self.clients):
             return
@@ -380,7 +380,7 @@ class World:
         if node.role is Role.LEADER:
             self._led[node.term] = node.configuration, node.commit_index
         self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
-        if self.plan.small_caches:  # only small limits are ever reached in a run, so skip the check otherwise
+        if self.plan.small_caches:  # a run is too small to reach the default memory limits
             check_bounds(node)
         if self.log_checker.stepped(node):
             self.note(f"server {node.id} leads term {node.term}", node.id)

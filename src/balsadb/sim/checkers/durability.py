@@ -60,7 +60,7 @@ class Durability:
         self._covered[node] = max(index, self._covered.get(node, 0))
 
     def replaced(self, node: NodeId, index: Index) -> None:
-        """Record that a server discarded its log for a conflicting snapshot at `index` (rule C4)."""
+        """Record that a server discarded its log, which conflicted with a snapshot at `index` (rule C4)."""
         book = self._on_disk.get(node, {})
         for behind in [held for held in book if held > index]:
             del book[behind]

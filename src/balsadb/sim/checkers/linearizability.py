@@ -218,7 +218,10 @@ class _Search:
         return twins
 
     def _blur(self, value: bytes | None) -> bytes | None:
-        """Replace a value by filler of the same length if no read starts with it, so that states merge."""
+        """Return filler of the same length for a value that is not a prefix of any read's result.
+
+        Search states that differ only in such unread values are then equal, and are tried only once.
+        """
         if value is None or self._filler is None:
             return value
         nearest = bisect_left(self._reads, value)
@@ -299,10 +302,10 @@ def _states_seen(operations: Sequence[Operation], reads: Sequence[bytes]) -> dic
 
 
 def _unique(arguments: Sequence[bytes]) -> set[bytes]:
-    """Return the arguments that can appear in a value only through their own operation.
+    """Return the write arguments whose presence in a value proves that their own write took effect.
 
-    That holds if every argument ends with the same separator and has none inside, and if the argument is not
-    a suffix of another one.
+    An argument qualifies if it is not a suffix of another one, provided that all arguments end with the same
+    separator and have none inside.
     """
     separator = arguments[0][-1:] if arguments else b""
     if not separator or any(argument.find(separator) != len(argument) - 1 for argument in arguments):

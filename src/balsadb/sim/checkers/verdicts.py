@@ -7,7 +7,7 @@ from balsadb.sim.failures import SafetyViolation
 
 
 class EqualVerdicts:
-    """Records the commands skipped by the first server that completed each entry."""
+    """Records which commands of each entry were skipped by the first server that finished applying it."""
 
     def __init__(self) -> None:
         self._first: dict[Index, tuple[int, ...]] = {}

@@ -57,9 +57,9 @@ _ADDING: Final = 3.0
 _DECODING: Final = 8.0
 """Sampling weight of a command that reads or produces a DUMP payload."""
 _DEALT: Final = 0.3
-"""Share of calls dealt from a shuffled deck of all commands, so that rare commands come up early."""
+"""Share of calls taken in turn from a shuffled list of all commands, so that rare ones come up early."""
 _MISFITS: Final = 0.08
-"""Probability of picking a key from a random group, and also of mutating a call's arguments."""
+"""Probability of picking a key that may hold the wrong type, and also of mutating a call's arguments."""
 
 
 def is_repeatable(argv: Sequence[bytes]) -> bool:
@@ -144,8 +144,9 @@ class CommandGenerator:
         return remedies
 
     def call_of(self, form: Form, width: int = 0) -> list[bytes]:
-        """Return a call that follows a command's syntax. Repeatable arguments occur `width` times,
-        if given.
+        """Return a call that follows a command's syntax.
+
+        Repeatable arguments occur `width` times, or a random number of times if `width` is 0.
         """
         rng, command = self._rng, form.command
         width = width or rng.choice(self._widths if b"denyoom" in command.flags else self._widths[:-2])

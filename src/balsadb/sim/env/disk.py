@@ -78,7 +78,7 @@ class Disk:
         self.note: Callable[[str], None] | None = None
         """Called with a description of every operation, for the trace."""
         self.before: Callable[[str, str], None] | None = None
-        """Called with kind and path before every operation; it may raise `Interrupted`."""
+        """Called before each operation with its name (such as "sync") and path. May raise `Interrupted`."""
         self._rng = rng
         self._names: dict[str, _Inode] = {}
         self._durable_names: dict[str, _Inode] = {}

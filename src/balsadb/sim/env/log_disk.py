@@ -38,7 +38,7 @@ class SimulatedLogDisk:
         self._loop.begin(self._sync_us(write), partial(self._wal.execute, write), self._ended)
 
     def let_begin(self) -> None:
-        """Return at once: a simulated thread does not wait for the GIL."""
+        """Do nothing: unlike the real sync thread, a simulated one does not need the GIL to begin a sync."""
 
     async def stop(self) -> None:
         """Do nothing: simulated processes are killed."""

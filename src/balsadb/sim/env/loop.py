@@ -91,7 +91,11 @@ class ProcessLoop:
         self._paused = True
 
     def resume(self, buffered: Sequence[Callable[[], object]]) -> None:
-        """Resume the process. `buffered` input runs before or after the due timers, at random (rule B3)."""
+        """Resume the paused process.
+
+        `buffered` has the callbacks for the input that arrived during the pause. They run before or after the
+        due timers, at random (rule B3).
+        """
         self._paused = False
         timers, self._ready = self._ready, deque()
         if first := self._rng.random() < 0.5:

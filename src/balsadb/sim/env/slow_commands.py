@@ -11,11 +11,11 @@ from balsadb.server.runtime.driver import SLICE_SECONDS
 from balsadb.sim.env.loop import ProcessLoop
 
 SLICES: Final = (1, 1, 1, 1, 1, 1, 3, 3, 20, 150)
-"""Durations of a slow step, in time slices. The longest exceeds every election timeout."""
+"""Choices for a command's injected delay, in time slices. The longest exceeds any election timeout."""
 
 
 class SlowCommands:
-    """Slows down each step of a command's work with the probability that `chance` returns."""
+    """Delays a command whenever it counts units of work, with the probability that `chance` returns."""
 
     def __init__(
         self, replica: Replica, loop: ProcessLoop, rng: random.Random, chance: Callable[[], float]

@@ -83,7 +83,7 @@ class BulkClient(Visitor):
         replies = request.replies or []
         if request.kind is RequestKind.READ:
             if request.progress is not None:
-                return  # the two reads have seen different states
+                return  # the version and the value were read in separate steps, so they may not match
             if isinstance(versions := replies[0], list) and isinstance(version := versions[0], bytes):
                 self._seen = replies[1]
                 commands = [[EXEC, b"1", self._key, version], [b"GET", self._key]]

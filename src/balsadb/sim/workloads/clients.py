@@ -167,7 +167,7 @@ class Client:
     def _note(self, action: Action, key: bytes, argument: bytes, reply: Reply, called: float) -> None:
         if isinstance(reply, ErrorReply):
             if reply.text.startswith(DEFINITE):
-                # The command was refused; if it ran anyway, `check_ledger` finds its unexpected value.
+                # A refused command is not recorded. If an append ran anyway, `check_ledger` reports it.
                 self.refused += 1
             elif reply.text.startswith(b"UNKNOWN"):
                 self._open(action, key, argument, called)

@@ -117,7 +117,8 @@ class SessionClient:
 
     def _value(self) -> bytes:
         self._serial += 1
-        # `clients.Client` uses a dot instead of the colon, so its values can't be suffixes of these.
+        # The linearizability checker is faster if no value is a suffix of another. So these values have a
+        # colon where those of `clients.Client` have a dot.
         return b"%d:%d," % (self.number, self._serial)
 
     def _start(self, call: _Call) -> None:

@@ -29,7 +29,7 @@ class Book:
         self.messages: list[tuple[Index, Publication]] = []
         """All published messages, each with the index of its entry."""
         self.taken: dict[bytes, tuple[NodeId, int]] = {}
-        """For each element that a command has popped or read, the origin's node id and boot."""
+        """For each popped element or read stream entry, the node id and boot of the command's origin."""
         self.kept_from: Index = 0
         """The index from which nodes record changes for CHANGES."""
         self.elements = 0

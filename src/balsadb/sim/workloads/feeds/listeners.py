@@ -22,7 +22,10 @@ from balsadb.sim.workloads.visitor import Visitor
 
 WANTED: Final = ((Kind.CHANNEL, CHANNEL), (Kind.PATTERN, b"*"), (Kind.SHARD, CHANNEL))
 COMING_US_MAX: Final = (1, 100_000, 1_000_000)
-"""Upper bounds for the delay before a subscriber (re)connects. The shortest one precedes the log replay."""
+"""Upper bounds, one picked at random, for the delay before a subscriber connects or reconnects.
+
+With the shortest, it connects before a restarted node has replayed its log.
+"""
 
 
 class Listener:
@@ -63,7 +66,7 @@ class Listeners(Visitor):
         self._book = book
         self._subscriptions: dict[NodeId, Subscriptions] = {}
         self._loaded: dict[NodeId, Index] = {}
-        """Each node's commit index at its latest start. Entries up to it send subscribers no messages."""
+        """Each node's commit index at its latest start. Replaying entries up to it publishes no messages."""
         self._listeners: dict[int, Listener] = {}
         """The subscribers, by client id."""
         self._count = 0

@@ -51,7 +51,7 @@ class Watcher(Sleeper):
         self._revision: Index | None = None
         self._contents: Contents = {}
         self._start = 0
-        """The server's start count when the request was sent, which identifies its process."""
+        """How often the server had started when the request was sent. This number identifies its process."""
         self._refused: Index = 0
         """The oldest available revision according to the last COMPACTED error; 0 if there was none.
 
@@ -135,7 +135,7 @@ class Watcher(Sleeper):
         return {key: held for key, held in self._book.at(index).items() if key.startswith(self._prefix)}
 
     def _start_over(self, oldest: Index) -> None:
-        """Check a COMPACTED error. Then resume at `oldest`, or one revision earlier to provoke it again."""
+        """Check a COMPACTED error. Resume at `oldest`, or one revision earlier to get the error again."""
         replica = self._world.servers[self.server].replica
         assert replica is not None
         machine = replica.machine
