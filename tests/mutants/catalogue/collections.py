@@ -13,7 +13,7 @@ COLLECTIONS = (
         "a copy shares its items with the original until a restart",
         "S4",
         100,
-        ("kv.state.keyspace:Keyspace.replace", "value = value.copy()  # another key may hold it", "pass"),
+        ("kv.state.keyspace:Keyspace.replace", "value = value.copy()", "pass"),
         focus=TYPES,
         first=57,
     ),
