@@ -301,7 +301,9 @@ class Proposals:
             node.propose_again([payload.data for payload in self._window], node.term)
 
     def tick(self, now_ms: int, late_ms: int) -> tuple[list[Request], list[Request]]:
-        """Resend stalled payloads, and return the requests whose deadline is at or before `late_ms`.
+        """Resend stalled payloads, and return the requests that have timed out.
+
+        `late_ms` is `now_ms` minus all time spent with a suspended command, which deadlines don't count.
 
         The first list holds requests in flight, whose outcome is unknown. The second holds those that were
         certainly not applied.

@@ -159,7 +159,10 @@ class Reads:
         return requests
 
     def tick(self, now_ms: int, late_ms: int) -> Iterator[Request]:
-        """Abandon overdue ReadIndex requests; yield the reads whose deadline is at or before `late_ms`."""
+        """Abandon unanswered ReadIndex requests, and yield the reads that have timed out.
+
+        `late_ms` is `now_ms` minus all time spent with a suspended command, which deadlines don't count.
+        """
         lost = [
             context
             for context, batch in self._asked.items()

@@ -567,8 +567,8 @@ class Keyspace(RecordSpace):
         elif found.size > LONG_ROOT_BYTES:
             cell = self.records.cell(name)
             if cell is not None and cell.index != self.index:
-                # A large collection root is charged to the write budget once per log entry. If the charge
-                # exceeds the budget, the next command fails, not the current one.
+                # The next checkpoint rewrites this large root record, so the first command of an entry that
+                # changes it is charged its whole size. The charge is not checked: `own` must not fail here.
                 self.spent += self.rewritten_bytes(found)
         self.observed.note(name, self.position)
         page = self.own_page(name)

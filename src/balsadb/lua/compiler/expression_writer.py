@@ -292,7 +292,7 @@ class ExpressionWriter:
             return left
         if isinstance(left, Constant):
             return right
-        # As in Lua, error messages name the result of `a and b or c` after `c`.
+        # As in Lua, error messages call the result of `a and b or c` by the name of `c`.
         name_of = right.name if not is_and and _is_and(node.left) else NAMELESS
         if len(self.lines) == before:
             return Logical(node.line, is_and, self.aligned(node, left), self.aligned(node, right), name_of)

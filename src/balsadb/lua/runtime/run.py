@@ -115,7 +115,7 @@ class Run:
             self.spend(steps)
 
     def pause(self) -> None:
-        """Let the host suspend the script, during long work that was charged in advance."""
+        """Let the host suspend the script, during long work whose steps were charged in advance."""
         self.host.worked(PORTION_STEPS)
 
     def tick(self) -> None:

@@ -345,7 +345,7 @@ class Peers:
         nudge = self._nudges.setdefault(node, asyncio.Event())
         me, known = self.driver.replica.node.id, self.driver.replica.node.configuration
         if me not in known.everyone() and me not in known.removed:
-            await nudge.wait()  # a joining node waits until the peer has learned of it and dials it
+            await nudge.wait()  # a joining node does not dial a peer before that peer has dialled it
         while not self._stopping:  # `_stopping` ends this task even if an error masks its cancellation
             nudge.clear()
             try:

@@ -1,6 +1,6 @@
 """Three nodes at each limit on the size of a command and just past it, while other clients go on.
 
-    python benchmarks/limits.py --only values arguments
+    python benchmarks/size_limits.py --only values arguments
 
 Nodes have their default settings, and each is killed when it exceeds `--cap-mib`. Another process sends a SET
 or a GET to the same node every 50 ms; its latency counts from when the command was due. The exit status is 1
