@@ -62,8 +62,13 @@ def test_a_command_that_is_too_large_gets_an_error_and_keeps_its_connection(shar
     command = [name, "large", *[b"x" * size] * count]
     with connect(shared_cluster.servers[0]) as client:
         connection = client.client_id()
+        # Not in a pipeline, where redis-py takes minutes to quote the command in its exception.
+        client.execute_command("MULTI")
+        client.execute_command("SET", "large", "v")
         with pytest.raises(redis.ResponseError, match=error):
-            client.pipeline().set("large", "v").execute_command(*command).execute()
+            client.execute_command(*command)
+        with pytest.raises(redis.ResponseError, match="previous errors"):
+            client.execute_command("EXEC")
         assert (client.client_id(), client.exists("large")) == (connection, 0)
 
 

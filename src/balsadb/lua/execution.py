@@ -67,8 +67,8 @@ class Program:
                 raise
             raise ScriptError(internal_error_text(error)) from error
         finally:
-            # Subtract instead of restoring the old recursion limit, because the suspended runs of simulated
-            # nodes end in any order.
+            # Take back this run's increase of Python's recursion limit instead of restoring the old value,
+            # because the suspended runs of simulated nodes end in any order.
             _set_recursion_limit(_get_recursion_limit() - FRAMES_MAX)
             self.steps = run.steps_used + ITEM_STEPS * run.looked
             if self.steps > self.longest:
