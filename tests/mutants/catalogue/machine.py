@@ -27,10 +27,10 @@ MACHINE = (
         60,
         ("kv.state.parts:Parts.freeze", "return changes", "return {}"),
     ),
-    mutant(
+    scripted(
         "a long read takes the last checkpoint, however old",
         "R6",
-        60,
+        "replica/test_long_reads.py",
         ("replica.long_reads:LongReads.open_views", " and job.index <= self._checkpoints.durable_index", ""),
     ),
     scripted(
