@@ -220,7 +220,10 @@ class Console:
             return asked
         self._sessions.end(request.cookies.get(self._cookie, ""))
         response = web.Response(status=204, headers=_HEADERS)
-        response.del_cookie(self._cookie, httponly=True, samesite="Strict", secure=request.secure)
+        # Not `del_cookie`, which doesn't take these attributes in aiohttp 3.9.
+        response.set_cookie(
+            self._cookie, "", max_age=0, httponly=True, samesite="Strict", secure=request.secure
+        )
         return response
 
     async def _list_commands(self, request: web.Request) -> web.Response:
