@@ -48,8 +48,8 @@ def by_hand(r):
 
 def heard(r):
     with r.pubsub() as messages:
-        messages.subscribe("news")
-        r.publish("news", "é")
+        messages.subscribe("café")
+        r.publish("café", "é")
         return [messages.get_message(timeout=5) for _ in range(2)]
 
 
@@ -136,12 +136,15 @@ CALLS = {
 
 
 @pytest.mark.parametrize("form", FORMS, ids=str)
-def test_it_answers_as_redis_py_does(form):
+def test_it_answers_as_redis_py_does(form, monkeypatch):
     with LocalCluster(nodes=1) as cluster:
         cluster.wait_ready()
         host, port = cluster.servers[0].split(":")
-        with redis.Redis(host, int(port), db=1, **form) as client:
-            theirs = {name: outcome(call, client) for name, call in CALLS.items()}
+        with monkeypatch.context() as patch:
+            # redis-py 5.0 ignores `encoding` and words its DataError differently when hiredis packs commands.
+            patch.setattr(redis.connection, "HIREDIS_PACK_AVAILABLE", False, raising=False)
+            with redis.Redis(host, int(port), db=1, **form) as client:
+                theirs = {name: outcome(call, client) for name, call in CALLS.items()}
         with Redis(host, int(port), db=1, **form) as client:
             ours = {name: outcome(call, client) for name, call in CALLS.items()}
     assert ours == theirs
