@@ -37,7 +37,14 @@ def rows():
 ROWS = rows()
 
 
-def refuse(text):
+def slots_of(*servers):
+    """Return the reply to CLUSTER SLOTS of a cluster whose first server leads."""
+    node = b"*3\r\n$9\r\n127.0.0.1\r\n:%d\r\n$40\r\n%040d\r\n"
+    nodes = b"".join(node % (server.address[1], number) for number, server in enumerate(servers))
+    return b"*1\r\n*%d\r\n:0\r\n:16383\r\n%b" % (2 + len(servers), nodes)
+
+
+def refuse(text, slots=slots_of):
     """Answer data commands with this error, and what clients ask about the server as a node does."""
 
     def act(server, connection):
@@ -46,11 +53,12 @@ def refuse(text):
             for command in commands:
                 match command[0].upper():
                     case b"CLUSTER":
-                        slots = b"*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$9\r\n127.0.0.1\r\n:%d\r\n$40\r\n%b\r\n"
-                        connection.sendall(slots % (server.address[1], b"a" * 40))
+                        connection.sendall(slots(server))
                     case b"COMMAND":
                         connection.sendall(b"*2\r\n" + COMMANDS)
-                    case b"CLIENT" | b"HELLO" | b"INFO":
+                    case b"INFO":
+                        connection.sendall(b"$19\r\ncluster_enabled:1\r\n\r\n")
+                    case b"CLIENT" | b"HELLO":
                         connection.sendall(b"+OK\r\n")
                     case _:
                         server.commands.append(command)
@@ -68,9 +76,12 @@ def error_of(cell):
 
 def of_this_version(cell):
     """Return what a cell says of the redis-py that is here, when it tells versions apart."""
-    now, _, former = cell.partition("; before ")
-    version, _, before = former.partition(": ")
-    return before if former and tuple(map(int, version.split("."))) > redis.VERSION else now
+    said, *formers = cell.split("; before ")  # the newest first
+    for former in formers:
+        version, _, before = former.partition(": ")
+        if tuple(map(int, version.split("."))) > redis.VERSION:
+            said = before
+    return said
 
 
 @pytest.mark.slow
@@ -78,7 +89,9 @@ def of_this_version(cell):
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row[0])
 def test_redis_py_does_as_the_table_says(row, kind):
     said = of_this_version(row[1 if kind is redis.Redis else 2])
-    with ScriptedServer(refuse(error_of(row[0]))) as server:
+    # Two nodes, because an older RedisCluster forgets a node after a connection error and asks another one.
+    act = refuse(error_of(row[0]), lambda _: slots_of(server, follower))
+    with ScriptedServer(act) as server, ScriptedServer(act) as follower:
         host, port = server.address
         client = kind(host=host, port=port, protocol=2, retry=Retry(NoBackoff(), 3), socket_timeout=5)
         try:
