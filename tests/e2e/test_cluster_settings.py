@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 from redis import Redis, ResponseError
 
@@ -13,6 +15,11 @@ def node(address: str) -> Redis:
 
 def test_the_step_budget_is_set_through_one_node_for_all(shared_cluster):
     setting, running, _ = map(node, shared_cluster.servers)
+    # A new cluster is ready shortly before it reaches the feature level that has this setting.
+    deadline = time.monotonic() + 30
+    while not (setting.config_get("script-max-steps") and running.config_get("script-max-steps")):
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
     [former] = setting.config_get("script-max-steps").values()
     setting.config_set("script-max-steps", 100_000)
     try:
