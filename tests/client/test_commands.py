@@ -17,6 +17,13 @@ from balsadb.testing import LocalCluster
 
 NOT_SO_NAMED = {"scan"}
 """A Clerk's own `scan` goes through all keys by itself."""
+CHANGED_SINCE_5 = {
+    *("hexpire", "hpexpire", "hpersist", "httl", "hpttl"),  # new methods
+    *("hscan", "hscan_iter", "rpushx", "zrank", "zrevrank", "zunion"),  # new arguments
+    "xinfo_stream",  # a new result with `full`
+}
+NOT_COMPARABLE = CHANGED_SINCE_5 if redis.VERSION < (8,) else set()
+"""A Clerk follows redis-py 8, so an older one is no reference for the methods that changed."""
 
 
 def call(name, *given, **named):
@@ -304,11 +311,12 @@ CLOCKED = {"time_since_delivered", "idle", "inactive", "seen-time", "active-time
 @pytest.mark.slow
 def test_results_are_those_of_redis_py(cluster):
     host, port = cluster.servers[0].split(":")
+    calls = [one for one in ALL if one[0] not in NOT_COMPARABLE]
     with redis.Redis(host, int(port)) as other:
-        expected = run_all(other, ALL)
+        expected = run_all(other, calls)
     with BlockingClerk(cluster.servers) as clerk:
-        compare(ALL, run_all(clerk, ALL), expected)
-    compare(ALL, asyncio.run(run_asyncio(cluster.servers, ALL)), expected)
+        compare(calls, run_all(clerk, calls), expected)
+    compare(calls, asyncio.run(run_asyncio(cluster.servers, calls)), expected)
 
 
 @pytest.mark.slow
@@ -373,7 +381,7 @@ def test_every_command_is_compared():
 
 def test_arguments_have_the_names_and_places_of_redis_py():
     for name, function in definitions().items():
-        if name in NOT_SO_NAMED:
+        if name in NOT_SO_NAMED | NOT_COMPARABLE:
             continue
         ours = list(inspect.signature(function).parameters.values())
         theirs = inspect.signature(getattr(redis.Redis, name)).parameters

@@ -55,7 +55,8 @@ def test_a_password_and_other_names(tmp_path):
     settings = {"master-names": "cache, queue"}
     with LocalCluster(nodes=1, directory=tmp_path, password="secret", settings=settings) as cluster:
         cluster.wait_ready()
-        with pytest.raises(redis.sentinel.MasterNotFoundError, match="already authenticated"):
+        refusal = "already authenticated|Authentication required"  # of HELLO, or of SENTINEL with RESP2
+        with pytest.raises(redis.sentinel.MasterNotFoundError, match=refusal):
             sentinel(cluster, password="secret").discover_master("cache")
         found = sentinel(cluster, sentinel_kwargs={"password": "secret"}, password="secret")
         assert found.master_for("queue").set("k", "v")

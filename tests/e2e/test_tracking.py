@@ -7,7 +7,10 @@ import time
 
 import pytest
 import redis
-from redis.cache import CacheConfig
+
+CacheConfig = pytest.importorskip(
+    "redis.cache", reason="redis-py has no client-side cache before 5.1"
+).CacheConfig
 
 
 def client(address: str, **options) -> redis.Redis:

@@ -65,6 +65,23 @@ def write(base: Any, checkpoint: Checkpoint) -> None:
     base.write(batch)
 
 
+# Preconditions are not lambdas, because Hypothesis 6.100 parses the source of a lambda at every step.
+def has_read_ahead(model: DeltaModel) -> bool:
+    return model.ahead is not None
+
+
+def has_room_for_a_checkpoint(model: DeltaModel) -> bool:
+    return len(model.store.checkpoints) < 3
+
+
+def has_a_checkpoint(model: DeltaModel) -> bool:
+    return bool(model.store.checkpoints)
+
+
+def has_written(model: DeltaModel) -> bool:
+    return bool(model.written)
+
+
 class DeltaModel(RuleBasedStateMachine):
     """Any history of changes, looks, checkpoints and new starts."""
 
@@ -160,7 +177,7 @@ class DeltaModel(RuleBasedStateMachine):
         """As a worker thread does it (rule R5): what it finds may be old when it comes."""
         self.ahead = (keys, self.base.get_many(keys), self.store.cache.evictions)
 
-    @precondition(lambda self: self.ahead is not None)
+    @precondition(has_read_ahead)
     @rule()
     def take_what_was_read_ahead(self) -> None:
         self.store.prefetched(*self.ahead)
@@ -182,7 +199,7 @@ class DeltaModel(RuleBasedStateMachine):
         assert list(self.store.sorted_items()) == sorted(self.model.items())
         assert list(self.store) == sorted(self.model)
 
-    @precondition(lambda self: len(self.store.checkpoints) < 3)
+    @precondition(has_room_for_a_checkpoint)
     @rule()
     def freeze(self) -> None:
         changed = len(self.store.buffer.changes)
@@ -194,12 +211,12 @@ class DeltaModel(RuleBasedStateMachine):
         )
         self.frozen.append((dict(self.model), set(self.hints)))
 
-    @precondition(lambda self: self.store.checkpoints)
+    @precondition(has_a_checkpoint)
     @rule()
     def count_a_slice(self) -> None:
         self.store.key_count.count(self.store.checkpoints[0])
 
-    @precondition(lambda self: self.store.checkpoints)
+    @precondition(has_a_checkpoint)
     @rule()
     def write_the_oldest_checkpoint(self) -> None:
         store, checkpoint = self.store, self.store.checkpoints[0]
@@ -212,7 +229,7 @@ class DeltaModel(RuleBasedStateMachine):
         assert checkpoint.metadata.keys == len(self.written)
         assert list(self.base.sorted_items()) == sorted(self.written.items())
 
-    @precondition(lambda self: self.written)
+    @precondition(has_written)
     @rule()
     def start_again_from_the_base(self) -> None:
         """What was not written is gone, and nothing else (rule C4)."""

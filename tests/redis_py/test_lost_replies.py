@@ -182,7 +182,8 @@ def test_a_lost_watch_of_what_was_not_read_lets_nothing_happen(r, cut):
 
 def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
     """Celery does that, when a task is popped while another one runs."""
-    connection = r.connection_pool.get_connection()
+    command_name = ["BLPOP"] if redis.VERSION < (5, 3) else []  # required before 5.3, deprecated since
+    connection = r.connection_pool.get_connection(*command_name)
     connection.send_command("BLPOP", "queue", 1)
     time.sleep(0.2)
     monkeypatch.setattr(failover, "monotonic", lambda: time.monotonic() + 3600)

@@ -41,7 +41,7 @@ def fill(client):
         client.xtrim(f"{name} stream", count - 2, approximate=False)
         client.expireat(f"{name} list", EXPIRY)
         with suppress(redis_py.RedisError):  # before Redis 7.4 and Valkey 9
-            client.hexpireat(f"{name} hash", EXPIRY, "1", "3")
+            client.execute_command("HEXPIREAT", f"{name} hash", EXPIRY, "FIELDS", 2, "1", "3")
     client.zadd("extremes", {"low": float("-inf"), "high": float("inf"), "tiny": 5e-324})
     client.set(b"\xff\x00", -(2**63))
     client.pfadd("visitors", *range(1_000))

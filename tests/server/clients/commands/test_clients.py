@@ -19,7 +19,6 @@ from collections.abc import Iterator
 import pytest
 import redis
 from redis.backoff import NoBackoff
-from redis.cluster import LoadBalancingStrategy
 from redis.retry import Retry
 
 from balsadb.kv.commands.table import lookup
@@ -177,7 +176,8 @@ class TestRedisPy:
         with connect(servers[1], protocol=protocol) as r:
             r.set("a", "1")
             info = r.info()
-            assert (info["role"], info["raft_role"], info["raft_voters"]) == ("master", "leader", [1, 2, 3])
+            assert (info["role"], info["raft_role"]) == ("master", "leader")
+            assert info["raft_voters"] in ([1, 2, 3], "1,2,3")  # only newer redis-py parses this as a list
             assert info["db0"]["keys"] >= 1
             assert r.info("raft")["raft_leader"] == 2
             assert r.config_get("appendonly") == {"appendonly": "yes"}
@@ -239,8 +239,11 @@ class TestRedisPy:
             assert r.cluster_countkeysinslot(r.keyslot("key-1")) >= 1
 
     def test_as_cluster_client_reads_from_replicas(self, servers, protocol):
-        options = {"protocol": protocol, "load_balancing_strategy": LoadBalancingStrategy.ROUND_ROBIN}
-        with redis.RedisCluster(host="127.0.0.1", port=servers[2].port, **options) as r:
+        if redis.VERSION >= (5, 3):
+            options = {"load_balancing_strategy": redis.cluster.LoadBalancingStrategy.ROUND_ROBIN}
+        else:
+            options = {"read_from_replicas": True}
+        with redis.RedisCluster(host="127.0.0.1", port=servers[2].port, protocol=protocol, **options) as r:
             r.set("a", "b")
             assert {r.get("a") for _ in range(10)} == {b"b"}
 

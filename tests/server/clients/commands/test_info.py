@@ -53,9 +53,9 @@ def test_the_raft_section(ask, node):
         "raft_first_index": 11,
         "raft_last_index": 52,
         "raft_snapshot_index": 10,
-        "raft_voters": [1, 2, 3],
         "raft_learners": 4,
     }.items()
+    assert b"\r\nraft_voters:1,2,3\r\n" in ask("INFO", "RAFT")  # only newer redis-py parses this as a list
     assert "redis_version" not in facts
 
 
