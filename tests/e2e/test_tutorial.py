@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import shlex
-import socket
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -61,9 +61,14 @@ def test_the_queue_survives_the_leader_and_the_backup_survives_the_cluster(tmp_p
             run(step, tmp_path, servers)
 
     run(restore, tmp_path, servers)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    with start(serve, tmp_path, BALSADB_LISTEN=address, BALSADB_HTTP_LISTEN="off") as node:
+    with closing(LocalCluster(nodes=1, directory=tmp_path / "ports")) as ports:
+        serve_restored(serve, reads, tmp_path, ports.nodes[1].client_address, ports.nodes[1].peer_address)
+
+
+def serve_restored(serve: Step, reads: list[Step], tmp_path: Path, address: str, peer_address: str) -> None:
+    """Start the node on reserved ports, since tests beside this one may take the default ones."""
+    variables = {"BALSADB_ID": "1", "BALSADB_CLUSTER": f"1={peer_address}", "BALSADB_HTTP_LISTEN": "off"}
+    with start(serve, tmp_path, BALSADB_LISTEN=address, **variables) as node:
         try:
             with BlockingClerk(address, timeout=60, options=ClerkOptions(fail_fast=False)) as clerk:
                 clerk.exists("greeting")  # waits until the node serves
