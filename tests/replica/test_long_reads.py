@@ -8,6 +8,7 @@ from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
 from balsadb.replica import ConnectionOrder
+from balsadb.replica.long_reads import SLICE_UNITS
 from balsadb.replica.refusals import NOT_APPLIED
 from replica.sizes_rig import SizesRig, received
 
@@ -38,6 +39,18 @@ def test_others_are_served_during_a_long_read_which_sees_one_state(command, stre
     rig.replica.slices.is_over = lambda: False
     rig.settle()
     assert isinstance(long.replies[0], Streamed) == streamed
+    assert received(long) == [ITEMS]
+
+
+def test_a_long_read_does_little_work_in_a_turn_even_if_there_is_time():
+    rig = filled()
+    long = rig.look("KEYS [0-9]*")
+    rig.turn()
+    assert rig.write() == 1
+    for _ in range(len(ITEMS) // SLICE_UNITS):
+        rig.step()
+    assert long.replies is None
+    rig.settle()
     assert received(long) == [ITEMS]
 
 

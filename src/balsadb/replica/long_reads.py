@@ -1,7 +1,7 @@
 """Runs long reads, and RAFT DIGEST of a large state, as background jobs on read views (rule R6).
 
 A read view is the state on disk as of one checkpoint. So a job first waits until a checkpoint covers what was
-applied when the job began. Then it gets one time slice in each turn.
+applied when the job began. Then it gets one short slice in each turn.
 """
 
 from __future__ import annotations
@@ -27,6 +27,9 @@ from balsadb.replica.time_slices import TimeSlices
 
 RUNNING_MAX: Final = 4
 """Limit on the long reads and digests that run at once, since each may build a large reply in memory."""
+SLICE_UNITS: Final = 256
+"""The work that a job does in one turn, about a millisecond. A client's write takes several turns on each of
+two nodes, so it waits for many of these slices."""
 _DATA_GROUPS: Final = frozenset(
     b"bitmap generic geo hash hyperloglog list set sorted-set stream string".split()
 )
@@ -45,6 +48,8 @@ class _Job:
         self.view: StateMachine | None = None
         self.slices: TimeSlices | None = None
         """None until the job has started."""
+        self._slice_end = SLICE_UNITS
+        """The count of the view's work meter at which the current slice ends."""
         self.began_ns = 0
         self.is_done = False
         self.reply: Reply = None
@@ -63,8 +68,10 @@ class _Job:
         self.slices.run(self._work)
 
     def _offer_yield(self) -> None:
-        if self.slices is not None and self.slices.must_yield():
-            self.slices.suspend()
+        view, slices = self.view, self.slices
+        if view is not None and slices is not None and slices.must_yield(view.meter.units >= self._slice_end):
+            self._slice_end = view.meter.units + SLICE_UNITS
+            slices.suspend()
 
     def _work(self) -> None:
         view = self.view

@@ -43,9 +43,9 @@ class TimeSlices:
         assert self._worker is not None
         self._worker.switch()
 
-    def must_yield(self) -> bool:
-        """Tell whether the caller is a job whose time slice is over."""
-        return self._worker is getcurrent() and self.is_over()
+    def must_yield(self, ends_early: bool = False) -> bool:
+        """Tell whether the caller is a job whose time slice is over, or which `ends_early` that slice."""
+        return self._worker is getcurrent() and (ends_early or self.is_over())
 
     def suspend(self) -> None:
         """Suspend the calling job, and return when it is resumed."""

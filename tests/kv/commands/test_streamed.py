@@ -79,9 +79,9 @@ def test_a_streamed_reply_has_no_limit(filled, command):
     assert len(check_streamed(read(filled, command, True, limits), whole)) == 3
 
 
-def test_keys_is_limited_on_a_view_too(filled):
-    assert read(filled, "KEYS k*", True, Limits(items=SIZE)).count == SIZE
-    assert read(filled, "KEYS k*", True, Limits(items=SIZE - 1)).text.startswith(b"ERR KEYS would return")
+def test_keys_on_a_view_is_limited_only_in_bytes(filled):
+    assert read(filled, "KEYS k*", True, Limits(items=SIZE - 1)).count == SIZE
+    assert read(filled, "KEYS k*", True, Limits(reply_bytes=SIZE)).text.startswith(b"ERR reply")
 
 
 def test_large_elements_make_short_chunks():

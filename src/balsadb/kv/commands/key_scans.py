@@ -40,7 +40,7 @@ SCAN_BYTES_MAX: Final = 64 * 1024
 VISITED_MAX: Final = 16_000_000
 """The most keys that KEYS visits, except on a read view. If the pattern has a literal prefix, it visits only
 keys with that prefix."""
-_SLICE_KEYS: Final = 1_024
+_SLICE_KEYS: Final = 256
 PREFETCHED_KEYS: Final = 8_192
 LEGACY_KEYS_MAX: Final = 8_192
 LEGACY_BYTES_MAX: Final = 1 << 20
@@ -150,7 +150,10 @@ def _unpacked(packed: list[bytes]) -> Iterator[Reply]:
 
 
 def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[Any]]:
-    """Yield groups of the keys that match a pattern and an optional type. Raises CommandFailed at a limit."""
+    """Yield groups of the keys that match a pattern and an optional type. Raises CommandFailed at a limit.
+
+    On a read view the only limit is the total length of the matches, since no other client waits.
+    """
     limits = space.limits
     visited = count = size = 0
     space.tree_looked += _KEYS_LOOKS
@@ -162,8 +165,7 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
         # one, so that all replicas fail at the same key (rule S4).
         together = (
             length <= SLICE_BYTES
-            and (visited + len(keys) <= VISITED_MAX or space.streams)
-            and count + len(keys) <= limits.items
+            and (space.streams or (visited + len(keys) <= VISITED_MAX and count + len(keys) <= limits.items))
             and size + length <= limits.reply_bytes
         )
         for some in [keys] if together else [[key] for key in keys]:
@@ -177,7 +179,7 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
             count += len(found)
             size += sum(len(key) for key in found)
             space.check_reply(size)
-            if count > limits.items:
+            if count > limits.items and not space.streams:
                 text = b"ERR KEYS would return more than %d keys; use SCAN"
                 raise CommandFailed(ErrorReply(text % limits.items))
             yield found

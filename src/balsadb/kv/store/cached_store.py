@@ -301,7 +301,10 @@ class CachedStore(Records):
         """
         self.base_reads += 1
         found, upper = ([], None) if self.buffer.pending_clears else self.base.slice(start, count)
-        keys, layers = dict(found), self.buffer.layers()
+        layers = self.buffer.layers()
+        if not any(layer.changes for layer in layers):
+            return found, upper
+        keys = dict(found)
         for at, layer in enumerate(layers):
             layer.lay_over(keys, start, upper, count + 1, layers[at + 1 :])
         some = sorted(keys)
