@@ -150,6 +150,16 @@ def test_payloads_in_flight_behind_an_entry_that_ends_early_run_once_and_in_orde
     assert rig.machine.origins[1].last > SEQUENCE_GAP
 
 
+def test_a_pipeline_of_scripts_ends_its_entry_by_their_steps():
+    rig = SizesRig(Limits(entry_work=500))
+    script = b"for i = 1, tonumber(ARGV[1]) do end return redis.call('INCR', 'n')"
+    rig.do(*[[b"EVAL", script, b"0", b"1"]] * 20)
+    assert rig.machine.origins[1].last < SEQUENCE_GAP
+    pipeline, other = rig.ask(*[[b"EVAL", script, b"0", b"50000"]] * 3), rig.ask("INCRBY n 100")
+    rig.turn()
+    assert (pipeline.replies, other.replies) == ([21, 122, 123], [121])
+
+
 def test_a_pipeline_that_reads_much_ends_its_entry_too_but_a_bulk_load_does_not():
     rig = SizesRig(Limits(entry_work=500))
     rig.do(*[[b"SADD", b"s", *[b"%d.%d" % (row, n) for n in range(100)]] for row in range(10)])

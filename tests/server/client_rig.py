@@ -81,6 +81,7 @@ class Rig:
         self.events = 0
         self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
+        self.may_batch = lambda argv: False
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
         self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)
 

@@ -17,6 +17,7 @@ from types import TracebackType
 from typing import Self
 
 from balsadb.errors import UsageError
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
@@ -477,6 +478,11 @@ class Node:
     def level(self) -> int:
         """The cluster's feature level."""
         return self.replica.machine.level
+
+    def may_batch(self, argv: list[bytes]) -> bool:
+        """Tell whether a script is known to be quick, and an entry full of such scripts would end early."""
+        machine = self.replica.machine
+        return machine.level >= ROBUST and not machine.takes_long([argv])
 
     @property
     def events(self) -> int:

@@ -37,6 +37,7 @@ VIEW = SimpleNamespace(
     events=0,
     cluster_settings=DEFAULT_SETTINGS,
     level=3,
+    may_batch=lambda argv: b"slow" not in argv,
     status=lambda: SimpleNamespace(client_address="127.0.0.1:7001"),
 )
 
@@ -69,6 +70,14 @@ def test_reads_of_a_readonly_connection_are_stale_reads(dispatcher):
     assert (
         dispatch(dispatcher, "GET a").request(ConnectionOrder(), readonly=True).kind is RequestKind.STALE_READ
     )
+
+
+@pytest.mark.parametrize(
+    "last", ["EVAL slow 0", "ONCE id 1 1 EVAL slow 0", "EVAL_RO quick 0", "SCRIPT FLUSH"]
+)
+def test_only_quick_scripts_that_go_through_the_log_share_a_request(dispatcher, last):
+    group = dispatch(dispatcher, "EVAL quick 0", "ONCE id 0 0 FCALL quick 0", last, "SET k v")
+    assert (group.taken, group.scripts) == (3, True)
 
 
 def test_reads_among_writes_ride_as_local_slots(dispatcher):

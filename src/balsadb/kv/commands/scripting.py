@@ -175,6 +175,8 @@ class _Commands(Host):
 _TRANSACTION_SCRIPTS: Final = 4
 """All scripts of a transaction together may run this many times the step limit of one script. They share a
 limit because no other client's command runs between them."""
+_ENTRY_ITEM_STEPS: Final = 8
+"""This many steps count as one item towards the work after which a log entry ends early (rule S5)."""
 _GARBAGE_STEPS: Final = 4_000
 """After a script with more steps than this, the garbage collector is run at once. Such a script may leave
 over 64 KB of cyclic garbage, and Python would collect only after 2,000 new objects."""
@@ -230,8 +232,10 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
         space.spent = space.spent_max + 1  # the discarded script still uses up the entry's write budget
         return script_too_large(space.limits.change_bytes)
     finally:
+        used = min(steps, program.steps)
         if space.in_transaction:
-            space.steps += min(steps, program.steps)
+            space.steps += used
+        space.tree_looked += used // _ENTRY_ITEM_STEPS
     space.spend(inner.spent)
     space.commit()
     return reply

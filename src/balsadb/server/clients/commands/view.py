@@ -184,6 +184,10 @@ class NodeView(Protocol):
         """The cluster's feature level (`kv.protocol.features`)."""
         ...
 
+    def may_batch(self, argv: list[bytes]) -> bool:
+        """Tell whether a command's script may share a request with the commands that follow it."""
+        ...
+
     @property
     def events(self) -> int:
         """The enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""

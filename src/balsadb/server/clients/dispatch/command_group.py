@@ -12,6 +12,7 @@ from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
 from balsadb.kv.protocol.wrappers import inner_name
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
+from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, TrackingState
 from balsadb.server.clients.context.login import Login
 from balsadb.server.telemetry.counters import CommandCounts
@@ -178,12 +179,13 @@ class CommandGroup:
             self.local = local
         return local
 
-    def take(self, command: Command, argv: list[bytes]) -> None:
+    def take(self, command: Command, argv: list[bytes], view: NodeView) -> None:
         """Add a command that the replica answers."""
         inner = lookup(inner_name(argv)) if command is _ONCE else command
         if inner is not None and inner.group == _SCRIPTING:
-            # A script may be slow, so it ends the group, and other clients are served before the next script.
-            self.scripts = self.ended = True
+            self.scripts = True
+            if command.kind is not _WRITE or inner.subcommands or not view.may_batch(argv):
+                self.ended = True  # it may be slow, so other clients are served before the next script
         if command.kind is _WRITE:
             self.writes.append(argv)
         else:

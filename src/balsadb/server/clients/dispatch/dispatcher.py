@@ -146,7 +146,7 @@ class Dispatcher:
             elif command.subcommands and self._needs_node(command, argv):
                 self._local(group, command, argv)
             elif command.kind is _WRITE or command.kind is _READ:
-                group.take(command, argv)
+                group.take(command, argv, self._view)
             elif command.name == b"RAFT" and word(argv[1]) in CHANGES:
                 self._change(group, argv)
             elif command.name in _COPIES:
@@ -194,7 +194,7 @@ class Dispatcher:
         """Add a blocking command, which gets a group of its own."""
         if not group.stands_alone():
             return
-        group.take(command, argv)
+        group.take(command, argv, self._view)
         group.waits, group.then = True, _unchanged
 
     def refuse(self, argv: list[bytes], refusal: ErrorReply) -> CommandGroup:
@@ -267,7 +267,8 @@ class Dispatcher:
             group.add_write(write)
             group.then, group.ended = _unchanged, True  # a following CONFIG GET must see the change
         elif command is _OBJECT:
-            group.take(command, argv)  # OBJECT FREQ: only the state machine knows whether the key exists
+            # OBJECT FREQ: only the state machine knows whether the key exists.
+            group.take(command, argv, self._view)
             group.then = partial(self._view.registry.key_frequency.answer, self._state.database, argv[2])
             group.ended = True
         elif command.name == b"RANDOMKEY":
