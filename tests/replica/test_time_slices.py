@@ -6,8 +6,10 @@ import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.reply import OK
 from balsadb.replica import ConnectionOrder, Request, RequestKind
-from balsadb.replica.refusals import NOT_APPLIED
+from balsadb.replica.refusals import NOT_APPLIED, UNKNOWN
+from balsadb.replica.replica import STALL_MS_MAX
 from replica.rig import Rig
 
 KEYS = [b"key%d" % number for number in range(2_000)]
@@ -115,3 +117,19 @@ def test_a_node_that_stops_answers_a_suspended_read_once(rig):
     assert rig.replica.stop() == [read]
     assert not [turn for turn in finish(rig) if turn.finished]
     assert read.replies == [NOT_APPLIED]
+
+
+@pytest.mark.parametrize(("wait_ms", "reply"), [(STALL_MS_MAX, OK), (STALL_MS_MAX + 200, UNKNOWN)])
+def test_requests_wait_for_checkpoints_beyond_their_timeout_unless_the_disk_is_stuck(wait_ms, reply):
+    rig = Rig(1, (1,), request_timeout_ms=100, checkpoint_keys_max=1)
+    rig.lead()
+    for key in KEYS:
+        request = ask(rig, [b"SET", key, b"v"])
+        rig.turn()
+        if rig.replica.waits_for_checkpoints:
+            break
+    for _ in range(wait_ms // 10):
+        step(rig)
+    rig.write()
+    rig.turn()
+    assert request.replies == [reply]

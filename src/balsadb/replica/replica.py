@@ -63,6 +63,9 @@ _WAIT: Final = RequestKind.WAIT
 WAITING_MS: Final = 1_000
 """For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
 to announce each commit at once (rule P7), because most clients soon block again."""
+STALL_MS_MAX: Final = 60_000
+"""For this long, a wait for checkpoints does not count towards the deadlines of requests. The checkpoint of a
+large command takes seconds; after a minute the disk is more likely stuck, and clients should go elsewhere."""
 READY_ROUNDS_MAX: Final = 16
 """Rounds of Raft `Ready` processing per turn, after which the replica yields to the event loop."""
 
@@ -97,7 +100,10 @@ class Replica:
         self.now_ms = 0
         """Monotonic time of the current turn."""
         self._busy_ms = 0
-        """Total time spent with a suspended command. It does not count towards the deadlines of requests."""
+        """Total time spent with a suspended command or waiting for checkpoints. It does not count towards the
+        deadlines of requests."""
+        self._stalled_ms = 0
+        """How long the next entry has been waiting for checkpoints."""
         self._ticked_ms = 0
         self.wall_ms = 0
         """Wall clock of the current turn. Log time does not follow its jumps (rule S6)."""
@@ -459,8 +465,10 @@ class Replica:
         node, requests = self.node, self.requests
         is_busy = self._executor.is_busy
         is_usable = self._executor.is_usable and not is_busy
-        if is_busy:
-            self._busy_ms += now_ms - self._ticked_ms
+        passed_ms = now_ms - self._ticked_ms
+        self._stalled_ms = self._stalled_ms + passed_ms if self._executor.waits_for_checkpoints else 0
+        if is_busy or 0 < self._stalled_ms <= STALL_MS_MAX:
+            self._busy_ms += passed_ms
         self._ticked_ms, late_ms = now_ms, now_ms - self._busy_ms
         if is_usable and node.core.ahead_ms != self.machine.ahead_ms:
             node.note_ahead(self.machine.ahead_ms)
