@@ -22,6 +22,7 @@ from typing import Any
 import hiredis
 
 from balsadb.kv.protocol.limits import CURRENT, SCRIPTS_MAX
+from balsadb.kv.state.scan_cursors import CURSORS_MAX
 from balsadb.resp.parser import ARGUMENTS_MAX
 from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX
 from balsadb.testing import LocalCluster
@@ -226,9 +227,31 @@ class Rows:
             )
             done = count
             self._row(f"KEYS of {count:,}", ask, lambda reply: len(reply) == done)  # noqa: B023
-        if done == CURRENT.items:
-            self._fill([["SET", "k", "v"]])
-            self._refused("KEYS of 1 more", ask, "more than 10000000 keys", seconds=PATIENCE_SECONDS)
+        self._fill([["SET", "k", "v"]])
+        self._row("KEYS of 1 more", ask, lambda reply: len(reply) == done + 1)
+
+    def cursors(self) -> None:
+        """The unfinished scans that a node remembers. Past the limit the oldest scan repeats keys."""
+        self._fill(
+            ["MSET", *(word for n in some for word in (b"key%06d" % n, b"v"))]
+            for some in self._numbers(0, 3 * CURSORS_MAX)
+        )
+        first, second = self._client.ask("SCAN", "0", "COUNT", "1")[0], self._client.ask("SCAN", "0")[0]
+        cursor = self._client.ask("SCAN", "0", "COUNT", "20")[0]
+        for left in range(CURSORS_MAX - 2, 0, -8):  # each round leaves up to 8 more scans unfinished
+            counts = range(1, min(left, 8) + 2)
+            scans = b"".join(pack_command("SCAN", cursor, "COUNT", str(count)) for count in counts)
+            cursor = self._client.send(scans, len(counts))[-1][0]
+        self._row(
+            f"SCAN, the oldest of {CURSORS_MAX:,}",
+            pack_command("SCAN", second, "COUNT", "1"),
+            lambda reply: reply[1] == [b"key000010"],
+        )
+        self._row(
+            "SCAN, one older: starts over",
+            pack_command("SCAN", first, "COUNT", "1"),
+            lambda reply: reply[1] == [b"key000000"],
+        )
 
     def scripts(self) -> None:
         """The work of a script, the number of scripts, and scans inside one."""
@@ -260,7 +283,7 @@ class Rows:
         self._row("SCAN of 100,000 keys in a script", scan, lambda reply: reply == 100_000)
 
 
-PARTS = ("values", "arguments", "elements", "keys", "scripts")
+PARTS = ("values", "arguments", "elements", "keys", "cursors", "scripts")
 
 
 def main() -> None:
