@@ -5,7 +5,7 @@ from __future__ import annotations
 from balsadb.kv.protocol.reply import Streamed
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
-from balsadb.server.clients.net import memory_limit
+from balsadb.server.clients.net import memory_limit, scheduler
 from server.client_rig import Rig
 
 CHUNK = [b"x" * 100] * 1_000
@@ -38,3 +38,16 @@ def test_beyond_the_memory_limit_an_unfinished_command_gets_an_error_and_keeps_i
         b"-TRYAGAIN"
     ]
     assert not any(transport.closed for _, transport in clients)
+
+
+def test_a_streamed_reply_of_short_elements_is_produced_a_chunk_at_a_time(monkeypatch):
+    monkeypatch.setattr(scheduler, "TURN_OUTPUT_SECONDS_MAX", 0.0)
+    rig, numbers, chunk = Rig(), iter(range(100)), [b"12345"] * 1_000
+    connection, transport = rig.connect()
+    connection.data_received(b"LRANGE l 0 -1\r\n")
+    rig.answer(Streamed([], 100_000, (chunk for _ in numbers)))
+    assert numbers.__length_hint__() >= 98
+    for _ in range(100):
+        transport.read_all()
+        rig.registry.flush()
+    assert transport.sent == encode_reply(chunk * 100, False)

@@ -411,7 +411,7 @@ class ClientConnection(Client):
         parts: list[bytes] = []
         if out and (flow.stall is None or not flow.output_full(self)):
             size = self._replies.take(parts)
-            if size > OUTPUT_BYTES_HIGH:
+            if size > OUTPUT_BYTES_HIGH or self._replies.is_partly_sent:
                 # The remaining replies are sent after those of other clients.
                 self._registry.scheduler.write_later(self)
         if parts:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
 from balsadb.replica.request import Request
 from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.dispatch.command_group import names_of
@@ -17,6 +17,8 @@ _REFUSAL: Final = ErrorReply  # a local alias is faster than an imported name, e
 OUTPUT_BYTES_HIGH: Final = 128 * 1024
 """Limit on the reply bytes that are encoded for one write. Further replies stay unencoded, as references to
 the stored values."""
+STREAMED_BYTES_HIGH: Final = 8 * 1024
+"""The lower limit for a streamed reply, whose elements are also read from disk while it is encoded."""
 
 
 class ReplyQueue:
@@ -45,6 +47,11 @@ class ReplyQueue:
     def blocking(self) -> bool:
         """Whether the command in flight is a blocking command."""
         return self.awaited is not None and self.awaited[0].waits
+
+    @property
+    def is_partly_sent(self) -> bool:
+        """Whether `take` has stopped in the middle of a long reply."""
+        return self._pieces is not None
 
     def add_leading(self, literals: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
         """Queue the local replies that precede a group's first replica reply; return the remaining ones."""
@@ -156,10 +163,11 @@ class ReplyQueue:
         """Encode the next pieces of a long reply; return their size. At its end `_pieces` is None."""
         pieces, size = self._pieces or encode_pieces(reply, resp3), 0
         self._pieces = None
+        high = STREAMED_BYTES_HIGH if isinstance(reply, Streamed) else OUTPUT_BYTES_HIGH
         for piece in pieces:
             parts.append(piece)
             size += len(piece)
-            if size > OUTPUT_BYTES_HIGH:
+            if size > high:
                 self._pieces = pieces
                 break
         return size

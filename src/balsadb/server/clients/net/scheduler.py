@@ -21,7 +21,7 @@ inputs have a second budget of the same size, so that light clients don't queue 
 TURN_INPUT_SECONDS_MAX: Final = 0.010
 """Approximate time budget for parsing large input. Each turn has it twice: once for newly arrived input, and
 once for input deferred earlier."""
-TURN_OUTPUT_SECONDS_MAX: Final = 0.002
+TURN_OUTPUT_SECONDS_MAX: Final = 0.001
 """Approximate time budget per turn for sending replies that did not fit into one write. The kernel may accept
 megabytes per client, so full sockets would not limit this work."""
 TURN_RESUMES_MAX: Final = 64
