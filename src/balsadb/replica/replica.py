@@ -201,6 +201,11 @@ class Replica:
         return self._executor.is_busy
 
     @property
+    def has_suspended(self) -> bool:
+        """Tell whether any command is suspended, on the state or on a read view."""
+        return self._executor.is_busy or self._executor.long_reads.has_work
+
+    @property
     def running(self) -> Index:
         """Index of the entry being applied, for an observer on another thread; 0 for none."""
         return self._executor.running

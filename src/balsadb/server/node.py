@@ -46,7 +46,7 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
-from balsadb.server.runtime.memory import leaves_garbage, tune_garbage_collector
+from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
 from balsadb.server.status.introspection import Introspection, Parts
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
@@ -160,6 +160,8 @@ class Node:
         self._driver.on_incidents = self.incidents.take
         self._driver.on_wait = self._checkpoints.pause
         self._driver.on_collect = self._checkpoints.collect
+        if not leaves_garbage(loop):
+            self._driver.on_long_work = freeze_long_work
 
     async def _make_peers(self) -> SnapshotReceiver:
         """Create the peer connections and the snapshot sender and receiver."""

@@ -28,9 +28,11 @@ class Replica:
     node = SimpleNamespace(configuration=None)
     removed = False
     has_work = True
+    has_suspended = False
 
     def __init__(self) -> None:
         self.seen: list[str] = []
+        self.slices = SimpleNamespace()
 
     def tell_time(self, now_ms: int, wall_ms: int) -> None:
         pass

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import weakref
 
 import pytest
 import uvloop
 
-from balsadb.server.runtime.memory import NEVER
-from server.lone_node import lone_node
+from balsadb.server.runtime.memory import NEVER, freeze_long_work
+from server.lone_node import lone_node, redis
 
 CLIENTS = 50
 QUESTIONS = {
@@ -49,3 +50,43 @@ def test_a_long_lived_connection_leaves_no_garbage_when_it_closes(tmp_path):
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         assert runner.run(play()) < CLIENTS
+
+
+class Cycle:
+    def __init__(self) -> None:
+        self.itself = self
+
+
+@pytest.mark.parametrize("in_script", [False, True])
+def test_freezing_long_work_loses_no_garbage(in_script):
+    """A script's cycles are alive while it is suspended; those of other clients are already dead."""
+    gc.collect(0)
+    (gc.disable if in_script else gc.enable)()
+    try:
+        cycle = Cycle()
+        alive = weakref.ref(cycle)
+        kept = [cycle] if in_script else []
+        del cycle
+        freeze_long_work()
+        kept.clear()
+        gc.collect(0)
+        assert alive() is None
+    finally:
+        gc.enable()
+        gc.unfreeze()
+
+
+@pytest.mark.slow
+def test_the_objects_of_a_long_command_are_frozen_and_those_of_short_ones_are_not(tmp_path):
+    async def play() -> None:
+        async with lone_node(tmp_path) as node:
+            frozen = []
+            assert node._driver.on_long_work is freeze_long_work
+            node._driver.on_long_work = lambda: frozen.append(node.replica.is_busy)
+            await redis(node, *[b"RPUSH list" + b" 1" * 100] * 1_000)
+            assert not frozen
+            assert await redis(node, b"SORT list STORE sorted") == [b":100000"]
+            assert set(frozen) == {True}
+
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(play())

@@ -37,6 +37,8 @@ TICK_SECONDS: Final = 0.010
 """Length of one tick of Raft's timers."""
 SLICE_SECONDS: Final = 0.005
 """Commands are suspended once a turn has taken this long (rule B4)."""
+LONG_TICKS: Final = 5
+"""`Driver.on_long_work` is called once commands have been suspended at this many ticks in a row."""
 END_TICKS: Final = 20
 """Interval, in ticks, at which the end of the WAL is recorded durably, so that a lost tail is detected."""
 FETCH_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -133,6 +135,8 @@ class Driver:
         """Called with a follower that needs a snapshot, and the minimum index of that snapshot."""
         self.on_collect: Callable[[], None] = _nothing
         """Called when WAL segments may have become obsolete."""
+        self.on_long_work: Callable[[], None] = _nothing
+        """Called at every tick while a command takes long."""
         self.on_measure: Callable[[float], None] = _ignore
         """Called at the end of a turn with its start time, by `perf_counter`."""
         self.on_synced: Callable[[float], None] = _ignore
@@ -154,6 +158,7 @@ class Driver:
         self._preparing = False
         self._noting = False
         self._ticks = 0
+        self._long_ticks = 0
         self._awake = False
         """True while a turn is due."""
         self._deciding = False
@@ -284,6 +289,9 @@ class Driver:
                 self._ticks += 1
                 if self._ticks % END_TICKS == 0:
                     self._note_end()
+                self._long_ticks = self._long_ticks + 1 if replica.has_suspended else 0
+                if self._long_ticks >= LONG_TICKS:
+                    self.on_long_work()
             effects = replica.turn(now_ms, wall_ms, self._disk_idle)
         except Exception as error:
             # An exception here means a broken invariant or corrupt data, so the node must stop. Exceptions

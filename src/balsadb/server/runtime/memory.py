@@ -54,6 +54,17 @@ def tune_garbage_collector(*, fully: bool) -> None:
     gc.set_threshold(COLLECTION_AFTER, OLDER_COLLECTIONS_AFTER, FULL_COLLECTIONS_AFTER if fully else NEVER)
 
 
+def freeze_long_work() -> None:
+    """Keep the garbage collector away from the lists of a long command. Call it regularly while they grow.
+
+    Traversing a list of ten million items takes longer than an election timeout. A suspended script has
+    paused the collector, and its objects must stay young, so that its reference cycles are freed at its end.
+    """
+    if gc.isenabled():
+        gc.collect(0)
+        gc.freeze()
+
+
 def freeze_live_objects() -> None:
     """Exclude all existing objects from future garbage collections."""
     gc.freeze()
