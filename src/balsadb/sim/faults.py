@@ -26,7 +26,7 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     coups: float = 0.0
     """Times per minute that the leader's messages are dropped or held back for about one election."""
     resets: float = 0.0
-    """Connection resets per minute. Both ends are notified through `peer_lost`."""
+    """Resets of connections between servers, per minute. Both servers are notified."""
     clogs: float = 0.0
     """Times per minute that a link holds back all messages for a while and then delivers them."""
     crashes: float = 0.0
@@ -96,7 +96,7 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     bulk: bool = False
     """Runs `workloads.bulk` instead of the other workloads, except for `types` and `any_command`."""
     small_caches: bool = False
-    """Tiny entry caches and batches, so that entries are read back from the log all the time (rule B2)."""
+    """Use tiny log entry caches and batches, so that entries are often read back from disk (rule B2)."""
 
 
 def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:

@@ -21,7 +21,7 @@ class MemberCounts(msgspec.Struct, frozen=True):
     asked: int = 0
     """Requests sent to servers, successful or not. A removed leader's automatic transfer is not included."""
     begun: int = 0
-    """Additions, removals and replacements whose first configuration was committed."""
+    """Membership changes that have begun: their first configuration entry was committed."""
     added: int = 0
     """Completed additions: the new members are voters."""
     removed: int = 0
@@ -56,9 +56,9 @@ class MemberWatch:
         self._newest: dict[NodeId, Configuration] = {}
         """The latest configuration that each server was seen to have applied."""
         self._seen: set[Configuration] = {configuration}
-        """All committed configurations seen so far. None can recur, since each lists all removed members."""
+        """All committed configurations seen so far. None recurs: the list of removed members only grows."""
         self._ordered: set[tuple[Term, NodeId]] = set()
-        """The term and the target of each leadership transfer that was initiated."""
+        """For each leadership transfer that was started, the term that its target would lead, and its id."""
         self._led: set[Term] = set()
         self._begun = self._added = self._removed = self._replaced = self._handed_over = 0
 

@@ -12,7 +12,7 @@ from balsadb.sim.server import Cluster, Server
 
 MINUTE_US = 60_000_000
 DOWN_US_MAX = (5_000, 200_000, 2_000_000)
-"""Upper bounds for the downtime of a killed process, from an instant to a slow restart; picked at random."""
+"""Choices for the maximum downtime of a killed process, from an instant restart to a slow one."""
 RELAPSE_US_MAX = (30_000, 300_000)
 TICK_US = 10_000
 FULL_US_MAX = 2_000_000

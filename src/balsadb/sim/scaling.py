@@ -12,7 +12,10 @@ from balsadb.replica.limits import ReplicaOptions
 
 
 def draw_limits(rng: random.Random) -> Limits:
-    """Return tiny per-entry limits, so that an entry's last commands are often proposed again (rule S5)."""
+    """Return tiny limits on an entry's bytes and work (rule S5).
+
+    Entries then often end early, and their origin must propose the remaining commands again.
+    """
     return Limits(entry_bytes=rng.choice((15, 60, 400)), entry_work=rng.choice((1, 1_000)))
 
 

@@ -123,7 +123,7 @@ class Server:
         self.id = node_id
         self.joins = joins
         self._admitted = joins is None
-        """Whether the server may vote. A joining one may vote once the log has its store id (rule W5)."""
+        """Whether the server may vote. A joining server votes once its store id is in the log (rule W5)."""
         self.replica: Replica | None = None
         """The running replica; None while the process is down."""
         self.paused = False
@@ -167,7 +167,7 @@ class Server:
         self._checkpoints: CheckpointWriter | None = None
         self._receiver: SnapshotReceiver | None = None
         self._preempted_s = 0.0
-        """Total time for which the process was preempted, which `seconds` adds to the clock."""
+        """Total time for which the process was preempted. `Server.seconds` adds it to the clock."""
         self._buffered: list[Message] = []
         """Messages that arrived while the process was paused."""
         self._observation: Observation | None = None
@@ -356,7 +356,7 @@ class Server:
         options = ReplicaOptions(payload_commands_max=3) if plan.small_caches else ReplicaOptions()
         enough = rng.choice((1, 1, 4, 64))
         options = structs.replace(options, collect_commands_min=enough if plan.collecting else 1)
-        # In some runs, delay reads for batching even if there are only a few.
+        # In some runs, delay reads to batch them even if only a few reads are pending.
         if plan.collecting and enough == 4:
             options = structs.replace(options, collect_reads_min=1, answer_ms_max=40)
         self._tail_bytes = rng.choice((0, 500, 5_000))
@@ -401,7 +401,7 @@ class Server:
             self.replica.slices.abandon()
 
     def _interrupt(self, jobs: list[Callable[[], object]]) -> None:
-        """Run the pending jobs of a killed process's threads, each up to a random file operation."""
+        """Run the unfinished thread jobs of a killed process, and stop each at a random file operation."""
         self._rng.shuffle(jobs)
         for job in jobs:
             self.disk.interrupt_after(self._rng.randrange(FILE_OPERATIONS_MAX))
@@ -413,8 +413,8 @@ class Server:
     def _stopped(self, cause: BaseException | None) -> None:
         """Handle a process that has exited with a `LocalFault`, or was killed during a file operation."""
         if cause is not None and (isinstance(cause, EntriesLost) or not isinstance(cause, LocalFault)):
-            # Any other exception is a bug, and so is EntriesLost: the simulated disk never loses synced
-            # entries.
+            # An exception other than `LocalFault` is a bug. So is `EntriesLost`, because the simulated disk
+            # never loses synced entries.
             raise cause
         if isinstance(cause, DataError) and not self.damaged:
             self.broken = str(cause)

@@ -130,7 +130,7 @@ class WatchedMachine(StateMachine):
         self.restored_index = metadata.index
 
     def _run(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]], batch: Batch | None) -> Outcome:
-        """Run a batch, and trigger any injected bug afterwards, when there is the most to roll back."""
+        """Run a batch, then trigger any injected bug, so that the whole batch has to be rolled back."""
         self._joined = self._ran = []
         outcome, space = super()._run(payload, reads, batch), self._space
         if batch is None or not outcome.ran:

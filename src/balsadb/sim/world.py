@@ -128,9 +128,10 @@ class World:
         """When each server was last probed."""
         self._finals: list[Operation] = []
         self._answered: set[NodeId] = set()
-        """The liveness probe requests that were answered. Each server gets two.
+        """The liveness probes that were answered. Each server gets two.
 
-        The server's id stands for the write followed by reads, and the negated id for the separate read.
+        One is a write followed by reads, recorded as the server's id. The other is a single read, recorded as
+        the negated id.
         """
 
     def _add_clients(self, rng: random.Random) -> None:
@@ -380,7 +381,7 @@ class World:
         if node.role is Role.LEADER:
             self._led[node.term] = node.configuration, node.commit_index
         self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
-        if self.plan.small_caches:  # a run is too small to reach the default memory limits
+        if self.plan.small_caches:  # other runs use the default memory limits and never reach them
             check_bounds(node)
         if self.log_checker.stepped(node):
             self.note(f"server {node.id} leads term {node.term}", node.id)

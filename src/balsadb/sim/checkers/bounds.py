@@ -30,7 +30,7 @@ def check_bounds(node: Node) -> None:
 
 
 def _check_proposals(core: Core) -> None:
-    """Check the size of the leader's own proposals that are not yet committed, durable and applied."""
+    """Check the total size of the leader's proposals that are still uncommitted, unsynced or unapplied."""
     log, most = core.log, core.options.uncommitted_bytes_max
     floor = min(log.commit_index, log.durable_index, log.applied_index)
     sizes = [

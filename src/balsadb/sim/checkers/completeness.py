@@ -26,7 +26,7 @@ def check_new_leader(
     while newest and known[newest] >= node.term:
         newest -= 1
     if newest <= node.log.base_index:
-        return  # the entry is compacted; `EqualDigests` checks the state that includes it
+        return  # the leader has compacted entry `newest`; `EqualDigests` checks the resulting state
     term = applied[newest][0]
     if node.last_index < newest or node.log.term_at(newest) != term:
         raise SafetyViolation(

@@ -28,7 +28,7 @@ class Durability:
         book = self._on_disk.setdefault(node, {})
         if entries:
             for index in range(entries[0][0], next(reversed(book), 0) + 1):
-                book.pop(index, None)  # a write truncates the log from its first index
+                book.pop(index, None)  # the write replaces all entries from its first index on
         for index, term, _ in entries:
             book[index] = term
 

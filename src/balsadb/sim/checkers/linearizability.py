@@ -218,7 +218,7 @@ class _Search:
         return twins
 
     def _blur(self, value: bytes | None) -> bytes | None:
-        """Return filler of the same length for a value that is not a prefix of any read's result.
+        """Return `value`, or filler bytes of the same length if it is not a prefix of any read's result.
 
         Search states that differ only in such unread values are then equal, and are tried only once.
         """
@@ -230,7 +230,7 @@ class _Search:
         return self._filler * len(value)
 
     def _limit(self, oldest: int) -> float:
-        """Return the earliest return time of an unapplied operation. Later calls can't be applied yet."""
+        """Return the earliest reply time of any unapplied operation. Operations called later must wait."""
         return self._returned(self._by_return[oldest]) if oldest < len(self._by_return) else float("inf")
 
     def _advance(
@@ -302,7 +302,7 @@ def _states_seen(operations: Sequence[Operation], reads: Sequence[bytes]) -> dic
 
 
 def _unique(arguments: Sequence[bytes]) -> set[bytes]:
-    """Return the write arguments whose presence in a value proves that their own write took effect.
+    """Return the write arguments that a read can contain only if that particular write took effect.
 
     An argument qualifies if it is not a suffix of another one, provided that all arguments end with the same
     separator and have none inside.

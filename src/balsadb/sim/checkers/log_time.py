@@ -21,7 +21,7 @@ from balsadb.sim.failures import SafetyViolation
 EARLY_MS_MAX = 50
 """How far log time may jump ahead with a new leader."""
 LATE_MS_MAX = 10_000
-"""How far log time may go back with a new leader, which may have taken it from a delayed heartbeat."""
+"""How far log time may go back with a new leader, whose log time may come from a delayed heartbeat."""
 
 
 class LogTime:

@@ -16,7 +16,7 @@ class OrderChecker:
 
     def __init__(self, only_appends: bool) -> None:
         self._only_appends = only_appends
-        """False if keys are also set and deleted, so that this connection's appends may disappear."""
+        """True if the clients only append. Otherwise a SET or DEL may erase this connection's appends."""
         self._appended: dict[bytes, set[bytes]] = {}
         """For each key, the values whose append has been acknowledged."""
         self._due: dict[bytes, set[bytes]] = {}

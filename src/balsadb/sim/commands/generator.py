@@ -82,7 +82,7 @@ def _weight(form: Form) -> float:
 
 
 class CommandGenerator:
-    """Generates random calls. Each instance favours a few command groups, so that calls often share keys."""
+    """Generates random calls. Each instance favours a few data types, so that calls often share keys."""
 
     def __init__(self, rng: random.Random, databases: tuple[int, ...], *, confined: bool = False) -> None:
         """With `confined`, calls are small and fast, and touch only keys in `databases`."""
@@ -167,7 +167,7 @@ class CommandGenerator:
         return argv
 
     def _known(self, name: str, command: Command) -> bytes | None:
-        """Return the value of a placeholder that names a script, a library, a digest or a session."""
+        """Return a value for a syntax placeholder that refers to a script, library, digest or session."""
         rng = self._rng
         match name:
             case "script" | "function-code":

@@ -80,7 +80,7 @@ _LIBRARY: Final = sorted(
 
 
 def spelled_out(name: bytes, count: int) -> bytes:
-    """Return a script that calls a command by name with `count` elements of ARGV, as applications do."""
+    """Return a script that calls the command `name` with `count` explicit `ARGV[n]` arguments."""
     arguments = b"".join([b", ARGV[%d]" % place for place in range(2, count + 2)])
     return b"return redis.call('%b'%b)" % (name, arguments)
 

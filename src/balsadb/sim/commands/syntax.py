@@ -4,7 +4,7 @@ NX            a keyword, used literally
 seconds       a placeholder, which the caller replaces with a value
 [a b]         optional
 [a b ...]     repeatable
-A x | B y z   one alternative, each with the placeholders that follow it
+A x | B y z   either `A x` or `B y z`
 A | B x       one of A and B, then x; but in `[A | B x]`, x belongs to B
 """
 
@@ -17,7 +17,7 @@ from functools import cache
 from typing import Final, TypeAlias
 
 _UNITS: Final = "M | KM | FT | MI"
-"""The geo commands' choice of units, which appears unbracketed inside other choices. Parsed as `unit`."""
+"""The geo commands' units. Parsed as one placeholder, `unit`, since they nest in other `|` alternatives."""
 
 
 @dataclass(frozen=True)
@@ -83,7 +83,7 @@ def _with_choices(parts: list[_Part], bracketed: bool) -> tuple[_Part, ...]:
     if "|" not in parts:
         return tuple(parts)
     bar = parts.index("|")
-    if isinstance(parts[bar + 1], _Optional):  # `A x | [B] C`: the bar splits the whole sequence
+    if isinstance(parts[bar + 1], _Optional):  # `A x | [B] C` means either `A x` or `[B] C`
         return (_Choice((tuple(parts[:bar]), _with_choices(parts[bar + 1 :], False))),)
     start = bar - 1
     if not is_placeholder(parts[bar + 1]) and str(parts[bar + 1]).isalpha():

@@ -123,7 +123,7 @@ class Values:
     def element(self, width: int = 1) -> bytes:
         """Return a random collection element for a call with `width` elements.
 
-        Elements come from a pool that grows with `width`, so that different calls often use the same ones.
+        Elements come from a small pool, so that calls often use the same ones. The pool grows with `width`.
         """
         rng = self._rng
         dice, number = rng.random(), rng.randrange(rng.choice((4, 8 * width)))

@@ -27,7 +27,7 @@ class Interrupted(BaseException):
     """The process was killed during a file operation. A `BaseException`, so that no handler catches it."""
 
     def __init__(self, share: float | None = None) -> None:
-        """`share` is the fraction of a write that was completed, or None for a random one."""
+        """`share` is the fraction of the interrupted write that was completed; None picks it at random."""
         super().__init__(share)
         self.share = share
 

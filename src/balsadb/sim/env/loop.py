@@ -166,7 +166,7 @@ class ProcessLoop:
             raise error  # fail the run; a real server would only log the exception
 
     def _end_tasks(self) -> None:
-        """Close all coroutines now, or the garbage collector would do so while another process is running."""
+        """Close all coroutines, so that garbage collection does not run them in another simulated process."""
         for task in self._tasks:
             if not task.done():
                 coroutine = task.get_coro()

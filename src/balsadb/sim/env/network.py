@@ -95,7 +95,7 @@ class Network:
             self._clogged[link].append(message)
             return
         if self.healthy:
-            # A healthy connection also keeps the order, and is fast.
+            # In the liveness phase, a link delivers its messages quickly and in order.
             now, delay = self._scheduler.now_us, min(self._delay(), HEALTHY_US_MAX)
             arrival = self._arrivals[link] = max(now + delay, self._arrivals.get(link, 0))
             self._scheduler.after(arrival - now, self._arrive, message)

@@ -15,7 +15,7 @@ SLICES: Final = (1, 1, 1, 1, 1, 1, 3, 3, 20, 150)
 
 
 class SlowCommands:
-    """Delays a command whenever it counts units of work, with the probability that `chance` returns."""
+    """Injects delays: each time a command counts units of work, it is delayed with probability `chance()`."""
 
     def __init__(
         self, replica: Replica, loop: ProcessLoop, rng: random.Random, chance: Callable[[], float]

@@ -17,7 +17,7 @@ from balsadb.raft.types import Index
 from balsadb.sim.env.disk import Disk
 
 BEHIND = 0.02
-"""Probability that compaction is lagging, so that the next checkpoint has to wait."""
+"""Probability that a store reports a RocksDB compaction backlog, which delays the next checkpoint."""
 FIRST = "1"
 """The name of a machine's first state store."""
 
@@ -40,7 +40,7 @@ class SimulatedStore:
 
     @property
     def is_behind(self) -> bool:
-        """Whether compaction is lagging, so that the next checkpoint should wait."""
+        """Whether the simulated RocksDB has a compaction backlog, so that the next checkpoint should wait."""
         return self._state.rng.random() < BEHIND
 
     def write(self, batch: MemoryBatch) -> int:

@@ -1,9 +1,9 @@
 """A workload that writes, deletes and flushes keys in bulk, and uses WATCH on some of them.
 
 It flushes all databases, so its runs have no clients that record a history for the linearizability check.
-Each client sticks to one server, so that the other servers may propose no writes at all. States are compared
-with the reference model as in every run. WATCH is checked directly: a transaction that executes must find the
-value that its key had when it was watched.
+Each client sticks to one server, to cover servers that only apply writes and never propose any. States are
+compared with the reference model as in every run. WATCH is checked directly: a transaction that executes must
+find the value that its key had when it was watched.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ class BulkClient(Visitor):
         replies = request.replies or []
         if request.kind is RequestKind.READ:
             if request.progress is not None:
-                return  # the version and the value were read in separate steps, so they may not match
+                return  # the key may have changed between the reads of its version and its value
             if isinstance(versions := replies[0], list) and isinstance(version := versions[0], bytes):
                 self._seen = replies[1]
                 commands = [[EXEC, b"1", self._key, version], [b"GET", self._key]]

@@ -117,8 +117,8 @@ class SessionClient:
 
     def _value(self) -> bytes:
         self._serial += 1
-        # The linearizability checker is faster if no value is a suffix of another. So these values have a
-        # colon where those of `clients.Client` have a dot.
+        # The linearizability checker is faster if no appended value is a suffix of another. The colon keeps
+        # this client's values distinct from those of `clients.Client`, which use a dot.
         return b"%d:%d," % (self.number, self._serial)
 
     def _start(self, call: _Call) -> None:
@@ -234,7 +234,7 @@ class SessionClient:
             self._session = b""
 
     def _give_up(self, call: _Call) -> None:
-        """Abandon a call whose session has ended. Its outcome is unknown if any attempt's is (rule S3)."""
+        """Abandon a call whose session ended. Its outcome is unknown if an attempt may have run (rule S3)."""
         if call.open or any(other is call for other, _ in self._requests.values()):
             for action, key, argument in call.operations:
                 self.history.append(Operation(self.number, action, key, argument, None, call.called, None))

@@ -33,7 +33,7 @@ SALT = b"salt"
 
 
 class Stage(Enum):
-    """The stages of a round."""
+    """The stages of a round, in which one ACL user is created, used and deleted."""
 
     MAKING = 1
     ENTERING = 2
@@ -110,7 +110,7 @@ class AclClient:
         self._send(server, request, None)
 
     def _work(self, server: ServerView) -> None:
-        """Send one command as the user. After a stage's last command, advance without awaiting the reply."""
+        """Send one command as the user. If it is the last of its `Stage`, enter the next stage at once."""
         read = [RUN_AS, self._name, b"%d" % self._born, b"0", b"GET", KEY]
         if self._rng.random() < 0.4:
             request = Request(ConnectionOrder(self), RequestKind.READ, [read], [], 1, 0)

@@ -51,7 +51,7 @@ class Watcher(Sleeper):
         self._revision: Index | None = None
         self._contents: Contents = {}
         self._start = 0
-        """How often the server had started when the request was sent. This number identifies its process."""
+        """The server's start count when the request was sent, used to detect that it has restarted since."""
         self._refused: Index = 0
         """The oldest available revision according to the last COMPACTED error; 0 if there was none.
 
@@ -61,7 +61,7 @@ class Watcher(Sleeper):
         """When the simulator first noticed a change that this client has not received; 0 if there is none."""
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Prefer the same server. Always stay after a COMPACTED error, to test the revision it names."""
+        """Prefer the last server. After a COMPACTED error always reuse it, to test the reported revision."""
         own = next((s for s in servers if s.id == self.server and s.starts == self._start), None)
         if own is not None and (self._refused or self._rng.random() < STAYING):
             return own

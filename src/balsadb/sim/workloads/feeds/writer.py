@@ -60,7 +60,7 @@ class Writer(Visitor):
         self._listeners = listeners
         self._others = others
         self._events = rng.random() < 0.5
-        """Whether keyspace notifications are still to be enabled in this run."""
+        """True while this client has yet to enable keyspace notifications; half of the runs never do."""
         self._sent_us = 0
         self._quick = False
         """Whether the last reply came within QUICK_US."""
