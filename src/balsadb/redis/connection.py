@@ -62,7 +62,8 @@ class Blocking(FailOver):
         """Send a command; `read_response` returns its reply."""
         if run(self._passes_by(args)):
             self._socket.settimeout(None if self.is_listening else self.socket_timeout)
-            # With hiredis, redis-py 5.0 ignores `encoding`, so SUBSCRIBE and PUBLISH would disagree.
+            # Encode the arguments here: with hiredis, redis-py 5.0 ignores its `encoding` option, so
+            # SUBSCRIBE would encode a channel name differently from PUBLISH.
             super().send_command(args[0], *map(self.encoder.encode, args[1:]), **options)
         else:
             run(self._submit([self._split(args)]))

@@ -48,7 +48,7 @@ COMMANDS_A_SECOND: Final = 1_000
 CONNECT_TIMEOUT: Final = 1.0
 """Seconds to wait for a connection before trying the next server."""
 WAKE_SECONDS: Final = 60.0
-"""Longest single wait in seconds, after which the deadlines are checked again."""
+"""Longest single sleep or socket read, in seconds, before the calls' deadlines are checked again."""
 ABSENCE: Final = 1.0
 """If the application has not used a connection for this many seconds, buffered replies are read first.
 
@@ -91,7 +91,7 @@ class Answer:
         self.early: list[Any] = []
         """For a transaction, the replies to MULTI and the queued commands, from all attempts."""
         self.refusal: redis.RedisError | None = None
-        """The exception that redis-py's parser made of the last error reply."""
+        """The last error reply, as the exception that redis-py's parser created for it."""
         self.rounds = rounds
         """Copies of a blocking command with shorter timeouts, sent one by one until one returns data."""
 
@@ -136,7 +136,8 @@ class FailOver(Base):
             settings |= {"socket_keepalive": True, "socket_keepalive_options": KEEPALIVE}
         self._options = ClerkOptions(
             connect_timeout=settings["socket_connect_timeout"],
-            # With `prefer_leader`, `ClerkCore` would need a second socket; `_move` finds the leader instead.
+            # `prefer_leader` would make `ClerkCore` open a second socket, and a redis-py connection has only
+            # one. `_move` switches to the leader instead.
             prefer_leader=False,
             calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
@@ -151,15 +152,15 @@ class FailOver(Base):
         self.pid = os.getpid()
         members = members_of.get(self._servers, [])
         servers = sorted(self._servers, key=lambda server: server not in members[:1])
-        # Don't fail fast if this cluster has been reachable before.
+        # If this cluster was reachable before, retry until the deadline even when no server is reachable.
         options = replace(self._options, fail_fast=False if members else None)
-        # `secure=True` turns off the core's TLS probing, since redis-py handles TLS.
+        # `secure=True` keeps `ClerkCore` from probing whether a server needs TLS: redis-py handles TLS.
         self._core = ClerkCore(servers, options, random.SystemRandom(), secure=True)
-        self._number = 0  # the core's id of the current socket; 0 for none
+        self._number = 0  # `ClerkCore`'s id for the current socket; 0 if there is no socket
         # Unread replies, each with its position in its transaction.
         self._answers: deque[tuple[Answer, int]] = deque()
         self._goes_past = False  # True in bypass mode, in which redis-py uses the socket directly
-        self._ends = False  # True if the next reply ends bypass mode
+        self._ends = False  # True if redis-py's direct use of the socket ends with the next reply
         self.is_listening = False  # True after SUBSCRIBE or MONITOR
         # The WATCH commands and the reads after them, replayed after a reconnect.
         self._watched: list[Call] = []
@@ -195,7 +196,7 @@ class FailOver(Base):
         return reply
 
     async def _passes_by(self, words: Sequence[Any]) -> bool:
-        """Tell whether a command bypasses `ClerkCore`, as all do from a SUBSCRIBE, MONITOR or MULTI on."""
+        """Tell whether a command bypasses `ClerkCore`: SUBSCRIBE, MONITOR, MULTI and commands after them."""
         name = self._split(words[:1])[0].upper()
         if name in LISTENING or name == b"MULTI":
             if not self._is_busy:
@@ -221,7 +222,7 @@ class FailOver(Base):
         return bool(self._answers)
 
     async def _submit(self, commands: list[list[bytes]]) -> None:
-        """Submit commands to the core, and return when all have been sent."""
+        """Submit commands to `ClerkCore`, and return when all have been sent."""
         if self.pid != os.getpid():
             await self._cut()
             self._begin()
@@ -244,7 +245,8 @@ class FailOver(Base):
         is_followed = False
         for words, (_, one) in zip(reversed(commands), reversed(prepared), strict=True):
             if is_followed and words[0].upper() in READS_OF_KEYS:
-                # Run this read in the session, or a retry could see the pipeline's later writes.
+                # Run this read in the session, so that a retry gets the original reply. Run again, the read
+                # could see the pipeline's later writes.
                 one.kind = Kind.ONCE
             is_followed = is_followed or one.kind is Kind.ONCE
         return prepared
@@ -289,7 +291,7 @@ class FailOver(Base):
         return reply
 
     async def _catch_up(self, answer: Answer) -> None:
-        """Read the replies that arrived while the caller was busy, and extend deadlines by the time away.
+        """Read the replies that arrived while the caller was busy, and add that time to the deadlines.
 
         For example, a Celery worker sends the pop for its next task, and reads the reply only after it has
         run the current task. Retrying that pop could fail, because the session may have expired by then.
@@ -327,7 +329,7 @@ class FailOver(Base):
         try:
             await self._until(lambda: call.done or self._number > 0)
         finally:
-            self._core.abandon(call)  # the PING only served to make the core connect
+            self._core.abandon(call)  # the PING only served to make `ClerkCore` connect
         if call.error is not None:
             raise self._failure(call.error)
 
@@ -349,7 +351,7 @@ class FailOver(Base):
     # ------------------------------------------------------------------ what the core wants
 
     async def _until(self, is_so: Callable[[], bool]) -> None:
-        """Perform the core's actions and feed it the events, until `is_so()` is true."""
+        """Perform the I/O that `ClerkCore` asks for and report the results to it, until `is_so()` is true."""
         core = self._core
         try:
             while not is_so():
@@ -407,7 +409,8 @@ class FailOver(Base):
         if len(calls) > WATCHED_MAX or any(call.error for call in calls):
             return False
         unread: set[bytes] = set()
-        # Pending reads count too, because they will be resent on the new connection.
+        # A watched key also counts as read if its read is still pending, because that read will be resent on
+        # the new connection.
         for call in [*calls, *(answer.call for answer, _ in self._answers)]:
             # Parse the encoded command back into its arguments.
             sent = ReplyParser().feed(call.command.encoded())[-1]
@@ -468,11 +471,11 @@ class FailOver(Base):
             await self._lose(describe_failure(error))
 
     async def _receive(self, seconds: float) -> bool:
-        """Pass the next reply to the core if it arrives within `seconds`, and tell whether it did."""
+        """Pass the next reply to `ClerkCore` if it arrives within `seconds`, and tell whether it did."""
         try:
             reply = await self._read(seconds)
         except (TimeoutError, redis.TimeoutError):
-            return False  # the core handles timeouts
+            return False  # `ClerkCore` handles timeouts
         except OSError as error:
             await self._lose(describe_failure(error))
             return False

@@ -48,7 +48,7 @@ class QoS(theirs.Channel.QoS):
         self._begin()
 
     def _begin(self) -> None:
-        """Reset to having no connection: initially, and after a fork, since the old one is the parent's."""
+        """Start without a connection: initially, and after a fork, which must not reuse the parent's."""
         self._pid = os.getpid()
         self._lock = RLock()  # with a thread pool, any thread may acknowledge
         self._connection: Any = None
@@ -223,8 +223,8 @@ class Channel(theirs.Channel):
             self._takes_one = True  # the user has ACL permission for BRPOP but not for BLMPOP
             raise Empty from None
         finally:
-            # `QoS.append` did not record the extra messages as unacknowledged, so a crash would lose them;
-            # stop batching.
+            # `QoS.append` normally takes the extra messages of a batched pop and records them as
+            # unacknowledged. If any are left, a crash would lose them, so stop batching.
             if self.take_others():
                 self._takes_one = True
 

@@ -61,7 +61,7 @@ HTTP_CONNECTIONS_MAX = 32
 MEMBERS_EXPECTED = 8
 """Minimum number of peers for which file descriptors are reserved, since a cluster may grow."""
 BUSY_READY_MS = 60_000
-"""While a long command runs, /readyz reports ready until the node's state is this stale."""
+"""Maximum staleness of the node's state at which /readyz still reports ready during a long command."""
 DRAIN_SECONDS_MAX = 2.0
 """How long a stopping node waits for requests in flight."""
 
@@ -482,7 +482,10 @@ class Node:
         return self.replica.machine.level
 
     def may_batch(self, argv: list[bytes]) -> bool:
-        """Tell whether a script is known to be quick, and an entry full of such scripts would end early."""
+        """Tell whether a script may share a request with the commands that follow it.
+
+        The script must be known to be fast, and the cluster must be at feature level 4 or above.
+        """
         machine = self.replica.machine
         return machine.level >= ROBUST and not machine.takes_long([argv])
 
@@ -498,7 +501,7 @@ class Node:
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
+        """The number of keys that commands are blocked on, and of keys whose deletion unblocks a command."""
         return self.replica.waited_keys
 
     @property

@@ -35,7 +35,7 @@ class Accounts:
         self._admission: Admission | None = None
 
     def serve(self, replica: Replica, admission: Admission) -> None:
-        """Use the users of this replica from now on."""
+        """Look up ACL users in this replica's state machine from now on."""
         self._replica, self.users, self._admission = replica, replica.machine.users, admission
 
     @property

@@ -123,7 +123,7 @@ class Logins:
         self._waiting: deque[_Check] = deque()
         self._running = 0
         self._asking = 0
-        """Number of checks that wait for a read barrier."""
+        """Number of password checks that wait for a read barrier."""
         self.confirm: Callable[[Done], None] = lambda done: done(None)
         """Runs a read barrier and calls back with None or an error reply. Set by `ClientRegistry`."""
         self._parties: dict[str, int] = {}

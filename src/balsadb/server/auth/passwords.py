@@ -37,7 +37,7 @@ SCRYPT_P: Final = 1
 SALT_BYTES: Final = 16
 HASH_BYTES: Final = 32
 _MEMORY_MAX: Final = 64 * 1024 * 1024
-"""Memory limit for scrypt, with headroom: OpenSSL's default is close to what these parameters need."""
+"""Memory limit for scrypt, with headroom: OpenSSL's default limit is close to what one hash needs."""
 _PREFIX: Final = b"scrypt"
 
 

@@ -29,11 +29,11 @@ a user's passwords."""
 _SIGNS: Final = {b">": b"#", b"<": b"!", b"#": b"#", b"!": b"!"}
 _PATTERN_SIGNS: Final = (b"~", b"%", b"&")
 _SHOWN: Final = (b"+", b"-", b"(", *_PATTERN_SIGNS)
-"""Prefixes of arguments that are not passwords, so that errors may quote them."""
+"""Prefixes that mark an ACL SETUSER argument as not a password, so that an error reply may quote it."""
 _BLANKS: Final = (b" ", b"\t", b"\n", b"\v", b"\f", b"\r", b"\0")
 """Bytes that Redis rejects in an ACL key or channel pattern."""
 _OPERATOR: Final = frozenset({b"on", b"~*", b"&*", b"+@all"})
-"""The rules that `default` always has, as ACL LIST shows them."""
+"""The ACL rules that the user `default` always has, as ACL LIST shows them."""
 _NEW_USER: Final = User(b"anybody", 0)
 _HEX: Final = frozenset(b"0123456789abcdef")
 _DIGEST_BYTES: Final = 64

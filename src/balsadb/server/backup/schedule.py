@@ -142,7 +142,7 @@ class BackupSchedule:
             await asyncio.sleep(self.pause_seconds())
 
     def pause_seconds(self) -> float:
-        """Return the delay until the next scheduling check, which is no later than the next backup is due."""
+        """Return the delay until the next scheduling check, capped by the time until a backup is due."""
         pause = min(LOOK_SECONDS, self._every_ms / 10_000)
         if 0 <= (age_ms := self.age_ms) < self._every_ms:
             return min(pause, (self._every_ms - age_ms) / 1000)

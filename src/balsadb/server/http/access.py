@@ -23,9 +23,9 @@ class Access:
     def __init__(self, logins: Logins | None, is_open: bool, needs_certificate: bool) -> None:
         """`logins` checks passwords; if it is None, no password is needed.
 
-        Unless `is_open`, a caller needs a login or a client certificate, because backups and commands expose
-        the whole database. If the client port requires both a password and a certificate, so does the HTTP
-        port.
+        `is_open` means that the port is on loopback or was opened with `--insecure`. Otherwise a caller needs
+        a login or a client certificate, because backups and commands expose the whole database. If the client
+        port requires both a password and a certificate, so does the HTTP port.
         """
         self.logins = logins
         self._open = is_open

@@ -145,7 +145,7 @@ class Console:
         """Return a repeatable permission check for `argv`, or the response that rejects the download.
 
         A download starts from a link, which can't send the CSRF header `OWN_HEADER`. Instead the browser must
-        send either Sec-Fetch-Site or the session cookie.
+        send the session cookie or, if the node has no password, the Sec-Fetch-Site header.
         """
         reason = self.refuse_foreign(request)
         if reason is None and not self._access.asks and "Sec-Fetch-Site" not in request.headers:
@@ -220,7 +220,8 @@ class Console:
             return asked
         self._sessions.end(request.cookies.get(self._cookie, ""))
         response = web.Response(status=204, headers=_HEADERS)
-        # Not `del_cookie`, which doesn't take these attributes in aiohttp 3.9.
+        # Expire the cookie with `set_cookie`: in aiohttp 3.9, `del_cookie` can't set SameSite, HttpOnly or
+        # Secure.
         response.set_cookie(
             self._cookie, "", max_age=0, httponly=True, samesite="Strict", secure=request.secure
         )

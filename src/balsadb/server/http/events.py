@@ -4,8 +4,8 @@
     event: status     data: /status, plus the samples of the last few seconds in `samples`
 
 Each event is encoded once for all streams, and only if there are readers. A slow reader is dropped. At the
-stream limit, the oldest stream of the address with the most streams is closed, and its browser reconnects; so
-many open pages can't lock out a new one.
+stream limit, the oldest stream of the client address with the most streams is closed, and its browser
+reconnects. A new reader is therefore never locked out.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ SAMPLES: Final = 3
 """Number of recent one-second samples in each status event. Events overlap, so that a reader misses no
 sample."""
 RETRY_MS: Final = 1000
-"""A browser reconnects after this time."""
+"""How long a browser waits before it reconnects to a closed event stream."""
 
 _HEADERS: Final = {
     "Content-Type": "text/event-stream",

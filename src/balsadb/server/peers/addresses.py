@@ -14,7 +14,7 @@ always recorded."""
 
 
 class AddressBook:
-    """The peer address of every node that was ever learned, except for removed nodes.
+    """The peer addresses of all nodes that this node has ever learned of, except removed ones.
 
     An address is kept even if the current configuration lacks the node, because an installed snapshot may be
     older than the entry that added the current leader. Without the leader's address this node could

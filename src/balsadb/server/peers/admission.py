@@ -80,9 +80,9 @@ class Admission:
     def answer(self, hello: Hello) -> Welcome | Refused:
         """Accept or refuse the `Hello` of a node that has connected to this one."""
         if hello.cluster_id in self._replica.configuration.former:
-            # The sender still has the cluster id from before a disaster recovery (rule M4). Check for that
-            # first, so that the refusal tells the sender that it is removed. Otherwise two such nodes could
-            # form a majority and serve obsolete data.
+            # The sender still has the cluster id from before a disaster recovery (rule M4). This check comes
+            # first because no other refusal would tell this sender that it is removed. Two such nodes left
+            # running could form a majority of the old cluster and serve obsolete data.
             return Refused(self._outdated(hello.node_id, hello.cluster_id), hello.cluster_id)
         reason = self._objection(hello)
         if reason is not None:
@@ -197,9 +197,9 @@ class Admission:
             )
         named = hello.cluster_id and self._cluster_id()
         if not named and hello.cluster_digest != self._cluster_digest:
-            # The digest covers `--cluster` and the backup that a node was restored from. Compare digests even
-            # if just one node lacks a cluster id: that node may have been restored (rule M4) at the address
-            # of a member of the old cluster, and the two must not record each other's store id.
+            # `cluster_digest` is a hash of `--cluster` and of the backup that a node was restored from. It is
+            # compared unless both nodes have a cluster id. A node without one may have been restored (rule
+            # M4) at an old member's address, and must not exchange store ids with the old cluster.
             return (
                 "the --cluster texts of the two nodes differ, or the backups that they were restored from; "
                 "both must be the same on every node"

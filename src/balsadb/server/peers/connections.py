@@ -353,7 +353,8 @@ class Peers:
                 pause = REDIAL_SECONDS_MIN if reason is None else REFUSED_SECONDS
             except socket.gaierror as error:
                 nameless = f"the name in {self._where(node)} has no address"
-                # Resolvers vary their error text; log the failure only once.
+                # The DNS error text may vary between attempts. Keep the first text, so that the failure is
+                # logged only once.
                 said = last_reason is not None and last_reason.startswith(nameless)
                 reason = last_reason if said else f"{nameless} ({error.strerror or error})"
                 pause = min(pause * 2, REDIAL_SECONDS_MAX)

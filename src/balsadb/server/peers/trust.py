@@ -2,8 +2,8 @@
 
 There are two methods. Either is sufficient; if both are configured, a peer must pass both:
 
-* **Certificates** (TLS both ways). Every node presents one signed by the cluster's own CA. It must name the
-  node of the hello, as the URI `balsadb://node/3` among its subject's alternative names.
+* **Certificates** (TLS both ways). Every node presents one signed by the cluster's own CA. Its subject
+  alternative names must include the node's id as a URI, such as `balsadb://node/3`.
 * **A shared secret**, which both prove to know without revealing it (`wire/proof.py`).
 
 `admission.py` then decides whether the authenticated node is a member. A removed node is refused even with

@@ -80,7 +80,7 @@ class CheckpointWriter:
         self._seconds = seconds
         self._queue: deque[Checkpoint] = deque()
         self._write: Callable[[], int] | None = None
-        """Writes the RocksDB write batch that `_slices` is filling."""
+        """Callable that writes the batch of the checkpoint being built to RocksDB."""
         self._slices: Iterator[None] | None = None
         self._stopped = False
         self._next: asyncio.Handle | None = None

@@ -85,7 +85,7 @@ class NodeData:
         if index >= self._recovered.first_index - 1:
             return
         problem = f"the state ends at entry {index} and the log begins at {self._recovered.first_index}"
-        # A single-node cluster that no other node ever joined.
+        # In a single-node cluster that no other node ever joined, no node can send a snapshot.
         if len(self._config.cluster) == 1 and not self.directory.meta.met:
             raise DataError(self.states.path, None, problem, "Put the state back: no other node has it")
         event_log.say("state-lost", "warning", message=f"{problem}; fetching the state from the other nodes")

@@ -43,7 +43,7 @@ class Log(Protocol):
 
     @property
     def prepare_due(self) -> bool:
-        """Tell whether `prepare` should be called now."""
+        """Tell whether it is time to create the next WAL segment's file with `prepare`."""
         ...
 
     def prepare(self) -> None:
@@ -61,7 +61,7 @@ class Log(Protocol):
 
     @property
     def collect_due(self) -> bool:
-        """Tell whether `collect` should be called now."""
+        """Tell whether it is time to delete obsolete WAL segments with `collect`."""
         ...
 
     def collect(self) -> None:

@@ -38,7 +38,7 @@ TICK_SECONDS: Final = 0.010
 SLICE_SECONDS: Final = 0.005
 """Commands are suspended once a turn has taken this long (rule B4)."""
 LONG_TICKS: Final = 5
-"""`Driver.on_long_work` is called once commands have been suspended at this many ticks in a row."""
+"""`Driver.on_long_work` is called once this many consecutive ticks have found a command suspended."""
 END_TICKS: Final = 20
 """Interval, in ticks, at which the end of the WAL is recorded durably, so that a lost tail is detected."""
 FETCH_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -220,8 +220,8 @@ class Driver:
             raise  # a malformed message closes its connection, but does not stop this node
         except EntriesLost as lost:
             with contextlib.suppress(StorageError):
-                # Record the last index that this node had acknowledged, so that after a restart it still
-                # knows of the lost entries and does not vote before it hears from a leader.
+                # This node has lost log entries that it had acknowledged. Record the last such index, so that
+                # after a restart the node does not vote before it hears from a leader.
                 self._wal.note_end(lost.index)
             _stop(lost)
         except Exception as error:

@@ -55,10 +55,11 @@ def tune_garbage_collector(*, fully: bool) -> None:
 
 
 def freeze_long_work() -> None:
-    """Keep the garbage collector away from the lists of a long command. Call it regularly while they grow.
+    """Exclude a long command's growing lists from garbage collection. Call this regularly while it runs.
 
-    Traversing a list of ten million items takes longer than an election timeout. A suspended script has
-    paused the collector, and its objects must stay young, so that its reference cycles are freed at its end.
+    Traversing a list of ten million items takes longer than an election timeout. Nothing is frozen while a
+    suspended script has the collector disabled, because the script's reference cycles would then never be
+    freed.
     """
     if gc.isenabled():
         gc.collect(0)

@@ -97,7 +97,8 @@ class CommandCounts:
         self.received: dict[bytes, int] = dict.fromkeys((*COMMANDS, UNKNOWN_COMMAND), 0)
         self.failed: dict[tuple[bytes, bytes], int] = {}
         self.codes: dict[bytes, int] = dict.fromkeys((*sorted(OUTCOMES), OTHER_OUTCOME), 0)
-        """Error replies by code. All codes start at 0, so that the first error shows as an increase."""
+        """Error replies by code. All codes start at 0, so that Prometheus sees the first error as an
+        increase."""
         self._command: Command | None = None
         self._refusal: ErrorReply | None = None
         self._key = (UNKNOWN_COMMAND, OTHER_OUTCOME)

@@ -135,8 +135,8 @@ class Leadership:
         if before.role is Role.CANDIDATE:
             return "no majority voted for this node in time"
         if isinstance(before, Follower) and before.hurry_until:
-            # A `hurry_until` within the first election timeout was set at startup, not by the loss of a
-            # leader.
+            # `hurry_until` is the tick at which a fast failover ends (rule M3). If it lies within the first
+            # election timeout, it was set at startup and not by the loss of a leader.
             if before.hurry_until <= self._core.options.election_ticks:
                 return "no leader was heard since this node started"
             return "the leader is gone, and no other node has taken over yet"
@@ -164,8 +164,8 @@ class Leadership:
             return f"node {previous} told this node to take over"
         if state.role is Role.FOLLOWER and term != self._term:
             return f"another node asked for votes in term {term}"
-        # Check both connections to the leader. A nonzero `hurry_until` shows that the inbound one has closed
-        # (rule M3). The outbound one, which `_connected` reports, may close a moment later.
+        # Check both connections to the leader. A fast failover (nonzero `hurry_until`) shows that the inbound
+        # one has closed (rule M3). The outbound one, which `_connected` reports, may close a moment later.
         if (not isinstance(state, Leader) and state.hurry_until) or previous not in self._connected():
             return f"the connection to node {previous} is gone"
         return f"node {previous} was silent for an election timeout"
