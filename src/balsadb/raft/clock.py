@@ -67,8 +67,8 @@ class LogClock:
     def steer(self, true_offset: int, steady_ms: Millis) -> None:
         """Update the estimate of true time (the voters' median wall clock), and slew log time towards it.
 
-        Slewing missed during a process pause is not made up, since a jump would shorten the TTL of later
-        keys.
+        A call slews by at most 1 ms, even after a process pause: a jump in log time would change the TTL of
+        keys written since the pause.
         """
         self.true_offset = true_offset
         if steady_ms - self._steered_ms >= STEERING:

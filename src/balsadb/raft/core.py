@@ -105,9 +105,9 @@ class Core:
         for entry in recovered.memberships:
             self.configurations.append(entry.index, decode_configuration(payload_of(entry)))
         self.configurations.committed(self.log.commit_index)
-        # A starting node knows no leader, so it campaigns before a full election timeout (rule M3). It still
-        # waits long enough to get a heartbeat from a live leader, or to be rejected by a cluster that was
-        # recovered without this node (rule M4).
+        # A starting node knows no leader, so it campaigns after about half an election timeout (rule M3).
+        # That is long enough to get a heartbeat from a live leader, or to be rejected by peers that have
+        # formed a new cluster without this node after losing their majority (rule M4).
         patience = options.election_ticks // 2 + self.short_ticks()
         self.state: RoleState = Follower(NO_NODE, self.log.commit_index, patience, options.election_ticks)
         self.adopt_configuration()

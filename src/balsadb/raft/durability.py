@@ -126,8 +126,8 @@ class Durability:
     def _commit(self, last: Index) -> Index:
         """Return the commit index to store in the hard state, raising it no higher than `last`.
 
-        Only applied entries count, because a restart replays up to the stored index unconditionally (rule
-        S9).
+        The result covers only applied entries: a restart replays the log up to the stored commit index
+        without waiting for a verdict on any entry (rule S9).
         """
         return max(self._hard_state.commit, min(self._log.applied_index, last))
 
@@ -143,8 +143,9 @@ class Durability:
         # If the finished write began before the new log start was scheduled, that start is still not durable.
         self.restarting = self.restarting and self._start is not None
         log = self._log
-        # Rule W1: every truncation has lowered `_inflight_last`. So entries overwritten during the write
-        # don't count as durable, even if the same index and term were appended again.
+        # Rule W1: a truncation during this write has lowered `_inflight_last`, the last index that the write
+        # covers. So truncated entries don't count as durable, even if the same index and term were appended
+        # again.
         log.durable_index = max(log.durable_index, self._inflight_last)
         self.term = self._inflight_state.term
         self.vote = self._inflight_state.vote

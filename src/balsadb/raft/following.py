@@ -130,8 +130,9 @@ def _reject(core: Core, follower: Follower, message: Append) -> None:
 def handle_heartbeat(core: Core, message: Heartbeat) -> None:
     """Reset the election timer, and schedule a `RoundAck`.
 
-    Raises EntriesLost if this node lacks entries that it has acknowledged (rule W5). A stale or duplicated
-    heartbeat proves that too, since entries acknowledged in a term are never truncated in that term.
+    Raises EntriesLost if this node lacks entries that it has acknowledged (rule W5). The match index in a
+    heartbeat proves such a loss even if the heartbeat is delayed or duplicated, since entries acknowledged in
+    a term are never truncated in that term.
     """
     if message.match > core.log.last_index:
         raise EntriesLost(message.match, core.log.last_index, message.source)
@@ -139,7 +140,7 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
     if message.time_ms:
         core.heard_time.hear(message.time_ms, core.steady_ms)
     else:
-        core.heard_time = HeardTime()  # a 0.1.0 leader sends no log time, so drop the estimate
+        core.heard_time = HeardTime()  # version 0.1.0 sends no log time, so drop the estimate of it
     if message.matches:
         follower.matches = dict(message.matches)
     _see_round(follower, message.round)

@@ -85,8 +85,8 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
         raise Denial(Verdict.REFUSED, "the last voter can't be removed")
     if stay.promote:
         return stay
-    # No learner has to catch up. Either this request only removes voters, or the new nodes were removed
-    # again; in that case the voters that they were to replace stay.
+    # No learner has to catch up. Either this request only removes voters, or it removes the last learners
+    # that awaited promotion. In the latter case the voters that those learners were to replace stay.
     return joint(stay) if retiring else replace(stay, retire=())
 
 
@@ -222,8 +222,8 @@ def _alive(core: Core, leader: Leader, node: NodeId) -> bool:
     if node == core.id:
         return True
     peer = leader.progress.get(node)
-    # A new leader sets `heard` to the current tick for all peers. `clock_offset` is set only by a response,
-    # so it proves that the peer has really been heard.
+    # A recent `peer.heard` does not prove that the peer is alive, since a new leader initializes it to the
+    # current tick. `peer.clock_offset` is set only when the peer responds, so check that too.
     recent = core.now - core.options.election_ticks
     return peer is not None and peer.clock_offset is not None and peer.heard > recent
 

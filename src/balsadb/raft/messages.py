@@ -170,7 +170,7 @@ class StateRequest(_Base, frozen=True, tag=12):
     """Requests a snapshot, for a follower whose log is intact but whose state is lost (rule W5)."""
 
     index: Number
-    """The last compacted index of the follower's log. A snapshot before it would leave a gap."""
+    """The last compacted index of the follower's log. The snapshot must cover at least this index."""
 
 
 class TimeoutNow(_Base, frozen=True, tag=13):
@@ -187,8 +187,8 @@ class ChangeRequest(_Base, frozen=True, tag=15):
     number: Number
     """Identifies the request; echoed in the response."""
     based_on: Number
-    """`fingerprint` of the configuration to be changed. The leader denies the request if it differs from that
-    of the current one (rule M2)."""
+    """`fingerprint` of the configuration to be changed. The leader denies the request if its current
+    configuration has another fingerprint (rule M2)."""
     add: tuple[Member, ...] = ()
     """Nodes that are to become voters."""
     remove: tuple[Number, ...] = ()
@@ -223,8 +223,8 @@ class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
     reached: Number = 0
     """The highest index that this process has ever applied; above `applied` after a rollback."""
     returned: Number = 0
-    """A log index. If the sender was admitted to apply entries at or before it, the sender has given up that
-    admission (`replica/appliers.py`)."""
+    """The sender has given up any permission to apply entries that the log granted it at or before this index
+    (`replica/appliers.py`)."""
     failed: Number = 0
     """Index of the entry at which the sender is stuck because applying it raised; 0 for none."""
     position: Number = 0

@@ -158,7 +158,7 @@ class Node:
     def note_ahead(self, ahead_ms: int) -> None:
         """Record log time minus the voters' median wall clock, as stored in the applied log.
 
-        After an outage of all nodes, the new leader adds this to the wall clock to resume log time.
+        After an outage of all nodes, the new leader resumes log time at the wall clock plus `ahead_ms`.
         """
         self._core.ahead_ms = ahead_ms
 
@@ -386,7 +386,10 @@ class Node:
         applying.rewind(self._core, index)
 
     def want_state(self, index: Index) -> None:
-        """Accept a snapshot at `index` or later, even one at the applied index, for repair; 0 cancels."""
+        """Allow a snapshot at `index` or later to replace this node's faulty state; 0 cancels the repair.
+
+        Such a snapshot is accepted even if its index equals the applied index.
+        """
         self._core.wanted_index = index
 
     def compact(self, index: Index) -> None:

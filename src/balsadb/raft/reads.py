@@ -137,13 +137,14 @@ def _answer(core: Core, leader: Leader, read: PendingRead) -> None:
     progress = leader.progress.get(read.source)
     if progress is None or progress.commit_sent >= read.index:
         return
-    # The requester waits until it has applied the read index, so it must hear of that commit at once, as if
-    # it had proposed the entry (rule P7).
+    # The follower can serve its read only after applying the entry at the read index. So tell it as soon as
+    # that entry is committed, as if it had proposed the entry (rule P7).
     leader.dirty = True
     if read.index <= core.log.commit_index:
         leader.notify.add(read.source)
     else:
-        # `origins` is sorted, and an uncommitted read index is the term's no-op: the lowest index there.
+        # Prepending keeps `origins` sorted: an uncommitted read index is always that of the leader's no-op,
+        # the first entry of its term.
         leader.origins.appendleft((read.index, read.source))
 
 

@@ -283,9 +283,9 @@ def _handle_rejection(core: Core, leader: Leader, peer: Progress, message: Appen
     """Move the follower's next index back to where the logs may match, by whole terms (Raft paper, 5.3)."""
     refused = message.prev_index
     if refused <= peer.match:
-        # Usually a stale rejection, since the logs are now known to match at that index. Otherwise the
-        # follower has lost entries that it acknowledged. No probe can fix that, and the follower detects the
-        # loss from the next heartbeat.
+        # The follower has already acknowledged the rejected index, so the rejection is usually stale.
+        # Otherwise the follower has lost acknowledged entries. No probe can fix such a loss, and the follower
+        # detects it from the next heartbeat.
         return
     if peer.pace is Pace.SNAPSHOT or (peer.pace is Pace.PROBE and refused != peer.next - 1):
         return  # the rejection is for an earlier probe, so it is stale

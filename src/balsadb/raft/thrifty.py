@@ -9,9 +9,10 @@ tick, in one message (Moraru, Andersen and Kaminsky 2013). The leader alternates
 * *Thrifty*: it sends at once only to followers that are not spared. A new race starts with each heartbeat,
   when a quorum is late by a tick, or when a spared follower's acknowledgement completed a quorum.
 
-Only entries show which followers are slow, since the first follower to confirm a read may have the slowest
-disk. If reads are confirmed during a race, the followers that lost the previous race are spared again; if
-none lost it, those that confirm last are. The next entry still goes to all followers.
+Only an entry shows which followers are slow, since confirming a read needs no disk write. If a read is
+confirmed before an entry has decided the race, the followers that lost the previous race are spared again; if
+there are none, the followers that have not confirmed the read yet are spared. The next entry still goes to
+all followers.
 
 A follower that dies or slows down thus delays commits by two ticks, until a spared one replaces it. Safety is
 unaffected: a commit still needs a majority. A follower is not spared while its own clients wait for it, while
@@ -34,7 +35,10 @@ because its clients wait for it to apply them."""
 
 
 def tick(core: Core, leader: Leader) -> None:
-    """Send to the followers that are served once per tick; stop delaying them if a commit or read is late."""
+    """Schedule the once-per-tick append to the followers outside the fastest quorum.
+
+    If an entry or read from the previous tick still lacks a quorum, send to all followers at once again.
+    """
     pending = leader.reads_pending
     if core.log.commit_index < leader.late_index or (pending and pending[0][0] <= leader.late_round):
         begin_race(core, leader)

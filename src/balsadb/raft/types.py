@@ -35,9 +35,9 @@ class EntryKind(IntEnum):
     NOOP = 0
     """Changes no data. A new leader appends one to learn the commit index (thesis 6.4).
 
-    A NOOP with a payload lists the processes that may apply entries (rule S9). That list has no entry kind of
-    its own, so that an older BalsaDB version can still read the log until it reaches a batch whose feature
-    level it does not support.
+    A NOOP with a payload lists the processes that may apply entries (rule S9). A new entry kind for that list
+    would make the log unreadable to older BalsaDB versions. As it is, they can read the log up to the first
+    batch whose feature level they don't support.
     """
     COMMANDS = 1
     """One batch of client commands with its origin."""

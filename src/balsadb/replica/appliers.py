@@ -29,8 +29,8 @@ from balsadb.raft.quorum import Halves, is_quorum_of
 from balsadb.raft.types import Entry, Index, NodeId
 
 VERDICTS_MAX: Final = 8
-"""Number of verdicts on one entry that each skip a single command, at the cost of a rollback. The next
-verdict skips all of the entry's commands."""
+"""Limit on the single-command verdicts on one entry, since each failed attempt to apply the entry costs a
+rollback. If the entry still raises, the next verdict skips all of its commands."""
 
 
 class Admission(msgspec.Struct, frozen=True, array_like=True):
@@ -109,7 +109,8 @@ def revise(
     it.
     """
     floor, admitted = current.floor, []
-    # While an entry has failed, keep waiting for silent processes: they may yet report the same failure.
+    # While an entry has failed, processes that have stopped reporting stay admitted: they may yet report that
+    # the entry failed for them too.
     patient = any(report.failed > floor for report in reports.values())
     for one in current.admitted:
         report = reports.get(one.node)
@@ -126,7 +127,8 @@ def revise(
     elif failed > floor and not admitted:
         positions = _what_to_skip(waiting)
     elif failed > floor:
-        return Appliers(floor, tuple(admitted))  # admit no new process: a verdict needs none admitted
+        # Admit no new process: the failed entry can get a verdict only while no process is admitted.
+        return Appliers(floor, tuple(admitted))
     known = {one.node for one in admitted}
     for node, report in reports.items():
         goes_on = not report.failed or (bool(positions) and report.failed == failed)

@@ -51,7 +51,8 @@ class BlockedCommands:
             waiter = self._waiters.find(request)
             self._requests.finish(request, replies)
             if waiter is not None and type(replies[-1]) is ErrorReply:
-                self.wake(waiter.names)  # the retry consumed nothing, so wake the next waiter
+                # The retried command failed and consumed no data, so wake the next waiter on its keys.
+                self.wake(waiter.names)
 
     def _park(self, request: Request, reply: Reply, now_ms: int) -> bool:
         """Block a request whose command found nothing. Return False if it can be answered instead."""
@@ -125,7 +126,8 @@ class BlockedCommands:
     def end_waits(self, now_ms: int, deadline_ms: int) -> None:
         """End the blocked commands whose timeout has passed.
 
-        A session's command (wrapped in ONCE) is proposed one last time, with `deadline_ms` as its deadline.
+        A session's command (wrapped in ONCE) is proposed one last time, marked as its final attempt, with
+        `deadline_ms` as its deadline.
         """
         for request, blocked in self._waiters.overdue(now_ms):
             if request.kind is _READ:

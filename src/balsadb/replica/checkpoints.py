@@ -57,7 +57,8 @@ class Checkpoints:
         """
         store = self._machine.store
         much = DROPPED_WEIGHT * store.buffer.dropped_records >= self._options.checkpoint_keys_max
-        # Bulk deletions don't count while a checkpoint is being written, so that they never stall entries.
+        # Bulk deletions trigger no checkpoint while another is being written, because applying stalls when
+        # too many checkpoints wait for the disk.
         return self.wanted or (much and not store.checkpoints)
 
     @property

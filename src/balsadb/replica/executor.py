@@ -65,7 +65,7 @@ REPLAYED_MAX: Final = 64
 """After a rollback that replays more entries than this, a checkpoint is made, so that another rollback is
 cheap."""
 _STEP_BYTES: Final = 16
-"""One step of a script's budget counts as this many written bytes, which take about as long."""
+"""In a turn's apply cost, one Lua step counts as this many written bytes, which take about as long."""
 _TURN_SHARE: Final = 4
 """A pipeline of reads yields to other clients after `long_read_units // _TURN_SHARE` units of work."""
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
@@ -149,7 +149,8 @@ class Executor:
         """True from the first suspension of an entry or a read until it has finished."""
         self._effects = Effects([])
         self._now_ms = 0
-        """The `Effects` and the time of the current turn. Both change while a command is suspended."""
+        """The current turn's `Effects` and time. A suspended command resumes in a later turn, so it must not
+        keep copies of them."""
         self._deadline_ms = 0
         """The new deadline of a request that makes progress in the current turn."""
         self._reading: Request | None = None
@@ -204,7 +205,8 @@ class Executor:
         self._gate.follow()
         while handed and not self.installing and (not self._checkpoints.due or self.freeze()):
             if self.spent_bytes >= self._apply_bytes_max:
-                # A few bytes of log can write megabytes (rule S5), so yield to the event loop.
+                # This turn's entries have reached `apply_bytes_max`, so yield to the event loop. The limit
+                # counts bytes written, since even a small entry can write megabytes (rule S5).
                 self._effects.again = True
                 break
             entry = handed[0]
@@ -340,7 +342,8 @@ class Executor:
             self._observed.reads = []
         if not outcome.ran or outcome.node != self._node.id or outcome.boot < self._boot:
             return False
-        if own is None:  # the payload has our node id and a current or later boot, but is not ours
+        if own is None:
+            # The payload has this node's id and the current or a later boot, but was not proposed here.
             raise DataError("META", None, later_start(outcome.boot, self._boot), OLD_META)
         # This process is the entry's origin, so it answers the clients, with the replies it just computed.
         sequence, now_ms = outcome.sequence, self._now_ms
@@ -350,7 +353,8 @@ class Executor:
             else self._proposals.ran(sequence, outcome.replies, now_ms)
         ):
             request.order.written = index
-            request.seen_index = index - 1  # the entry may go on to change keys that the request read
+            # The request has not seen the whole entry: later commands in it may change keys that it read.
+            request.seen_index = index - 1
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)
             elif self.long_reads.jobs:
@@ -467,7 +471,7 @@ class Executor:
     def _read_all(self, request: Request) -> list[Reply] | None:
         """Run a request's remaining reads; return their replies, or None if the request continues later.
 
-        Once the replies exceed the size limit, the remaining commands get an error reply.
+        Once the replies exceed `READS_BYTES_MAX`, the remaining commands get an error reply.
         """
         machine, stopwatch, progress = self._machine, self._observed.stopwatch, request.progress
         commands = request.commands if progress is None else request.commands[len(progress.replies) :]

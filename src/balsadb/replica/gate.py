@@ -49,7 +49,7 @@ class ApplyGate:
         self.diverged: Index = 0
         """First index at which the local state is known to differ from the majority's; 0 for none."""
         self.changed = True
-        """True if the gate has changed since `Repair.review` last ran."""
+        """True if this `ApplyGate` has changed since `Repair.review` last ran."""
         self.renew()
 
     @property
@@ -109,7 +109,7 @@ class ApplyGate:
             return 0
         limit = _ALL
         if current is not None and self._admission <= self.returned:
-            # Without permission to apply, go only as far as entries that no verdict can skip any more.
+            # This process is not admitted, so it may apply only entries that no verdict can skip any more.
             limit = max(self._replayed, self.reached, current.floor)
         for index, positions in self.announced.items():
             if index > self._machine.applied_index and positions != self.skips.get(index):

@@ -18,7 +18,7 @@ class Skipped(msgspec.Struct, frozen=True):
 
 
 class Unresolved(msgspec.Struct, frozen=True):
-    """An entry raised an exception, and after `request_timeout_ms` no verdict skips it and no node has
+    """An entry raised an exception, and `request_timeout_ms` later it still has no verdict and no node has
     applied it."""
 
     fault: Fault

@@ -84,7 +84,9 @@ class LargeWrites:
         in_flight = self._in_flight
         if self._unsent is None:
             if in_flight:
-                return  # wait for the previous request's parts, or parts would pile up while no node leads
+                # The previous request's parts are still in flight. Wait for them, so that the parts of
+                # timed-out requests don't pile up while there is no leader.
+                return
             self._unsent = split(request.commands, self._options.part_bytes)
         while len(in_flight) < PARTS_IN_FLIGHT_MAX and (part := next(self._unsent, None)) is not None:
             self._propose([PART, b"%d" % self._count, part])
@@ -104,6 +106,7 @@ class LargeWrites:
             request for request in unproposed if request.replies is None and request.deadline_ms <= now_ms
         ]
         for request in late:
-            if request is not self.waiting[0]:  # `advance` removes the oldest request, with its parts
+            # Leave the oldest request for `advance` to remove, which also discards its logged parts.
+            if request is not self.waiting[0]:
                 self.waiting.remove(request)
         return late

@@ -31,7 +31,8 @@ def _needed(request: Request) -> int:
         return ROBUST
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
-        if len(argv) > OPTIONS_MAX:  # older versions don't enforce OPTIONS_MAX, so replies would differ
+        # Older versions don't enforce `OPTIONS_MAX`, so they could reply differently to a longer command.
+        if len(argv) > OPTIONS_MAX:
             return ROBUST
         command = lookup(argv[0]) if argv else None
         if command is not None and command.name == b"ONCE":
@@ -59,7 +60,7 @@ class FeatureLevels:
         self.by_node: dict[NodeId, int] = {node: NEWEST}
         """The highest feature level of each node, as announced when it last connected."""
         self._early: list[Request] = []
-        """Requests that all members support, held until the log raises the feature level."""
+        """Requests held until the cluster's feature level rises to one that all members already support."""
         proposals.level = machine.level
 
     def is_early(self, request: Request) -> bool:

@@ -45,7 +45,8 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     part_bytes: int = 1024 * 1024
     """Approximate size of a part."""
     large_bytes_max: int = 512 * 1024 * 1024
-    """Limit on the bytes of unanswered requests above `large_bytes`. They count towards no other limit."""
+    """Limit on the bytes of unanswered requests above `large_bytes`. Such requests don't count towards
+    `queued_bytes_max`."""
     long_read_units: int = 65_536
     """A read that takes more work than this (`WorkMeter`) runs again on a read view (rule R6)."""
     views_max: int = 64

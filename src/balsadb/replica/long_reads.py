@@ -28,8 +28,8 @@ from balsadb.replica.time_slices import TimeSlices
 RUNNING_MAX: Final = 4
 """Limit on the long reads and digests that run at once, since each may build a large reply in memory."""
 SLICE_UNITS: Final = 256
-"""The work that a job does in one turn, about a millisecond. A client's write takes several turns on each of
-two nodes, so it waits for many of these slices."""
+"""Units of work that a long read or digest does per turn, about a millisecond. Kept small because a client's
+write takes several turns on the leader and on a follower, and each turn may include one such slice."""
 _DATA_GROUPS: Final = frozenset(
     b"bitmap generic geo hash hyperloglog list set sorted-set stream string".split()
 )
@@ -85,7 +85,7 @@ class _Job:
         self.is_done = True
 
     def end(self) -> None:
-        """Free the job's stack. A streamed reply keeps the view open until that reply is freed."""
+        """Free the job's greenlet and release its read view, which a streamed reply may still keep open."""
         if self.view is not None:
             self.view.meter.on_interval = None
         if self.slices is not None:
@@ -172,7 +172,8 @@ class LongReads:
 
     def advance(self, is_over: Callable[[], bool], deadline_ms: int) -> None:
         """Ask for the checkpoint that jobs wait for, and give one job a time slice."""
-        if not self._machine.store.checkpoints:  # a backlog of checkpoints for read views would stall entries
+        # Request a checkpoint only while none is pending: applying stalls when too many wait for the disk.
+        if not self._machine.store.checkpoints:
             self.open_views()
             self._checkpoints.wanted |= any(job.view is None for job in self.jobs)
         running = [job for job in self.jobs if job.view is not None][:RUNNING_MAX]
@@ -191,7 +192,7 @@ class LongReads:
             self._end(job)
 
     def _end(self, job: _Job) -> None:
-        """Deliver a job's result. If it has none, its read runs again, and its digest fails."""
+        """Deliver a job's result. If the job was aborted, a read is queued again and a digest fails."""
         observed = self._machine.observed
         if job.view is not None:
             observed.failed_reads += job.view.observed.failed_reads

@@ -53,7 +53,7 @@ class Prefetch:
         """Remaining byte budget for values. Once it is used up, only record headers are kept, and the
         prefetch stops when it reaches a key whose value is needed."""
         self.base = base
-        """The backend to read from."""
+        """The storage backend from which the keys are read."""
         self.evictions = evictions
         """The cache's eviction count at the start, by which `CachedStore.prefetched` detects stale
         results."""

@@ -61,7 +61,7 @@ class Payload:
         node (rule P6)."""
 
     def ends(self) -> list[int]:
-        """Return the position in the entry after each request's commands."""
+        """Return, for each request, the position in the entry just past its last command."""
         return list(accumulate([_count_left(request) for request in self.requests]))
 
 
@@ -230,7 +230,8 @@ class Proposals:
         """Retire a payload that ran only up to command position `stop`; return its completed requests.
 
         The other requests in flight have not run and never will, so they are queued again, with a deadline
-        of at least `deadline_ms`. The connection whose command reached the entry's byte limit goes last.
+        of at least `deadline_ms`. The requests of the connection whose command ended the entry early, by
+        writing too many bytes, move to the end of the queue.
         """
         payload = self._retire(sequence, now_ms)
         completed: list[tuple[Request, list[Reply]]] = []
@@ -260,7 +261,10 @@ class Proposals:
         return [(request, some) for request, some in completed if request.replies is None]
 
     def could_reach(self, last: int) -> bool:
-        """Tell whether this process's payloads can explain `last`, its sequence number in a snapshot."""
+        """Tell whether the payloads that this process has proposed can lead to sequence number `last`.
+
+        `last` is the sequence number that a snapshot records for this process.
+        """
         ended_early = last - SEQUENCE_GAP
         return last <= self.sequence or any(one.batch.sequence == ended_early for one in self._window)
 
@@ -303,7 +307,8 @@ class Proposals:
     def tick(self, now_ms: int, late_ms: int) -> tuple[list[Request], list[Request]]:
         """Resend stalled payloads, and return the requests that have timed out.
 
-        `late_ms` is `now_ms` minus all time spent with a suspended command, which deadlines don't count.
+        `late_ms` is `now_ms` minus the time that does not count towards deadlines: time spent with a
+        suspended command or waiting for checkpoints.
 
         The first list holds requests in flight, whose outcome is unknown. The second holds those that were
         certainly not applied.

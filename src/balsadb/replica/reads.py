@@ -139,8 +139,9 @@ class Reads:
     def _requeue_confirmed(self) -> None:
         """Requeue the confirmed reads, because the leader that confirmed them is gone.
 
-        A new leader's read index is its own first entry (rule R1). If that entry is lost with its leader, the
-        log may not reach that index until a client writes, which would block all later reads.
+        A read index may be that of the leader's uncommitted no-op (rule R1). If the no-op was lost with the
+        leader, the log may not reach that index until a client writes. Until then the confirmed reads, and
+        all reads behind them, would be blocked.
         """
         back = [request for _, _, batch in self._confirmed for request in batch.requests]
         back += [request for batch in self._asked.values() for request in batch.requests]
@@ -161,7 +162,8 @@ class Reads:
     def tick(self, now_ms: int, late_ms: int) -> Iterator[Request]:
         """Abandon unanswered ReadIndex requests, and yield the reads that have timed out.
 
-        `late_ms` is `now_ms` minus all time spent with a suspended command, which deadlines don't count.
+        `late_ms` is `now_ms` minus the time that does not count towards deadlines: time spent with a
+        suspended command or waiting for checkpoints.
         """
         lost = [
             context

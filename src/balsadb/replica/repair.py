@@ -118,7 +118,8 @@ class Repair:
     def report(self, effects: Effects) -> None:
         """Send an `ApplyReport` if one is due, in place of `review` while a command is suspended.
 
-        A review could give up this process's permission to apply an entry that it is about to finish.
+        `review` must not run then: it could give up this process's permission to apply entries while the
+        suspended entry is partly applied.
         """
         if self.reports.due:
             effects.messages += self.reports.send(self.donor)
@@ -194,7 +195,8 @@ class Repair:
     def may_send_snapshots(self) -> bool:
         """Tell whether this node's checksum is undisputed, or backed by a majority.
 
-        Otherwise it must not send snapshots: each copy of its state would add a vote for that checksum.
+        If not, the node must send no snapshots: each receiver would then have the disputed checksum too,
+        which could give a wrong state the majority.
         """
         return not self._gate.diverged and self._checksums.is_backed(self._node.id, self._node.core.halves)
 
@@ -216,8 +218,9 @@ class Repair:
             self.send_snapshot(*self.held_snapshots.popitem(), effects)
         for one, report in others.items():
             least = max(report.reached, report.failed)
-            # A diverged node gets a snapshot despite a dispute: it chose this node as part of a majority, or
-            # because the operator trusts this node.
+            # A diverged peer gets a snapshot even while this node's checksum is disputed: that peer's state
+            # is already known to differ from the majority's, or from that of the node that the operator
+            # trusts.
             if report.donor == self._node.id and (may_send or (report.diverged and not self._gate.diverged)):
                 if self._checkpoints.durable_index >= least:
                     effects.snapshots.append((one, least))
@@ -231,7 +234,8 @@ class Repair:
             self._awaited = failed, now_ms
         if failed > self._gate.reached and now_ms - self._awaited[1] >= STAND_BACK_MS:
             self._awaited = failed, now_ms
-            # Use the peers' commit index: the entry that granted the permission may not have arrived here.
+            # Give up every permission granted up to the peers' highest commit index, since the `Appliers`
+            # entry that admitted this process may not have arrived here yet.
             self._gate.give_up_admission(max([report.commit for report in others.values()]))
 
     def _revise_appliers(self, reports: dict[NodeId, ApplyReport]) -> None:
@@ -259,7 +263,8 @@ class Repair:
         members = node.configuration.everyone()
         forced = [one for one, report in reports.items() if report.forced and report.failed == failed]
         if self._gate.latest is None and self._machine.level < ROBUST:
-            # Below feature level 4, a member without `--skip-entry` may be too old to read a verdict.
+            # Below feature level 4, require `--skip-entry` on every member: one that does not report the flag
+            # may run a version that can't read a verdict.
             return all(one in forced for one in members)
         return (
             is_quorum_of(node.core.halves, forced)

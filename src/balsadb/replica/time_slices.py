@@ -15,7 +15,7 @@ def _serve(job: Callable[[], None]) -> None:
     """Run one job after the other. Reusing the greenlet is much cheaper than creating one for each job."""
     while True:
         job()
-        del job  # an idle greenlet must not keep its replica alive
+        del job  # holding the finished job would keep its `Replica` from being garbage collected
         job = getcurrent().parent.switch()
 
 
@@ -44,7 +44,7 @@ class TimeSlices:
         self._worker.switch()
 
     def must_yield(self, ends_early: bool = False) -> bool:
-        """Tell whether the caller is a job whose time slice is over, or which `ends_early` that slice."""
+        """Tell whether the caller is a job that must suspend: its slice is over or `ends_early` is True."""
         return self._worker is getcurrent() and (ends_early or self.is_over())
 
     def suspend(self) -> None:

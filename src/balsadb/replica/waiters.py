@@ -4,7 +4,8 @@ Only this node knows its blocked commands. A command enters the log only when it
 and after an entry has changed one of its keys. So a blocked client costs no entries, a new leader has nothing
 to take over, and no element is handed to a client that has disconnected.
 
-Commands blocked on the same key are served in arrival order. A command keeps its position during a retry.
+Commands blocked on the same key are served in arrival order. A command keeps its place in that order during a
+retry.
 """
 
 from __future__ import annotations

@@ -22,8 +22,8 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import ConnectionOrder, Request
 
 TENTHS_ENOUGH: Final = 9
-"""Writes that wait for the next commands of just-answered clients stop waiting once this many tenths of those
-commands have arrived and a poll finds no new one."""
+"""Queued writes wait for the next commands of the clients that were just answered. The wait ends once this
+many tenths of the expected commands are queued and no more are arriving."""
 BACK_SHARE: Final = 3 / 4
 """Writes wait for more only if at least this fraction of the previously answered clients sent their next
 command promptly."""
@@ -46,7 +46,7 @@ class ClientBatching:
         self._all_back = 0
         """Number of commands expected in the queue once every answered client has sent its next one."""
         self._seen = 0
-        """Number of queued commands at the last poll."""
+        """Number of queued commands when last checked, to tell whether more are still arriving."""
         self._until_ms = self._since_ms = 0
         """The deadline of the wait, and the time at which a batch was last answered or a command arrived."""
         self._pause = 0
@@ -82,8 +82,8 @@ class ClientBatching:
         The batch had `commands` commands in `requests`, and took `took_ms`. `waiting` is the number of
         commands queued now, and `newest` the number of the last batch proposed.
         """
-        # This batch was proposed after batch `_watched` ran, so the clients of `_watched` have had time to
-        # send again.
+        # If `batch` was proposed after the observed batch (`_watched`) ran, the observed batch's clients have
+        # had time to send again. Check how many did, then observe the clients of `batch`.
         if batch > self._newest:
             self._regular = self._back >= BACK_SHARE * self._clients
             self._watched, self._newest, self._clients, self._back = batch, newest, 0, 0

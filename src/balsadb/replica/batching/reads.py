@@ -25,7 +25,7 @@ class ReadBatching:
         self._together = 0
         """Number of reads that were confirmed or queued when the last ReadIndex response arrived."""
         self._seen = 0
-        """Number of queued reads at the last poll; reset to 0 by each ReadIndex response."""
+        """Number of queued reads when last checked, to notice new ones; reset by each ReadIndex response."""
         self._looks = 0
         """Number of turns for which queued reads may still wait for more reads."""
 
