@@ -23,8 +23,8 @@ LOOKED_MAX: Final = 10_000
 """The most changes that one CHANGES command scans, rounded up to whole log entries. It then replies with the
 revision that it has reached."""
 _DROPPED_MAX: Final = 1_000
-"""Evicted log entries stay in `ChangeFeed`'s lists as empty slots until they are more than this many, and
-more than half of all."""
+"""An evicted log entry leaves an empty slot in `ChangeFeed`'s lists. The empty slots are removed once they
+exceed both this number and half of all slots."""
 
 
 @mypyc_attr(acyclic=True)

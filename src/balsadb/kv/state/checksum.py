@@ -40,7 +40,8 @@ def extend(checksum: int, effects: list[object]) -> int:
 
 
 def fold(effects: list[object]) -> list[object]:
-    """Return the checksum of a log entry's changes so far, followed by the last change to a stream."""
+    """Shorten a log entry's list of changes to two items at most: the list's checksum, and its last change to
+    a stream."""
     folded: list[object] = [extend(0, effects)]
     for effect in reversed(effects):
         if isinstance(effect, tuple) and isinstance(effect[-1], Collection):

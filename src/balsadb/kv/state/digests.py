@@ -65,8 +65,7 @@ class Digests:
         return bool(self._waiting)
 
     def fulfil(self, index: int, digest: bytes) -> None:
-        """Fill a digest into the waiting replies and keep it, dropping the oldest digests beyond
-        `DIGESTS_KEPT`."""
+        """Put a digest into the waiting replies, and store it. Only the newest `DIGESTS_KEPT` are kept."""
         for reply in self._waiting:
             reply[1] = digest
         self._waiting.clear()

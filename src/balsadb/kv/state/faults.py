@@ -13,7 +13,8 @@ EXPIRY: Final = 2**32 + 1
 ALL_COMMANDS: Final = 2**32 + 2
 """Used in place of a command's position in a fault or verdict about a whole log entry."""
 EXPIRY_PAUSE_MS: Final = 60_000
-"""How long active expiry pauses after a verdict has skipped it, since the next entry would raise too."""
+"""How long active expiry pauses after a verdict has skipped it, since it would raise the same exception in
+the next log entry."""
 FRAMES_MAX: Final = 24
 """Number of innermost frames kept of a traceback."""
 

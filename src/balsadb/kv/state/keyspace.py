@@ -52,15 +52,17 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 _NOTED_BYTES_MAX: Final = 4_096
-"""A longer value enters the running checksum (`kv.state.checksum`) as its CRC, so that it is not copied."""
+"""For a value longer than this, only its CRC is added to the running checksum (`kv.state.checksum`), which
+saves copying the value."""
 _REWRITTEN_SHARE: Final = 256
 """When a log entry rewrites a string that it has already written, this many bytes count as one byte of the
 write budget. The charge bounds the time spent copying."""
 _COPIED_BYTES: Final = 4_096
 """Rewriting this many bytes of a string counts as one item read towards a script's step limit."""
 _EDITED_STRINGS: Final = 4
-"""Outside transactions, editing a long string is charged at most 1/_EDITED_STRINGS of a log entry's byte
-limit for the string's length. Otherwise one SETBIT on a huge string would end the entry early."""
+"""Editing a long string charges its whole length to the write budget. Outside transactions, that charge is
+capped at `Limits.entry_bytes` divided by this number. Otherwise one SETBIT on a huge string would exceed
+`entry_bytes`, and the log entry's remaining commands would have to be proposed again."""
 
 
 def _noted(value: Value) -> object:
@@ -161,9 +163,11 @@ class Keyspace(RecordSpace):
         """Batch position at which the current entry stops running: after its last command, or earlier if the
         entry has used up its budget (rule S5)."""
         self.work_max = 0
-        """Limit on the items that the current entry reads; 0 (no limit) below feature level 4."""
+        """Limit on the items, such as collection elements, that the current log entry's commands read. Once
+        it is exceeded, no further command of the entry runs. 0 (no limit) below feature level 4."""
         self.read_bytes = 0
-        """Total size of the replies to the reads that are served with the current entry. Not replicated."""
+        """Total size of the replies to the current entry's local slots (reads that are pipelined between its
+        writes). Not replicated."""
         self.steps: i64 = 0
         """Lua steps used by all scripts of the current transaction."""
 
@@ -225,7 +229,7 @@ class Keyspace(RecordSpace):
         inner.effects.clear()
 
     def fold_effects(self) -> None:
-        """Replace the items of `effects` by their checksum."""
+        """Replace the log entry's list of changes so far (`effects`) by its checksum, to bound its memory."""
         self.effects[:] = checksum.fold(self.effects) if self.level >= ROBUST else []
 
     def recover(self) -> None:
@@ -460,7 +464,8 @@ class Keyspace(RecordSpace):
             self.look_in_tree(value.size // _COPIED_BYTES)
         else:
             self.meter.add(min(value.size // _COPIED_BYTES, self.meter.interval))
-        # The whole string stays in memory until a checkpoint, so an entry is charged for it once (rule S5).
+        # The whole string stays in memory until a checkpoint, so its length is charged to the write budget,
+        # once per log entry (rule S5).
         held = value.size - (len(former[VALUE]) if former is not None and former[INDEX] == self.index else 0)
         if not self.in_transaction:
             held = min(held, self.limits.entry_bytes // _EDITED_STRINGS)
@@ -519,7 +524,7 @@ class Keyspace(RecordSpace):
         self.spent += size
 
     def rewritten_bytes(self, value: Value) -> int:
-        """Return the write budget's charge for rewriting a record with the same value (rule S5)."""
+        """Return the bytes to charge to the write budget for rewriting a value, as in RENAME (rule S5)."""
         size = len(value)
         return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
 
@@ -588,7 +593,8 @@ class Keyspace(RecordSpace):
     def _note_owned(self, key: bytes, collection: Collection) -> None:
         """Add a collection's key to the entry's checksum input, ahead of the changes to its items."""
         if len(self.effects) >= EFFECTS_MAX:
-            # Shorten the list before appending: a new stream can't be encoded until it has metadata.
+            # Hash `effects` before the collection is appended, not after: a newly created stream has no
+            # metadata yet, so it can't be encoded.
             self.fold_effects()
         self.effects.append(
             (self.database, key, collection if collection.kind == STREAM else collection.kind)
@@ -688,8 +694,8 @@ class Keyspace(RecordSpace):
         """Scan up to `count` records from `start` on for keys with a prefix.
 
         Return the unexpired keys, the key to resume at (None at the end), and the number of keys found
-        including expired ones. Replicas may stop a call at different keys, but a whole scan finds the same
-        number of keys on all of them, so that total may be charged to a script's step limit.
+        including expired ones. The key at which one call stops may differ between replicas. The total over a
+        whole scan does not, so it may be charged to a script's step limit.
         """
         found, then = self.records.slice(self.name(start), count)
         self.meter.add(len(found))

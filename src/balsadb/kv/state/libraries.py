@@ -41,7 +41,7 @@ class Libraries:
         return any(one.name == name for one in self.kept)
 
     def longest(self, function: bytes) -> int:
-        """Return the most Lua steps that a function has taken in one run on this node, without compiling it.
+        """Return the most Lua steps that a function has taken in one run on this node. Compiles nothing.
 
         A function that has not run yet counts as `STEPS_MAX`, and one that does not exist as 0.
         """

@@ -8,8 +8,8 @@ Every node also keeps a bounded table of the cursors that it issued, with their 
 cursor (issued by another node, or evicted) the scan resumes at the 3-byte prefix, which never sorts after the
 position. So keys may be returned twice, as in Redis, but none is skipped.
 
-A cursor that its scan has moved past is evicted first. So a scan takes one place in the table however long it
-is, and other scans can't push its cursor out and make it start over.
+Cursors that have already been used are evicted first. So even a long scan needs only one table entry, and
+does not evict the cursors of other scans, which would then repeat keys.
 
 BalsaDB 0.1.0 issues a 24-bit prefix and a 39-bit hash without the leading 1. Its cursors are recognized by
 their magnitude, except for positions that start with a zero byte followed by a byte from 32 to 63.
@@ -46,7 +46,7 @@ class Cursors:
         self._open: OrderedDict[int, int] = OrderedDict()
         """For each cursor, the number of scans that have yet to continue from it; oldest first."""
         self._spent: OrderedDict[int, None] = OrderedDict()
-        """The cursors that every scan has already continued from, oldest first. Kept for repeated calls."""
+        """Used cursors that no scan still needs, oldest first. Kept in case a client repeats a call."""
         self._bytes = 0
 
     def cursor(self, position: bytes) -> int:

@@ -22,7 +22,7 @@ LINE_BYTES_MAX: Final = 1_024
 """Limits on `redis.log`: `LINES_MAX` lines are buffered, and each is truncated to this many bytes."""
 _TRIAL_BYTES_MAX: Final = 1_024
 """Size of the longest script that a dry run compiles. Compiling a longer one would exceed the dry run's work
-limit, and be repeated in vain for every call of the script."""
+limit, so every dry run of that script would start to compile it and never finish."""
 _FULL: Final = ErrorReply(
     b"ERR the cluster keeps %d scripts of %d bytes together at most; use SCRIPT FLUSH"
     % (SCRIPTS_MAX, LEGACY.scripts_bytes)
@@ -106,7 +106,7 @@ class Scripts:
 
     def _compile(self, source: bytes, host: Host) -> Script:
         if self.is_trial and len(source) > _TRIAL_BYTES_MAX:
-            raise CommandFailed(NOT_IN_SCRIPT)  # ends the dry run, whose reply is discarded
+            raise CommandFailed(NOT_IN_SCRIPT)  # any error will do: it only ends the dry run
         return Script(source, host)
 
     def add(self, source: bytes, loaded: bool, host: Host) -> Script:

@@ -2,9 +2,9 @@
 
 A retry is recognized by a checksum of the command's arguments. Computing that checksum costs every node as
 much as running the command, and most commands are acknowledged without ever being retried. So the records of
-recent entries only point into the entry's payload, and the checksum is computed on demand. The records don't
-keep the decoded arguments, because freeing those after they have left the CPU cache costs as much as the
-checksum.
+recent entries only point into the entry's payload, and the checksum is computed on demand. Keeping the
+decoded arguments instead would save nothing: freeing them later, when they are no longer in the CPU cache,
+takes as long as computing the checksum.
 """
 
 from __future__ import annotations
@@ -24,17 +24,20 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 ENTRIES_MAX: Final = 16
-"""Number of recent log entries whose payloads are retained, so that command records can point into them."""
+"""Number of recent log entries whose payloads stay in memory, so that the checksum of a command's arguments
+can be computed later, if the command is retried."""
 ENTRIES_BYTES_MAX: Final = 1024 * 1024
-"""Limit on the total size of the payloads that are retained for command records."""
+"""Limit on the total size of the log entry payloads that stay in memory so that the checksums of their
+commands can be computed later."""
 ENTRY_NOTES_MAX: Final = 1024
-"""The most command records that may point into one payload. Further ones compute their checksum at once."""
+"""The most commands of one log entry for which computing the checksum of the arguments is deferred. For
+further commands it is computed at once."""
 NOTES_MAX: Final = 2 * ENTRY_NOTES_MAX
-"""Limit on the command records that point into retained payloads. It bounds the checksums that must be
-computed when one large entry evicts all others."""
+"""Limit on the commands of recent log entries whose argument checksums are deferred. Evicting an entry's
+payload computes its deferred checksums, so this bounds the work of evicting all payloads at once."""
 HELD_REPLY_BYTES_MAX: Final = 512
-"""A larger command record is not tracked in `RecentRecords`, so that its reply is freed as soon as its
-session drops it."""
+"""A `CommandRecord` larger than this gets its checksum at once. Otherwise `RecentRecords` would hold the
+record, and keep its large reply in memory after the session has dropped it."""
 
 _ENCODE: Final = msgspec.msgpack.Encoder().encode
 
@@ -69,8 +72,8 @@ class Source:
 class CommandRecord:
     """A session's record of one executed command: the checksum of its arguments, and its reply.
 
-    After the command has run, only two things change: `wanted`, and the checksum replaces the pointer into
-    the entry's payload.
+    Until the checksum is computed, the record points to the command in its log entry's payload instead.
+    Apart from that and `wanted`, the record does not change after the command has run.
     """
 
     __slots__ = ("_checksum", "_position", "_source", "reply", "size", "wanted")
@@ -111,7 +114,8 @@ def checksum_of(words: object) -> bytes:
 
 
 class RecentRecords:
-    """Tracks the command records that still point into the payloads of recent entries."""
+    """Tracks the sessions' command records whose checksums are not computed yet. Each such record points to
+    its command in the payload of a recent log entry."""
 
     def __init__(self) -> None:
         self._entries: deque[tuple[int, list[CommandRecord]]] = deque()
@@ -125,7 +129,8 @@ class RecentRecords:
     def enter(self, payload: bytes, commands: list[list[bytes]] | None = None) -> None:
         """Start on a new log entry, and evict the oldest retained payloads if a limit is exceeded.
 
-        For a request that came in parts, pass its `commands` and an empty payload. They are not retained.
+        For a request that came in parts, pass its `commands` and an empty payload. Those commands are not
+        retained, so their checksums are computed at once.
         """
         if self._notes:
             self._entries.append((len(self._source.payload), self._notes))

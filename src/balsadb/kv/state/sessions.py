@@ -59,16 +59,16 @@ SEQUENCE_BYTES: Final = 200
 """Bytes charged to a session for each command that it remembers, excluding the reply. Changing this needs a
 new feature level."""
 SMALL_REPLY_BYTES: Final = 512
-"""Replies up to this size are kept even if the session is full. That covers errors, for which the alternative
-reply "done, reply not kept" would be wrong."""
+"""Replies up to this size are kept even if the session is full. Error replies must be kept, or the retry of a
+failed command would get `REPLY_NOT_KEPT`, which says that the command was done."""
 TTL_STEPS: Final = 16
 """Session TTLs are rounded up to one of this many values between one power of two and the next."""
 _OK_BYTES: Final = reply_bytes(OK)
 """The size of the reply OK, precomputed because almost all stored replies are OK."""
 _NEVER: Final = 2**63
 _NEW: Final = 0
-"""The `Session.epoch` of a session that this process has not modified. It never equals the current checkpoint
-epoch, so the first change copies the session (copy-on-write)."""
+"""The initial `Session.epoch`. A session is modified in place only if its epoch is the number of the next
+checkpoint. Those numbers start at 1, so the first change copies the session."""
 
 _KEPT_FOR_DEFAULT: Final = 4
 """A quarter of the session limits is reserved for the user `default`, so that the operator's clients are
@@ -336,8 +336,8 @@ class Sessions:
         if self.bytes >= SESSIONS_BYTES_MAX:
             return None, SESSIONS_TOO_LARGE
         own = self._shares.get(session.owner) if self.by_user else None
-        # A user's quota is a share of `REPLIES_BYTES_MAX`, not of the higher `SESSIONS_BYTES_MAX`, so that
-        # other users' replies always fit.
+        # Above `REPLIES_BYTES_MAX`, no session stores large replies. To leave room for other users' replies,
+        # a user's quota is a share of that limit, not of the higher `SESSIONS_BYTES_MAX`.
         if own is not None and own.bytes and not _may_grow(own.bytes, self.bytes, REPLIES_BYTES_MAX):
             return None, USER_SESSIONS_TOO_LARGE
         return session, None

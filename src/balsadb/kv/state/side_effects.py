@@ -15,7 +15,8 @@ UNOWNED: Final = -1
 """Used in place of a command's position for a change that active expiry made."""
 
 Changes: TypeAlias = dict[bytes, tuple[int, int]]
-"""By storage key: the positions of the first and last command of the entry that changed the record."""
+"""Maps a storage key to the positions, within one log entry, of the first and last command that changed
+it."""
 
 
 SLOW_MAX: Final = 64

@@ -44,19 +44,20 @@ FILTER_SHARE: Final = 1 / 4
 CHANGE_BYTES: Final = 64
 """Bytes added to the write buffer's size for each further change to a page that is already in the buffer."""
 DISCARDED_FACTOR: Final = 4
-"""Dict entries that may wait to be freed after FLUSHALL, per record that fits in memory, before checkpoints
-wait for `LazyFree`. Each record has an entry in the `RecordTable`, and one or two in the read cache."""
+"""After FLUSHALL, `LazyFree` frees the deleted records in the background. Checkpoints pause while its backlog
+of dict entries exceeds this factor times the number of records that fit in memory. One record has up to three
+dict entries: one in the `RecordTable`, and one or two in the read cache."""
 CHANGES_ABOUT: Final = 100_000
 """Roughly how many unwritten records are in memory on top of the cache's budget."""
 CHANGES_BYTES_ABOUT: Final = 128 * 1024 * 1024
 """Roughly how many bytes of unwritten records are in memory on top of the cache's budget."""
 PATCHED_SHARE_BYTES: Final = 256 * 1024 * 1024
 PATCHED_SHARE_MAX: Final = 16
-"""Upper bound of n, where 1/n of a patched page's size counts towards the size that triggers a checkpoint.
+"""Upper bound of the divisor n that splits a patched page's memory between the write buffer and the cache.
 
 A changed page stays in memory until its checkpoint is written, even if that checkpoint writes only a small
-patch. The rest of the page's size counts towards the cache's budget. n is the cache's size divided by
-`PATCHED_SHARE_BYTES`.
+patch. 1/n of the page's size counts towards the write buffer's size, which triggers checkpoints. The rest
+counts towards the cache's budget. n is the cache's size divided by `PATCHED_SHARE_BYTES`.
 """
 
 _MISSING: Final = MISSING  # module-level alias: mypyc would look up the imported name on every GET and SET
@@ -142,7 +143,7 @@ class CachedStore(Records):
         return cell.joined() if isinstance(value, EditedString) else value
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but if a long value is not in memory, cache and return the record without it."""
+        """Like `cell`, but for a long value that is not in memory, cache and return only a header."""
         cell = self.table.shard(key).get(key, _MISSING)
         if cell is not _MISSING:
             return cell
@@ -202,7 +203,8 @@ class CachedStore(Records):
     def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return an existing record's page for in-place modification, and set the record's revision.
 
-        If an unwritten checkpoint holds the page, that checkpoint first gets an encoded copy.
+        If an unwritten checkpoint holds the page, the page is first encoded for that checkpoint, so that the
+        checkpoint does not include the modification.
         """
         buffer = self.buffer
         cell = self.cell(name)
@@ -257,7 +259,7 @@ class CachedStore(Records):
         self.buffer.clear()
         # Invalidate prefetches in flight, which may have read records that are now deleted.
         self.cache.evictions += 1
-        if not self.table.complete:  # while all keys are in memory, the existence filter is empty anyway
+        if not self.table.complete:  # if all keys are in memory, the existence filter is already empty
             self._on_disk.clear()
         self.table.complete = True
 
@@ -346,8 +348,8 @@ class CachedStore(Records):
         table, cache = self.table, self.cache
         if evictions != cache.evictions or table.complete:
             return
-        # Select the uncached records before adding any, because adding one may evict a key that has changed
-        # since the prefetch read it.
+        # Decide which keys are uncached before caching any. Caching one may evict a key that was overwritten
+        # after the prefetch read it, and the stale prefetched record would then be cached in its place.
         missing = [
             (key, record) for key, record in zip(keys, records, strict=True) if key not in table.shard(key)
         ]

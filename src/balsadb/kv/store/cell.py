@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @mypyc_attr(acyclic=True)  # without `acyclic`, the garbage collector would traverse millions of cells
 class Cell:
-    """A record that is overwritten in place, so only a store may keep a reference to it."""
+    """A mutable record. Writes overwrite it in place, so code outside the store must not keep a reference."""
 
     __slots__ = ("deadline_ms", "epoch", "index", "position", "value")
 

@@ -30,7 +30,8 @@ class Share(msgspec.Struct):
 def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -> list[Share]:
     """Count all records, which must come in storage key order."""
     found: dict[tuple[int, str], Share] = {}
-    # The counts to add each page to, by collection id; a page always sorts after its collection's key.
+    # Maps a collection id to the counts to which that collection's pages are added. A page sorts after its
+    # collection's key, so the id is in here by the time the scan reaches the page.
     owners: dict[int, Share] = {}
     for name, (value, *_) in records:
         generation = generation_of(name)

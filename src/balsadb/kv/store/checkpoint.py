@@ -28,8 +28,8 @@ from balsadb.kv.store.records import Record, encode_record
 SLICE_KEYS: Final = 256
 """Keys processed in one step of background work, which then takes well under a millisecond."""
 PASSED_KEYS: Final = 16 * SLICE_KEYS
-"""Keys that one step of building a checkpoint iterates over to sample the boundaries of its sort partitions.
-Larger than `SLICE_KEYS`, because the step only skips most of them."""
+"""A checkpoint's keys are sorted in partitions, whose boundaries are sampled from the keys. One step of the
+sampling iterates over this many keys. That is more than `SLICE_KEYS`, because most are just skipped."""
 
 SLICE_VALUE_BYTES: Final = 256 * 1024
 """While a checkpoint is built, a value longer than this is encoded in one step and added to the write batch
@@ -252,7 +252,7 @@ def _encoded(name: bytes, cell: Cell) -> tuple[bytes, bytes]:
 
 
 def _put_in_steps(batch: Batch, name: bytes, cell: Cell) -> Iterator[None]:
-    """Add a long record to a write batch. Encoding and adding each copy it, so each gets its own step."""
+    """Add a long record to a write batch in two steps, encoding and adding, since each copies the value."""
     yield
     stored, record = _encoded(name, cell)
     yield

@@ -73,7 +73,8 @@ class RecordSpace:
         self.index: i64 = 0
         """Log index of the entry being applied."""
         self.position: i64 = 0
-        """Position of the running command in its batch. During a read, no change has a later position."""
+        """Position of the running command in its log entry. During a read, it is at least the position of
+        every change that the entry has made so far."""
         self.level = 0
         """The cluster's agreed feature level (`kv.protocol.features`)."""
         self.limits = LEGACY

@@ -54,7 +54,10 @@ class ExistenceFilter:
         return self._find(fingerprint, bucket) >= 0
 
     def add(self, key: bytes) -> bool:
-        """Record that a key is on disk, or will be before it is evicted; tell whether the filter had it."""
+        """Add a key to the filter; tell whether it was already there.
+
+        The key must be on disk, or get there before it is evicted from the read cache.
+        """
         bucket, fingerprint = self._place(key)
         if self._find(fingerprint, bucket) >= 0:
             return True

@@ -29,7 +29,8 @@ from balsadb.kv.store.sorted_bytes import SortedBytes
 
 NEAR_MAX: Final = 16_384
 """Limit on the expiry index entries that are cached in memory. Above it the latest quarter is evicted, to be
-read from disk again. The remaining three quarters must exceed `EXPIRED_PER_ENTRY_MAX`."""
+read from disk again. The remaining three quarters must exceed `EXPIRED_PER_ENTRY_MAX`, the most keys that one
+log entry expires."""
 NEAR_BYTES_MAX: Final = 8 * 1024 * 1024
 """Byte limit on the expiry index entries that are cached in memory, since keys may be long. At least
 `EXPIRED_PER_ENTRY_MAX` entries are kept regardless."""

@@ -67,7 +67,7 @@ class KeyCount:
         later = False
         for other in self._buffer.checkpoints:
             if later and other.cleared:
-                return  # counts after a FLUSHALL start from zero and don't include these keys
+                return  # from a later FLUSHALL on, the key counts don't include `keys`
             later = later or other is checkpoint
             if later:
                 left = other.metadata.keys - present

@@ -70,7 +70,7 @@ def is_patch(name: bytes) -> bool:
 
 
 def followed(generation: int, prefix: bytes) -> bytes:
-    """Return the pseudo storage key on which a blocked CHANGES waits for all keys with a prefix."""
+    """Return the pseudo storage key on which a CHANGES command blocks until any key with `prefix` changes."""
     return _FOLLOWED + _GENERATION.pack(generation) + prefix
 
 

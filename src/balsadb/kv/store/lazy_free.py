@@ -57,10 +57,11 @@ class LazyFree:
 
     @property
     def leaving(self) -> bool:
-        """Tell whether records are waiting to be freed, but few enough that a checkpoint may run first.
+        """Tell whether there is a backlog of records to free, and it is too small to hold up checkpoints.
 
         Freeing millions of records takes seconds, and checkpoints should not wait for that. But checkpoints
-        must wait when repeated FLUSHALLs exceed the limits, or memory would grow without bound.
+        must wait when repeated FLUSHALLs grow the backlog beyond `keys_max` or `bytes_max`, or memory would
+        grow without bound.
         """
         return 0 < self.keys <= self._keys_max and self.bytes <= self._bytes_max
 

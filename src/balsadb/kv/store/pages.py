@@ -27,12 +27,14 @@ UNKNOWN: Final = -1
 """Value of `Collection.item_bytes` when the size is not tracked."""
 
 PATCH_SHARE: Final = 8
-"""A leaf is rewritten in full when its patch would exceed 1/PATCH_SHARE of its size. Every checkpoint
-rewrites the whole patch, and this ratio roughly minimizes the total bytes written."""
+"""A leaf is rewritten in full when its patch would exceed 1/PATCH_SHARE of its size. A checkpoint that
+changes the leaf rewrites its whole patch, so a long patch is costly too. This ratio roughly minimizes the
+total bytes written."""
 EDIT_BYTES: Final = 16
 """Extra bytes that each edit counts towards a patch's size limit, since reading a leaf replays all edits."""
 _PATCH_BYTES_MAX: Final = 4_096
-"""Limit on a patch's size in addition to `PATCH_SHARE`. It matters for a leaf that holds one large item."""
+"""Absolute limit on a patch's size. It matters for a leaf that holds one large item, where the relative limit
+(`PATCH_SHARE`) would allow a large patch."""
 
 HASH: Final = 1
 LIST: Final = 2
@@ -44,8 +46,8 @@ TYPE_NAMES: Final = ("string", "hash", "list", "set", "zset", "stream")
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
 _NOTHING: Final[list[Any]] = []
-"""One empty list that pages share; a page replaces it instead of appending to it. Without it, each small
-Redis list or set would have two empty Python lists for the garbage collector to traverse."""
+"""A shared empty list for pages that have no keys or no values. It must never be modified. Without it, each
+small Redis list or set would have two empty Python lists for the garbage collector to traverse."""
 _INSERT: Final = 0
 _REPLACE: Final = 1
 _DELETE: Final = 2

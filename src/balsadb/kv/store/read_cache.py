@@ -26,10 +26,11 @@ from balsadb.kv.store.write_buffer import WriteBuffer
 RECORD_MEMORY_BYTES: Final = 200
 """Memory overhead of a record, excluding its key and value."""
 READ_GROUP_BYTES: Final = 1 << 15
-"""Records read from disk are evicted in groups of this size, which have fewer than `SLICE_KEYS` keys."""
+"""Records read from disk are evicted in groups of this many bytes. Such a group has fewer than `SLICE_KEYS`
+keys, so one `trim` step can evict it."""
 STALE_FACTOR: Final = 2
-"""The cache starts to drop the entries of overwritten records when its queue has this many times as many
-entries as there are keys in memory."""
+"""An overwritten record leaves a stale entry in the eviction queue. Stale entries are dropped when the
+queue's length exceeds this factor times the number of keys in memory."""
 OVER_BUDGET_STALE_FACTOR: Final = 1.25
 """Replaces `STALE_FACTOR` while the cache is over its budget, so that the entries of overwritten records are
 dropped sooner, before live keys are evicted."""
@@ -187,8 +188,8 @@ class ReadCache:
         elif (
             queue and queue[-1].needs_fingerprints == needs_fingerprints and len(queue[-1].cells) < SLICE_KEYS
         ):
-            # Add the live records to the newest group, or compaction could leave a thousand groups of one key
-            # each.
+            # Move the oldest group's live records into the newest group. With a new group each time, the
+            # queue could fill up with groups of one key each.
             self._survivors = self._dequeued(queue.pop())
         else:
             self._survivors = Group({}, 0, needs_fingerprints)
@@ -197,7 +198,8 @@ class ReadCache:
     def _drain(self, count: int) -> None:
         """Evict `count` entries of `_draining`, or during a compaction move its live records to `_survivors`.
 
-        A compaction evicts only the entries that record that a key does not exist.
+        Compacting a group drops its stale entries, and evicts only negative entries (keys known not to
+        exist).
         """
         table, group, survivors, missing = self._table, self._draining, self._survivors, MISSING
         unwritten = [self._buffer.changes, *(checkpoint.changes for checkpoint in self._buffer.checkpoints)]
@@ -218,8 +220,8 @@ class ReadCache:
                 del shard[key]
                 table.count -= 1
                 if cell is None:
-                    # None may be a cached miss or a deletion. Count it as a deletion, whose eviction makes
-                    # prefetches in flight stale: they may have read the key before it was deleted.
+                    # A cell of None may be a cached miss or a deleted key. Assume a deleted key, and
+                    # invalidate the prefetches in flight: they may have read the key before it was deleted.
                     evicted_absence = True
                     self._on_disk.discard(key)
                 elif group.needs_fingerprints:

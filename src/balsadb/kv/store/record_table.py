@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 SHARD_KEYS: Final = 4_096
-"""When the cache is full, a shard has between half this many and this many keys. A dict of that size is
-rehashed within a millisecond."""
+"""Target number of keys per shard. When the cache is full, a shard holds 50 to 100 % of this number. A dict
+of that size is rehashed within a millisecond."""
 SHARDS_MIN: Final = 64
 """Minimum number of shards. Even with a tiny cache the table can be large, because it also holds all keys
 with unwritten changes."""
@@ -75,9 +75,10 @@ class RecordTable:
 
 
 def _new_shard() -> dict[bytes, Cell | None]:
-    """Return an empty dict that the garbage collector already tracks, so that `gc.freeze()` covers it.
+    """Return an empty dict that the garbage collector already tracks.
 
-    CPython starts to track a dict only when a container is inserted.
+    `gc.freeze()` exempts only tracked objects from later collections, and CPython starts to track a dict only
+    when a container is inserted.
     """
     shard: dict[bytes, Any] = {b"": []}
     shard.clear()

@@ -23,8 +23,8 @@ class WriteBuffer:
         self.checkpoints: deque[Checkpoint] = deque()
         """Checkpoints that are created but not yet written to disk, oldest first."""
         self.pinned_bytes = 0
-        """Memory of changed, unwritten pages that counts towards the cache's budget, and not towards
-        `changed_bytes` or `Checkpoint.size`."""
+        """Bytes of changed pages that must stay in memory until their patches are on disk. These bytes count
+        towards the cache's budget, and not towards `changed_bytes` or `Checkpoint.size`."""
         self.pending_clears = 0
         """Number of unwritten checkpoints, including the next one, that delete all keys. While this is not 0,
         the disk's content is obsolete and must not be read, so the cache evicts nothing."""

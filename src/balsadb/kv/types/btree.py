@@ -49,8 +49,8 @@ _REMOVED_A_LOOK: Final = 16
 _LEAF_UNITS: Final = 8
 """Units of work (`WorkMeter`) for reading or removing the items of one leaf."""
 SLICE_BYTES: Final = 128 * 1024
-"""A long range is processed in slices. A slice ends with the leaf that takes it to `SLICE_ITEMS` items or to
-this size."""
+"""A long range is processed in slices. Leaves are added to a slice until it has `SLICE_ITEMS` items or this
+many bytes."""
 _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
 """In a script, a large item counts as this many extra item reads for every `_LARGE_BYTES` of its size."""
@@ -58,7 +58,9 @@ _FOLDED_BYTES: Final = 4_096
 """After a change to an item above this size, the changes queued for the running checksum are hashed at once,
 so that the queue never keeps many large items in memory."""
 _MEASURED_BYTES: Final = 1024 * 1024
-"""A removal of about this size or less reads its leaves, to keep `Collection.item_bytes` exact."""
+"""When a range of up to about this many bytes is removed, its leaves are read, to keep
+`Collection.item_bytes` exact. A larger range is freed without reading it, and `item_bytes` becomes
+`UNKNOWN`."""
 ROOT: Final = b""
 """Stands for the storage key of a tree's root, which has none: it is inside the collection's record."""
 
@@ -112,7 +114,7 @@ def looks_at(size: int) -> int:
     return 1 if size < _LARGE_BYTES else 1 + size // _LARGE_BYTES * _LARGE_LOOKS
 
 
-# The free list saves an allocation, since nearly every collection command creates a `Tree`.
+# Nearly every collection command creates a `Tree`, so `free_list_len` has mypyc reuse a freed instance.
 @mypyc_attr(acyclic=True, free_list_len=1)
 class Tree:
     """One B+-tree of a collection. To modify the tree, the collection must come from `Keyspace.own`."""
@@ -279,8 +281,9 @@ class Tree:
     def _announce(self, count: int) -> None:
         """Count a read of `count` items towards a script's step limit, and count most of its work in advance.
 
-        Counting in advance moves a long read to a read view before the read has spent any time (rule R6). The
-        rest is counted as each leaf is read, for a total of half a unit of work per item.
+        A read command that counts too much work is restarted on a read view (rule R6). Counting in advance
+        makes that happen before any time is wasted. The remaining work is counted as each leaf is read, for a
+        total of half a unit of work per item.
         """
         self.space.tree_looked += count
         units = count * 3 // 8
@@ -383,7 +386,8 @@ class Tree:
         path, name, leaf, at = self._path_at(position)
         value = leaf.values[at]
         self.space.look_in_tree(1)
-        # Older versions charge a script for two descents: to read the item and to remove it.
+        # Below feature level 4, a script's step limit is charged for two descents of the tree: one to read
+        # the item, and one to remove it.
         self.space.legacy_looked += 1 + len(path)
         self._note((_REMOVE, position, 1), 0)
         self._cut_out(path, name, at, 1)

@@ -84,7 +84,7 @@ def whole_score(score: float) -> int:
 
 def place_of(score: float) -> Place:
     """Return the center of the cell that a score encodes."""
-    # A score out of range becomes what Redis' C cast gives on common CPUs.
+    # For a score out of range, mimic Redis: use the result of C's double-to-integer cast on common CPUs.
     bits = whole_score(score) if score < 2.0**63 else 0
     column, row = _gather(bits >> 1), _gather(bits)
     longitude = (_edge(column, _STEPS, LONGITUDE_MAX) + _edge(column + 1, _STEPS, LONGITUDE_MAX)) / 2

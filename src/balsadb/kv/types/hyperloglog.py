@@ -36,16 +36,16 @@ _SPARSE_BYTES_MAX: Final = 3_000
 _SPARSE_RANKS: Final = bytes(range(33))
 """The register values that the sparse encoding can hold."""
 _SURELY_DENSE: Final = _HEADER_BYTES + 2 * _SPARSE_BYTES_MAX
-"""A dense sketch with more nonzero bytes than this is too long for the sparse encoding. A register spans at
-most two dense bytes, so at least half that many registers are nonzero."""
+"""A dense sketch with more nonzero bytes than this has too many nonzero registers for the sparse encoding. A
+register spans at most two bytes, so there is at least one nonzero register for every two nonzero bytes."""
 _FEW_ELEMENTS: Final = 16
 """Up to this many elements are added to a sparse sketch by editing its encoding. For more, the whole sketch
 is decoded, updated and encoded again."""
 _EDIT_UNITS: Final = 32
-"""The work of walking through a sparse sketch (`WorkMeter`)."""
+"""Units of work (`WorkMeter`) for one pass over a sparse sketch."""
 _HASHED_BYTES: Final = 1_024
 _HASHED_UNITS: Final = 64
-"""Hashing `_HASHED_BYTES` counts as this much work."""
+"""Units of work (`WorkMeter`) for hashing `_HASHED_BYTES` bytes of an element."""
 _COUNTS_KEPT: Final = 256
 _HIGH_BITS: Final = int.from_bytes(b"\x80" * REGISTERS, "little")
 _RUN: Final = re.compile(rb"\x00+|([^\x00])\1{0,3}", re.DOTALL)
@@ -189,7 +189,8 @@ def _greater(most: int, registers: bytearray) -> int:
     other = int.from_bytes(registers, "little")
     if not most or not other:
         return most or other
-    # Registers are below 64, so a byte keeps its high bit exactly where `most` is at least `other`.
+    # Compare all registers with one subtraction. Each is below 64, so a byte's high bit survives the
+    # subtraction exactly where the register in `most` is at least the one in `other`.
     stays = ((most | _HIGH_BITS) - other) & _HIGH_BITS
     return other ^ ((most ^ other) & (stays - (stays >> 7)))
 
@@ -247,10 +248,10 @@ def _add_to_sparse(value: bytes, elements: list[bytes], meter: WorkMeter) -> byt
 
 
 def _raise_register(value: bytes, target: i64, rank: int) -> bytes | None:
-    """Raise one register of a sparse sketch, by encoding anew only what lies between two runs of zeros.
+    """Raise one register of a sparse sketch, re-encoding only the bytes between the nearest runs of zeros.
 
-    The result must equal that of `sketch_of`. So return None if that would be dense, or if the sketch is
-    corrupt or is not encoded as `sketch_of` would do it.
+    The result must equal that of `sketch_of`. So return None if `sketch_of` would choose the dense encoding,
+    or if the input is corrupt or is not encoded as `sketch_of` would encode it.
     """
     size: i64 = len(value)
     at: i64 = _HEADER_BYTES
@@ -307,10 +308,10 @@ def _rank_of(element: bytes, meter: WorkMeter) -> tuple[int, int]:
 
 
 def count_of(value: bytes) -> int | None:
-    """Return the estimate of one sketch; None if it is corrupt.
+    """Return the estimated cardinality of one sketch; None if it is corrupt.
 
-    Redis caches it in the sketch's header. A read can't change the replicated value, so recent results are
-    kept here instead.
+    Redis caches the estimate in the sketch's header. In BalsaDB a read must not change the replicated value,
+    so recent results are kept in an in-process LRU cache instead.
     """
     return _kept_count(value) if len(value) <= _DENSE_BYTES else _count(value)
 
@@ -330,7 +331,8 @@ def estimate(registers: bytearray) -> int:
     for rank in range(1, 64):
         if not used:
             break
-        # High ranks are rare, so `used` shrinks quickly as each rank is removed.
+        # Count and remove the register values from the lowest up. High values are rare, so `used` shrinks
+        # quickly.
         rest = used.translate(None, bytes((rank,)))
         counts[rank], used = len(used) - len(rest), rest
     total = REGISTERS * _tau((REGISTERS - counts[_RANKS + 1]) / REGISTERS)

@@ -13,7 +13,8 @@ from typing import Any, Final, TypeAlias
 from balsadb.kv.store.work_meter import WorkMeter
 
 SLICE_ITEMS: Final = 1_024
-"""How many items are processed at a time. It is even, so that a slice of arguments has whole pairs."""
+"""How many items are processed at a time. The number is even, so that a slice never splits a pair of
+arguments, such as a field and its value."""
 _SLICE_UNITS: Final = SLICE_ITEMS // 8
 """Units of work for one pass over a slice."""
 _RUN_ITEMS: Final = 8 * SLICE_ITEMS
@@ -122,8 +123,9 @@ def sort(meter: WorkMeter, items: list[Any], key: SortKey = None) -> list[Any]:
 def _merge(meter: WorkMeter, runs: list[list[Any]], key: SortKey) -> list[Any]:
     """Merge sorted runs stably, and empty them.
 
-    Each step looks at a window at the front of every run. No item behind a window sorts before the smallest
-    of the windows' last items, so everything up to that item can be sorted and output.
+    Each step looks at a window at the front of every run. The pivot is the smallest of the windows' last
+    items. No item outside the windows sorts before the pivot, so all items up to the pivot can be sorted and
+    output.
     """
     merged: list[Any] = []
     starts = [0] * len(runs)

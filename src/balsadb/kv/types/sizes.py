@@ -18,8 +18,8 @@ LEAVES_MIN: Final = 16
 LEAVES_MAX: Final = 1_024
 """MEMORY USAGE samples between `LEAVES_MIN` and `LEAVES_MAX` B+-tree leaves."""
 READ_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Bytes of pages that one size estimate may read. Beyond that, it reads only one more leaf below each branch
-that it has entered, and in each remaining tree."""
+"""Soft limit on the bytes of pages that one size estimate reads. Past the limit, the estimate finishes with
+one more leaf for each branch in progress, and one for each B+-tree that is not sampled yet."""
 _LOOKS_A_LEAF: Final = 16
 
 

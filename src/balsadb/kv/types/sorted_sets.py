@@ -73,7 +73,7 @@ class SortedSet:
         return former  # type: ignore[no-any-return]
 
     def fill(self, pairs: list[tuple[bytes, float]]) -> None:
-        """Add distinct members with their scores to an empty sorted set. `pairs` is used up."""
+        """Add distinct members with their scores to an empty sorted set. May overwrite or empty `pairs`."""
         meter = self._space.meter
         if self._space.level < ROBUST:
             # Insert in the given order, as older versions do, so that all replicas build the same pages.
@@ -124,7 +124,7 @@ class SortedSet:
                 if most_bytes < 0:
                     return []
                 names += keys if by_name else show_names(keys, values)
-        # The scores come from the member tree, since the rank tree has no -0.0.
+        # Take the scores from the member tree, since the rank tree stores the score -0.0 as 0.0.
         return [(name, self.members.get(name)) for name in names]
 
     def by_rank(self, start: int, count: int) -> list[tuple[bytes, float]]:

@@ -212,7 +212,7 @@ class Stream:
         return max(count, 0)
 
     def whole_nodes(self, count: int, more: int = 0) -> int:
-        """Round down the number of entries to trim, so that only whole radix tree nodes would go in Redis.
+        """Round down the number of entries to trim as Redis does, which removes only whole radix tree nodes.
 
         This is how approximate (`~`) trimming works. `more` is the number of entries that will be added
         before the trim.
