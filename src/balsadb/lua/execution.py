@@ -67,8 +67,8 @@ class Program:
                 raise
             raise ScriptError(internal_error_text(error)) from error
         finally:
-            # Take back this run's increase of Python's recursion limit instead of restoring the old value,
-            # because the suspended runs of simulated nodes end in any order.
+            # Subtract this run's increase from the recursion limit instead of restoring the old value: in the
+            # simulator, other nodes' scripts may have changed the limit while this run was suspended.
             _set_recursion_limit(_get_recursion_limit() - FRAMES_MAX)
             self.steps = run.steps_used + ITEM_STEPS * run.looked
             if self.steps > self.longest:

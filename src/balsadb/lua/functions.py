@@ -42,7 +42,7 @@ class Library:
     def __init__(self, source: bytes, host: Host | None = None, kept: Kept | None = None) -> None:
         """Compile a library. Unless its stored form `kept` is given, also run it to find its functions.
 
-        `host` may suspend both. Raises LuaSyntaxError with the text of the error reply.
+        `host` may suspend the compilation and the run. Raises LuaSyntaxError with the error reply's text.
         """
         host = host or Host()
         self.is_legacy = host.is_legacy()

@@ -87,7 +87,7 @@ class ExpressionWriter:
         """
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Emit a closure. `own` is the local variable that holds it, unless that variable is reassigned."""
+        """Emit a closure. For `local function f`, `own` is the local `f`, unless `f` is reassigned."""
         raise NotImplementedError
 
     # ------------------------------------------------------------------------- lines
@@ -188,7 +188,7 @@ class ExpressionWriter:
     def values(self, nodes: Sequence[Node], keeps_locals: bool = False) -> list[Expression]:
         """Translate expressions so that they are evaluated from left to right.
 
-        `keeps_locals` is passed on to `keep_order`.
+        With `keeps_locals`, local variables are read last, as Lua's binary operators do (see `keep_order`).
         """
         found: list[Expression] = []
         for node in nodes:
@@ -213,7 +213,10 @@ class ExpressionWriter:
         self.lines += lines
 
     def aligned(self, node: Node, part: Expression) -> Expression:
-        """Evaluate `part` separately if its source line is not that of `node`, for correct error lines."""
+        """Evaluate `part` into a temporary if it can fail and is on a different Lua line than `node`.
+
+        An error in `part` then reports the right line.
+        """
         return self.spill(part) if part.fails and part.line != node.line else part
 
     def read(self, node: Name) -> Expression:
@@ -340,8 +343,8 @@ class ExpressionWriter:
         [key_text, text] = self.sure((place, content))
         if is_numeric_key(place) or (isinstance(place, Constant) and type(place.constant) is bytes):
             is_nil = isinstance(content, Constant) and content.constant is None
-            # A field set to nil must leave no dict entry. Otherwise a later assignment to that key would come
-            # too early in `pairs` order.
+            # A field set to nil must leave no dict entry. `pairs` follows dict insertion order, so a leftover
+            # entry would make the key appear too early if the script sets it later.
             self.put(f"{table}.pop({key_text}, None)" if is_nil else f"{table}[{key_text}] = {text}")
         else:
             self.put(f"put(run, {table}, {key_text}, {text})")

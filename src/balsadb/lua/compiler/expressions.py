@@ -190,7 +190,9 @@ class Arithmetic(Expression):
         match self.operator:
             case b"+":
                 if not any(part.is_number or part.is_argument for part in self.parts):
-                    b = f"-{b}"  # emit `a - -b`: unlike `+`, it raises for two Python strings
+                    # Emit `a - -b` for `a + b`: Python's `+` would concatenate two strings, whereas this
+                    # raises and so falls back to the slow path.
+                    b = f"-{b}"
                     return f"({a} - {b})"
             case b"%":
                 return f"modulo({a}, {b})"

@@ -71,13 +71,13 @@ class Module:
             raise LuaSyntaxError(b"%d: chunk %b" % (lines[0][2].line, self.too_long(most)))
 
     def too_long(self, most: int) -> bytes:
-        """Return the end of the error message for more than `most` lines."""
+        """Return the end of the error message for generated code that exceeds the limit of `most` lines."""
         return b"is too long" + (b"" if self.is_legacy else b" (more than %d lines of generated code)" % most)
 
     def parts(self) -> Iterator[str]:
         """Yield the Python source in parts of whole functions, which can be compiled one at a time.
 
-        Leading empty lines give each line its number in the whole module.
+        Each part is padded with leading empty lines, so that its line numbers match those of the module.
         """
         for start, end in pairwise([*self._starts, len(self.lines)]):
             yield "\n" * start + "".join(

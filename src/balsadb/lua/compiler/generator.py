@@ -48,7 +48,8 @@ from balsadb.lua.runtime.operations import ELEMENT_STEPS
 _CASES_MAX: Final = 20
 """Maximum number of `elseif` branches that are nested in the generated code. Longer chains are split."""
 _BRANCH_STEPS_MAX: Final = 8
-"""A branch up to this cost is charged whether or not it is taken, which saves a statement at run time."""
+"""An `if` branch that costs at most this many steps is charged whether or not it is taken, so that it needs
+no statement of its own to charge them."""
 
 
 def write_module(module: Module, main: Function, outermost: Globals, name: bytes) -> None:
@@ -101,7 +102,7 @@ class FunctionWriter(ExpressionWriter):
         return [(min(place, 1), text, site) for place, text in enumerate(head)] + self.lines
 
     def closure(self, node: Function, own: Local | None = None) -> Expression:
-        """Emit a closure. `own` is the local variable that holds it, unless that variable is reassigned."""
+        """Emit a closure. For `local function f`, `own` is the local `f`, unless `f` is reassigned."""
         module, self.steps = self.module, self.steps + NEW_STEPS
         inner = f"f{node.number}" if own is None else own.text
         takes = ", ".join(local.text for local in node.upvalues if local is not own)
@@ -249,7 +250,8 @@ class FunctionWriter(ExpressionWriter):
         if isinstance(target, Name):
             place = [self.environment(), Constant(target.line, target.name)]
             if self.module.are_fixed:
-                # Assigning to a global must fail. A store into any read-only table raises the right error.
+                # Assigning to a global must fail, so redirect the store to the read-only `string` table,
+                # which raises the right error.
                 place[0] = Constant(target.line, self.known.strings)
         table, key = place
         self.steps += ELEMENT_STEPS
@@ -276,7 +278,8 @@ class FunctionWriter(ExpressionWriter):
     def cases(self, cases: Sequence[tuple[Node, list[Statement]]], otherwise: list[Statement]) -> None:
         """Emit `if ... elseif ... else ...`.
 
-        Of the branches that don't charge their own steps, the costliest is charged, whichever one is taken.
+        An expensive branch charges its own steps when it is taken (see `inner`). Of the other branches, the
+        highest step cost is always charged, whichever branch is taken.
         """
         depth, more, longest = self.depth, "", 0
         if len(cases) > _CASES_MAX:

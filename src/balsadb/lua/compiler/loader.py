@@ -61,8 +61,8 @@ class Chunk:
             """The number of generated Python lines."""
             self._codes = [compile(text, GENERATED, "exec", dont_inherit=True) for text in module.parts()]
         finally:
-            # Subtract instead of restoring the old recursion limit, because suspended compilations and runs
-            # end in any order.
+            # Subtract this compilation's increase from the recursion limit instead of restoring the old
+            # value: other scripts may have changed the limit while this compilation was suspended.
             sys.setrecursionlimit(sys.getrecursionlimit() - _FRAMES_MAX)
         self.are_fixed = module.are_fixed
         self.items = {name: parser.longest[name] for name in items}

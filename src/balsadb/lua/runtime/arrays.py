@@ -42,7 +42,8 @@ def ordered_keys(run: Run, table: dict[Value, Value]) -> list[Value]:
     if table.get(1.0) is None:
         return list(run.paced(table, size))
     length = border(table)
-    # The caller has charged steps by the number of entries, but a table with holes can be far longer.
+    # The caller has charged steps for the table's entries only. With holes, `#table` can far exceed their
+    # number, so charge for the difference.
     run.surcharge(max(0, length - size))
     numbers = list(indexes(run, length))
     if length == size and all(map(table.__contains__, run.paced(numbers, size))):

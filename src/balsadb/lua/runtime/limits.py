@@ -29,7 +29,8 @@ STEPS_MAX: Final = 4_000_000
 BYTES_A_STEP: Final = 16
 """Allocating this many bytes costs a script one step of its budget."""
 STRING_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Maximum length of a string, from feature level 4 on. A script can't be suspended while it copies one."""
+"""Maximum length of a string, from feature level 4 on. It bounds the time to copy a string, during which a
+script can't be suspended."""
 SHORT_BYTES_MAX: Final = 64
 """Strings up to this length cost no steps beyond those of the operation that creates them."""
 REST_A_STEP: Final = 8
@@ -40,8 +41,8 @@ ARGUMENT_BYTES_A_STEP: Final = 128
 """A command that a script calls costs ARGUMENT_STEPS for each argument after the first FREE_ARGUMENTS, plus
 one step per ARGUMENT_BYTES_A_STEP bytes of arguments."""
 ITEM_STEPS: Final = 4
-"""A script's commands may read one element per this many steps of its budget. The reads are counted
-separately from the budget, except below feature level 4, where each costs this many steps."""
+"""A script's commands may read at most (step budget / ITEM_STEPS) elements in total. From feature level 4 on,
+these reads use up no steps; below it, each element costs this many steps."""
 DEPTH_MAX: Final = 2_000
 """Maximum call depth."""
 LIBRARY_CALL_DEPTH: Final = 10

@@ -22,7 +22,9 @@ def counted(run: Run, steps: int, first: Value, last: Value, step: Value = 1.0) 
     """Return the values of a numeric `for` loop, charging `steps` for each iteration."""
     start, end, by = _bound(b"initial value", first), _bound(b"limit", last), _bound(b"step", step)
     run.surcharge(1)
-    start = start - by + by  # not a no-op: it reproduces the rounding of Lua's FORPREP and FORLOOP
+    # Subtracting and adding the step is not a no-op: it reproduces the rounding in Lua's FORPREP and FORLOOP
+    # instructions.
+    start = start - by + by
     if math.isnan(start) or math.isnan(end):
         return ()
     if start == 1.0 and by == 1.0 and end <= _BLOCKS[1]:

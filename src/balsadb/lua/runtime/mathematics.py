@@ -214,7 +214,8 @@ def atan2(y: float, x: float) -> float:
     if y != y or x != x:
         return math.nan
     if not y or not x or math.isinf(y) or math.isinf(x):
-        return math.atan2(y, x)  # a multiple of pi/4, on which all C libraries agree
+        # With a zero or infinite operand the result is a multiple of pi/4, on which all C libraries agree.
+        return math.atan2(y, x)
     (y_top, y_bottom), (x_top, x_bottom) = y.as_integer_ratio(), x.as_integer_ratio()
     sine, cosine = y_top * x_bottom, abs(x_top) * y_bottom
     ratio = abs(sine) / cosine if abs(sine) < cosine << 1000 else math.inf

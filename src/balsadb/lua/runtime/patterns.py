@@ -98,7 +98,7 @@ class Pattern:
         self._source = source.partition(b"\0")[0] + b"\0"
         self._items: list[_Item] = []
         self._row: list[bytes] = []
-        """The single characters since the last item, each as the set of bytes that it matches."""
+        """The single-character matchers parsed since the last item was added, each as its set of bytes."""
         self.captures = 0
         self._open: list[int] = []
         self._choices = 0
@@ -108,7 +108,7 @@ class Pattern:
         self.is_skipped = b""
         """`skipped` as a lookup table."""
         self.skip_steps = 0
-        """The cost of an attempt at a byte of `skipped`."""
+        """Steps charged for each position that a search skips because its byte is in `skipped`."""
         self._read()
         self._link()
 
@@ -304,7 +304,7 @@ class _Item:
         return at
 
     def starters(self) -> tuple[bytes, int]:
-        """Return the bytes at which the item may match, and the steps that it takes to fail at any other."""
+        """Return the bytes that can start a match of this item, and the step cost of failing at others."""
         return _ALL, 0
 
 
@@ -378,7 +378,9 @@ class _Greedy(_Item):
                 return end
             reach -= 1
             if reach > at and (reach - at) % _SCAN_BYTES_MAX == 0:
-                match.run.pause()  # backtracking was charged in advance, but takes time
+                # Backtracking can take long and was charged in advance, so offer the host a chance to suspend
+                # the script.
+                match.run.pause()
         return _FAILED
 
     def starters(self) -> tuple[bytes, int]:

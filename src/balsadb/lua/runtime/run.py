@@ -119,7 +119,10 @@ class Run:
         self.host.worked(PORTION_STEPS)
 
     def tick(self) -> None:
-        """Count one iteration of a loop that was charged in advance, and pause now and then."""
+        """Count one iteration of a loop that was charged in advance.
+
+        Every `PORTION_STEPS` iterations, the host may suspend the script.
+        """
         self._ticks += 1
         if self._ticks >= PORTION_STEPS:
             self._ticks = 0

@@ -9,7 +9,8 @@ from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import Value
 
 _PIECE_ITEMS: Final = 8_192
-"""The most items that are sorted, or taken from each side of a merge, without a pause."""
+"""Maximum number of items that are sorted, or taken from each side of a merge, between two points at which
+the script can be suspended."""
 
 
 def merge_sort(run: Run, items: list[Value]) -> list[Value]:

@@ -260,7 +260,8 @@ def tonumber(run: Run, value: Value = ABSENT, base: Value = ABSENT, *_: Value) -
     if digits.lower().strip(_DIGITS[:size]):
         return None
     run.spend_bytes(16 * len(digits))
-    significant = digits.lstrip(b"0") or b"0"  # leading zeros would count towards `int`'s digit limit
+    # Strip leading zeros, which would count towards the limit on the digits that Python's `int` parses.
+    significant = digits.lstrip(b"0") or b"0"
     fits = len(digits) < 4000 and len(significant) <= 64
     number = min(int(significant, size) if fits else 1 << 64, (1 << 64) - 1)
     return float(-number % (1 << 64) if sign == b"-" and number < (1 << 64) - 1 else number)

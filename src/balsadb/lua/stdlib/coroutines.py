@@ -28,7 +28,8 @@ class Coroutine:
         self.generator: Generator[tuple[Value, ...], tuple[Value, ...], Value] | None = None
         self.status = b"suspended"
         self.depth = 0
-        """The call depth at which the coroutine yielded. Resuming it passes through that many generators."""
+        """The call depth at which the coroutine yielded, which is also the number of nested Python generators
+        that a resume passes through."""
 
 
 TYPE_NAMES[Coroutine] = b"thread"

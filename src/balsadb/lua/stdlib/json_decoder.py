@@ -117,12 +117,12 @@ class _Decoder:
         self.found: Value = None
         """The value of the last token."""
         self.token_steps = 40 if run.is_legacy else 3
-        """Steps charged for a token or an escape sequence. An array's element is two tokens."""
+        """Steps charged for a token or an escape sequence. An array element and its comma are two tokens."""
         self.copies = 4 if run.is_legacy else 1
         """A string is charged as if it were allocated this many times."""
 
     def at(self, place: int) -> int:
-        """Return a byte of the text. As in C, a NUL follows the last."""
+        """Return the text's byte at offset `place`, or NUL past the end, as in a C string."""
         return self.text[place] if place < self.size else 0
 
     def next(self) -> int:

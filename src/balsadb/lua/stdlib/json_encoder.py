@@ -26,7 +26,7 @@ _PLAIN: Final = bytes(range(256)).translate(None, _ESCAPED)
 _MASK: Final = bytes.maketrans(_ESCAPED, b"x" * len(_ESCAPED))
 """A table for `bytes.translate` that changes a string if and only if the string needs escaping."""
 _PIECE_BYTES: Final = 65_536
-"""A long string is escaped in pieces of this size, with a pause after each."""
+"""A long string is escaped in pieces of this size; the script can be suspended after each."""
 _DEFAULT_DIGITS: Final = 14
 _WHOLE_MAX: Final = 1e14
 """With the default precision, integers below this are written without an exponent."""

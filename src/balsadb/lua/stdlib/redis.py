@@ -16,7 +16,7 @@ VERSION: Final = 7, 4, 1
 """The Redis version, as HELLO and INFO report it."""
 _SLOW_CALL_STEPS: Final = 4
 _HASHED_BYTES: Final = 1024 * 1024
-"""`redis.sha1hex` pauses after this many bytes."""
+"""`redis.sha1hex` hashes in pieces of this size; the script can be suspended between them."""
 
 
 def call(run: Run, *values: Value) -> Value:

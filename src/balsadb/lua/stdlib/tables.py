@@ -124,7 +124,8 @@ def insert(run: Run, value: Value = ABSENT, *given: Value) -> Value:
     if len(given) != 2:
         raise error(b"wrong number of arguments to 'insert'")
     place = arguments.integer(2, given[0])
-    # Charge for the positions below 1: shifting their nils takes time, but `put` charges nothing for nil.
+    # Inserting at an index below 1 shifts a nil for each index up to 0. That takes time, and storing nil
+    # costs no steps, so charge for those indexes here.
     run.spend(max(0, 1 - place))
     for upper in range(max(end, place), place, -1):
         run.surcharge(1)
@@ -172,7 +173,7 @@ def sort(run: Run, value: Value = ABSENT, order: Value = ABSENT, *_: Value) -> V
 
 
 def _is_plain(run: Run, items: list[Value]) -> bool:
-    """Tell whether the items have a total order, in which each comparison is quick."""
+    """Tell whether the items are all numbers other than NaN, or all strings short enough to compare fast."""
     count = len(items)
     kinds = set(map(type, run.paced(items, count)))
     if kinds == {bytes}:

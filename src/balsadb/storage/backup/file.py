@@ -152,7 +152,10 @@ def write_backup(
 
 
 def _records_version(level: int) -> int:
-    """Return a feature level's record format version, by which older releases reject a newer backup."""
+    """Return the record format version for a feature level.
+
+    A release rejects a backup with a version that it does not know.
+    """
     if level >= ROBUST:
         return RECORDS_VERSION
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES

@@ -24,7 +24,8 @@ class Saved(msgspec.Struct, frozen=True):
 
     path: str
     label: Label | None
-    """Taken from the file's header, or else from its name; None if neither is usable."""
+    """The backup's creation time, cluster and log index, from the file's header or else from its name; None
+    if neither is usable."""
     info: BackupInfo | None = None
     failure: DataError | StorageError | None = None
     """Why there is no `info`: the header is corrupt or unreadable."""

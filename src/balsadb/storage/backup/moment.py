@@ -59,8 +59,8 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
         members = configuration_in_force(held, recovered, report.meta)
         if members.voters == (report.meta.node_id,) and not members.outgoing:
             last = max(last, recovered.last_index)  # a sole voter commits every entry that is on its disk
-        # The log can be replayed from index 1 only if no snapshot was installed: otherwise it may hold
-        # entries that were never committed.
+        # The log can be replayed from index 1 only if no snapshot was installed. Otherwise the entries before
+        # the snapshot may include some that were never committed.
         grown = report.state is None or not report.state.installed
         whole = grown and recovered.first_index == 1 and recovered.last_index >= last
         times = [] if held is None or whole else [held.log_time_ms]

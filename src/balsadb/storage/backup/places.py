@@ -49,7 +49,10 @@ class Place(Protocol):
     """True once `put` has shown that the bucket is versioned, so that deleting frees no space."""
 
     def check(self, least_bytes: int, owner: str) -> None:
-        """Check that a backup of `least_bytes` can be stored. `owner` is `<cluster>-<node>`."""
+        """Check that a backup of `least_bytes` can be stored.
+
+        `owner`, in the form `<cluster>-<node>`, identifies this node's partial files.
+        """
 
     def names(self) -> list[str]:
         """Return the names of all files."""
@@ -104,7 +107,9 @@ class BucketPlace:
             upload.flush()
             if self.has(name):
                 raise StorageError(f"{self.path(name)} was made by someone else meanwhile")
-            named = True  # set first: the object may appear even if the response to `complete` is lost
+            # Set `named` before completing the upload: the object may appear, and need deleting, even if the
+            # response to `complete` is lost.
+            named = True
             self.keeps_versions = upload.complete()
             self._verify(name, summary)
         except BaseException as error:
@@ -168,7 +173,8 @@ class Directory:
             raise StorageError(f"{path} is no directory; make it, or mount it")
         if not os.access(path, os.W_OK | os.X_OK):
             raise StorageError(f"{path} can't be written by this user")
-        self._remove_parts(owner)  # before checking free space: partial files may be what fills the disk
+        # Remove partial files before checking free space, since they may be what fills the disk.
+        self._remove_parts(owner)
         if shutil.disk_usage(path).free < least_bytes:
             raise StorageError(f"{path}: less is free than the {least_bytes:,} bytes of the last backup")
 

@@ -43,7 +43,7 @@ MARGIN_BYTES: Final = 64 * 1024 * 1024
 TABLE_BYTES: Final = 16 * 1024 * 1024
 """Approximate number of bytes that a restore writes per checkpoint, and so per SST file."""
 _HARMLESS: Final = {"LOCK", "lost+found", RESTORING}
-"""Directory entries that do not keep a directory from counting as empty for a restore."""
+"""Names that a directory may contain and still count as empty for a restore."""
 
 
 def restore(

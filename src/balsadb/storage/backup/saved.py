@@ -43,7 +43,7 @@ class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
     problem: str = ""
     """Why the operation failed; empty on success."""
     retention: str = ""
-    """Why old backups or partial uploads still take up space."""
+    """A warning that says why old backups or partial uploads still take up space; empty if they don't."""
 
 
 def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: int = 0) -> Outcome:
@@ -90,7 +90,10 @@ def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outco
 
 
 def _remove_oldest(place: Place, new: str, cluster: str, cluster_id: bytes, keep: int) -> None:
-    """Remove the cluster's oldest scheduled backups so that `keep` remain; check cluster ids in headers."""
+    """Remove the cluster's oldest scheduled backups so that `keep` remain.
+
+    A file whose header has another cluster's id is not removed.
+    """
     # Never remove the new backup, even if it looks oldest because a clock was set back.
     others = [name for name, _ in _of_cluster(place, cluster) if name != new]
     for old in others[: max(0, len(others) + 1 - keep)]:

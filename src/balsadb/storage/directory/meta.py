@@ -60,7 +60,10 @@ class Meta(msgspec.Struct, frozen=True):
 
     @property
     def unknown(self) -> bool:
-        """Tell whether this node is joining and has never reached a member, so its id may still change."""
+        """Tell whether this node is joining and has never reached a member.
+
+        No member knows its node id then, so it may be restarted with another one.
+        """
         return self.joined and not (self.met or self.admitted)
 
 

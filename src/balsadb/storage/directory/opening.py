@@ -47,7 +47,7 @@ def open_log(
 
 
 class Restart(Protocol):
-    """The only method of the log that `fit` calls."""
+    """The part of the log's interface that `fit` needs: the `restart` method."""
 
     def restart(self, index: Index, term: Term) -> Recovered:
         """Drop the whole log, and restart it after an installed snapshot."""

@@ -105,7 +105,8 @@ class OsFiles:
             os.lstat(path)
         except (FileNotFoundError, NotADirectoryError):
             return False
-        except OSError as error:  # the path may exist, and returning False could make the caller recreate it
+        except OSError as error:
+            # After any other error the path may exist, and returning False could make the caller recreate it.
             raise failure("find out whether there is", path, error) from error
         return True
 

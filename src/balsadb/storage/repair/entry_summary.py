@@ -25,7 +25,7 @@ class EntrySummary(msgspec.Struct, frozen=True):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """A verdict in the log: entry `index` says to skip `positions` of the entry `skipped` (rule S9)."""
+    """A verdict, logged at `index`, to skip the commands at `positions` in entry `skipped` (rule S9)."""
 
     index: Index
     skipped: Index

@@ -112,7 +112,10 @@ class StateReport(msgspec.Struct):
     size: int = 0
     """Total size of the state's files in bytes."""
     bookkeeping: StateMetadata | None = None
-    """The state metadata; None before the first checkpoint. The name is a key in `balsadb inspect --json`."""
+    """The state metadata; None before the first checkpoint.
+
+    This field's name is also a key in the output of `balsadb inspect --json`.
+    """
     configuration: Configuration | None = None
 
 
@@ -286,7 +289,8 @@ class _Inspection:
         try:
             if meta is None:
                 log.segments += [Segment(str(n), os.path.getsize(f"{directory}/{n}")) for n in names]
-                return None  # record checksums are seeded with the store id, which is in META
+                # The log can't be verified without `META`, whose store id seeds the record checksums.
+                return None
             recovered = self._replay(directory, names, replay, meta.store_id, log)
             check_reached(f"{directory}/{names[-1]}", end, replay)
             return recovered

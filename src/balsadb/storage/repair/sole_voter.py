@@ -72,7 +72,8 @@ def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: byte
         finally:
             shutil.rmtree(outgoing, ignore_errors=True)
         states.switch(os.path.basename(fresh), held.index)
-        # The recovery has now taken effect. If this process dies, the node's next start restarts the log.
+        # The recovery has now taken effect. `open_log` drops the old log; if this process dies first, the
+        # node does so at its next start.
         installed = states.current().installed
         wal, _ = open_log(files, directory.wal_path, meta.store_id, WalOptions(), held, installed)
         wal.close()

@@ -113,7 +113,7 @@ def committed_machine(
 
 
 def first_members(meta: Meta, recovered: Recovered) -> tuple[NodeId, ...]:
-    """Return the origins whose payloads are applied until the first configuration entry (rule P5).
+    """Return the ids of the nodes whose proposals count before the first configuration entry (rule P5).
 
     These are the initial members. A node that joined later does not know them, and uses all current and
     removed members instead.

@@ -165,8 +165,9 @@ class StateReader:
 class StateView(StateReader):
     """A read view: the state as of one checkpoint, which later checkpoints don't change (rule R6).
 
-    It consists of two RocksDB iterators, because rocksdict's iterators ignore an explicit snapshot. Until it
-    is closed or freed, RocksDB keeps the files that it reads.
+    It consists of two RocksDB iterators, each of which sees the database as of its creation. A RocksDB
+    snapshot would not do, because rocksdict's iterators ignore one. Until the view is closed or freed,
+    RocksDB keeps the files that it reads.
     """
 
     def __init__(self, path: str, name: str, cursors: tuple[RdictIter, RdictIter]) -> None:
@@ -194,7 +195,7 @@ class StateView(StateReader):
 
     @property
     def open_views(self) -> int:
-        """Always 0, since a view has no other views."""
+        """Number of read views opened from this one: always 0, since `view` returns this view itself."""
         return 0
 
     def close(self) -> None:

@@ -151,8 +151,8 @@ class StateStore(StateReader):
         super().__init__(path, name or path)
         self._views: WeakSet[StateView] = WeakSet()
         access = AccessType.read_only() if read_only else AccessType.read_write()
-        # Name the column family explicitly. Otherwise, for an existing database, rocksdict loads its options
-        # from a file that includes neither the cache nor the filters.
+        # Pass the options for the default column family explicitly. Otherwise, for an existing database,
+        # rocksdict loads them from a file that includes neither the block cache nor the Bloom filters.
         self._options = options = _options(block_cache_bytes)
         self._database = self._do("open", lambda: Rdict(path, options, {"default": options}, access))
         _lower_thread_priority()

@@ -143,8 +143,8 @@ class Incoming:
 
     def _goes_on(self) -> bool:
         if not os.path.isdir(f"{self._path}/files"):
-            # No transfer was started, or a crash came after its files were moved and before they became the
-            # current state.
+            # Either no transfer was started, or the node crashed after it moved the received files out of
+            # `incoming/` and before it made them the current state.
             return False
         try:
             with open(f"{self._path}/OFFER", "rb") as source:

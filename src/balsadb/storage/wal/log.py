@@ -396,7 +396,7 @@ class Wal:
 
     @property
     def prepare_due(self) -> bool:
-        """Tell whether `prepare` is due: the newest segment is an eighth full, and there is no spare."""
+        """Tell whether to make the next segment's file: none is ready, and the newest is an eighth full."""
         return self._end * 8 > self._length and not self._maker.has_spare and self._failure is None
 
     def prepare(self) -> None:
@@ -440,8 +440,8 @@ class Wal:
         self._check()
         assert self._end_file is not None
         try:
-            # The event loop may change `_sequence` and `_batch` between the two reads. That is harmless: each
-            # is a valid lower bound by itself.
+            # The event loop may run after this thread reads `_sequence` and before it reads `_batch`. That is
+            # harmless: each is a valid lower bound for the log's end by itself.
             self._end_file.note(LogEnd(self._sequence, self._batch, lost))
         except BaseException as error:
             self._failure = self._failure or str(error)

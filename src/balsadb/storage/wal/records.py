@@ -61,10 +61,10 @@ BATCH_HEADER_BYTES: Final = FRAME.size + _BATCH.size
 
 ZERO_SECTOR: Final = bytes(SECTOR_BYTES)
 FILLS: Final = tuple(b"\xff" * length for length in range(SECTOR_BYTES + 1))
-"""The padding from a batch's last record to the end of the sector, indexed by its length."""
+"""`FILLS[n]` is `n` bytes of the padding that extends a batch to the end of its last sector."""
 
 _ZERO_RUN: Final = bytes(SECTOR_BYTES // 2)
-"""Half a sector of zeros. A batch that does not contain this can't have an all-zero sector."""
+"""Half a sector of zeros. A batch without such a run of zeros can't have an all-zero sector."""
 
 
 class BatchHeader(NamedTuple):

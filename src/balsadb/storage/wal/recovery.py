@@ -77,7 +77,8 @@ class _Scanned:
         self.heads: list[tuple[int, Term, Index, Millis, int]] = []
         """Record kind, term, index, time, entry kind of each entry."""
         self.standing: list[bytes] = []
-        """The entries that take effect before they are applied: configurations, and NOOPs with `Appliers`."""
+        """The encoded entries that take effect before they are applied: configurations, and NOOPs that carry
+        the admitted processes and verdicts (`Appliers`)."""
         self.extras: list[tuple[int, bytes]] = []
         """Offset and body of each record that is not a log entry."""
 
@@ -251,8 +252,8 @@ class Replay:
     def _take_mark(self, offset: int, mark: CompactionMark, keep: bool) -> None:
         """Replay a compaction mark: the entries up to it are no longer part of the log (rule C4).
 
-        `keep`, from the record, says whether the entries after the mark are kept. That can't be derived here,
-        because the segment with the marked entry may be gone.
+        `keep` says whether the entries after the mark are kept, which requires the marked entry to have the
+        mark's term. The flag is stored in the record because that entry's segment may have been deleted.
         """
         index = self.index
         contradicts = mark.index < self.mark.index
@@ -266,8 +267,8 @@ class Replay:
             self._terms, self._standing = [], []
             index.reset(mark.index + 1)
             self._floating = False
-        # If the marked entry's segment is deleted, `_terms` may have a run that starts right after the mark
-        # with the same term. Merge that run with the mark's.
+        # `_terms` lists (first index, term) for each run of entries of one term. If the marked entry's
+        # segment is deleted, a run with the mark's term may start right after the mark; merge the two.
         behind = [run for run in self._terms if run[0] > mark.index]
         self._terms = [(mark.index, mark.term), *behind[behind[:1] == [(mark.index + 1, mark.term)] :]]
         self._standing = [entry for entry in self._standing if entry.index > mark.index]

@@ -70,7 +70,7 @@ class SegmentMaker:
         self._files = files
         self._directory = directory
         self._lock = threading.Lock()
-        """Held while a file is being filled; a caller that needs a segment waits for that file."""
+        """Held while the next segment's file is being filled with zeros, so that `make` waits for it."""
         self._spare: tuple[File, int] | None = None
         self._hurry = False
         """True while the log waits for the file that is being made."""
