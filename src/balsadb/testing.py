@@ -204,7 +204,8 @@ class LocalCluster:
     def join(self, node_id: int, through: int | None = None) -> LocalNode:
         """Start a new node that joins the cluster through a running one. Returns at once; see `wait_ready`.
 
-        The node asks to be added as a member. Later restarts don't depend on the `through` node.
+        The node asks to be added as a member. `through` is the id of the running node; later restarts don't
+        need that node.
         """
         if node_id in self.nodes:
             raise UsageError(f"there is a node {node_id} already")

@@ -245,5 +245,6 @@ def _parse_lines(window: bytes, replies: list[Reply]) -> int:
             else:
                 break
     except IndexError:
-        pass  # a string too long for `HEADERS`; the slow path takes it
+        # A bulk string is longer than the precomputed `HEADERS` cover, so `_step` parses it.
+        pass
     return sum(map(len, lines[:at])) + CRLF_BYTES * at

@@ -6,8 +6,8 @@ import re
 from typing import Final
 
 HEADERS: Final = [b"$%d" % length for length in range(8192 + 1)]
-"""The `$n` header line of each bulk string length up to 8 KiB, indexed by length. For longer strings, copying
-costs far more than parsing the header."""
+"""The `$n` header line of each bulk string length up to 8 KiB, indexed by length. Longer strings need no
+precomputed header, because copying such a string costs far more than parsing its header."""
 
 CRLF_BYTES: Final = 2
 """Bytes of a line end."""

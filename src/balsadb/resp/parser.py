@@ -46,8 +46,8 @@ NO_MEMORY: Final = b"(no memory)"
 `ARGUMENT_TOO_LONG`, `COMMAND_TOO_LONG` or `NO_MEMORY`."""
 _DISCARDED_ARGUMENTS_MAX: Final = 2**31 - 1
 _DISCARDED_BULK_BYTES_MAX: Final = 512 * 1024 * 1024
-"""The largest argument count and argument length for which a command is only discarded. A larger one is a
-protocol error, which closes the connection."""
+"""An oversized command is discarded, and its connection stays open, only up to this argument length and
+`_DISCARDED_ARGUMENTS_MAX` arguments. Anything larger is a protocol error, which closes the connection."""
 
 _EMPTY_LINES: Final = re.compile(rb"(?:[ \t\r\n]{0,1000}\n|\*(?:0|-[1-9]\d{0,17})\r\n)+")
 """Blank lines and empty arrays, which are ignored.
@@ -239,8 +239,8 @@ class CommandParser:
             begin = position
             line, position = self._take_line(data, begin, b"\n", b"too big inline request")
             if data.find(b"\0", begin, position) >= 0:
-                # Redis' search for the line ending stops at a NUL, so a line with a NUL can only end in
-                # "too big inline request". Report that at once (bad inputs 11, 25 in docs/bad-inputs.md).
+                # Redis never finds the end of a line that contains a NUL, and eventually fails with "too big
+                # inline request". Report the same error at once (bad inputs 11, 25 in docs/bad-inputs.md).
                 self._fail(b"too big inline request")
             elif line is not None:
                 self._inline(line, commands)
@@ -335,7 +335,7 @@ class CommandParser:
                 begun.add(data[position : stop - CRLF_BYTES])
             self._begun = None
             whole = begun.joined()
-            # Drop a CR that was already buffered.
+            # If the input was split between the argument's closing CR and LF, drop the buffered CR.
             self._argv.append(whole[:-1] if left < CRLF_BYTES else whole)
         self.bulk_left = 0
         return stop

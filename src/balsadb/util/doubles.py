@@ -47,11 +47,11 @@ def parse_plain(text: bytes) -> float:
     if not scale:
         return float(whole) if 0 < len(text) <= _EXACT_DIGITS else -1.0
     if 1 < len(text) <= _EXACT_DIGITS:
-        # Both operands are exact, so the result is rounded once.
+        # Numerator and denominator are exact as doubles, so the quotient is correctly rounded.
         return float(whole * scale + part) / float(scale)
     if scale <= whole < 1 << _MANTISSA_BITS:
-        # This rounds twice, in the division and in the sum. The result is still correct, because the decimal
-        # fraction can't be close enough to the midpoint between two doubles.
+        # The division and the addition each round. The sum is still correctly rounded, because a decimal this
+        # short is never so close to the midpoint of two doubles that the first rounding matters.
         return float(whole) + float(part) / float(scale)
     return -1.0
 

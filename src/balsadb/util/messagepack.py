@@ -1,8 +1,8 @@
 """MessagePack decoding that gives the same result on every replica, for any input.
 
 Fields that a later version has appended are skipped (docs/compatibility.md). msgspec skips them recursively,
-so its nesting limit depends on the Python version and the caller's stack depth. Replicas would diverge on
-that (rule S4), so this module enforces a fixed limit.
+so its nesting limit depends on the Python version and the caller's stack depth. Replicas with different
+limits would diverge (rule S4), so this module enforces a fixed limit.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _LENGTH_BYTES: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xC7: 1, 0xC8: 2, 0xC9: 4, 0x
 def nests_deeply(data: bytes) -> bool:
     """Tell whether `data` nests arrays and maps deeper than `NESTING_MAX`."""
     if len(data.translate(None, _NO_CONTAINERS)) <= NESTING_MAX:
-        # The common case: too few bytes look like the start of an array or map to nest that deeply.
+        # The common case: at most `NESTING_MAX` bytes of `data` could start an array or map.
         return False
     missing: list[int] = []  # for each open array or map, the number of items still to be read
     position, end = 0, len(data)

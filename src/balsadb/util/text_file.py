@@ -21,7 +21,8 @@ TEXT_BYTES_MAX: Final = 4 * 1024 * 1024
 MARK: Final = codecs.BOM_UTF8
 """The UTF-8 byte order mark, which Windows editors and shells prepend."""
 _OTHER_BOMS: Final = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # must precede UTF-16 LE, whose BOM is a prefix of UTF-32 LE's
+    # UTF-32 LE must be tried before UTF-16 LE, because its BOM starts with the BOM of UTF-16 LE.
+    (codecs.BOM_UTF32_LE, "utf-32-le"),
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -61,7 +62,7 @@ def plain(data: bytes) -> bytes:
 def check_private(path: str, what: str, mode: int | None = None) -> str | None:
     """Raise UsageError if a secret file is world-readable, or writable by anyone but its owner.
 
-    A group-readable file only returns a warning, since container platforms share secrets through a group.
+    For a group-readable file, only return a warning, since container platforms share secrets through a group.
     """
     if mode is None:
         with reading(path, what):

@@ -66,7 +66,8 @@ def describe(error: BaseException) -> str:
 
 def is_spoken_at(host: str, port: int, seconds: float) -> bool:
     """Probe whether a port speaks TLS, which would explain why it silently closed a plain connection."""
-    context = calling_context()  # trusts no CA, so the handshake ends at the server's certificate
+    # This context trusts no CA, so a handshake with a TLS server fails at certificate verification.
+    context = calling_context()
     try:
         with socket.create_connection((host, port), seconds) as connection:
             context.wrap_socket(connection, server_hostname=host).close()
@@ -81,7 +82,7 @@ def is_spoken_at(host: str, port: int, seconds: float) -> bool:
 
 
 def listening_context() -> ssl.SSLContext:
-    """Return a base server context, which has no certificate yet and requests none."""
+    """Return a base server context, which has no certificate yet and requests no client certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     # Renegotiation is a denial-of-service vector, and resumed sessions would outlive their certificates.

@@ -50,7 +50,7 @@ GREETING_BYTES_MAX: Final = 4 * 1024
 FRAME_BYTES_MAX = 72 * 1024 * 1024
 """Maximum frame length: one entry with the largest payload (64 MiB), plus a margin."""
 MESSAGES_MAX = 65_536
-"""Maximum messages per frame. This and `FRAME_BYTES_MAX` aren't `Final`, so that tests can patch them."""
+"""Maximum messages per frame. Like `FRAME_BYTES_MAX`, it is not `Final`, so that tests can patch it."""
 
 _LENGTH_CHECKSUM: Final = struct.Struct("<II")
 _GROUP_TYPE: Final = struct.Struct("<HB")

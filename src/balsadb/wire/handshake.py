@@ -51,7 +51,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     cluster_id: Identity
     """Identity of the cluster; empty while the dialler does not know it (rule W5)."""
     cluster_digest: Identity
-    """Digest of the dialler's `--cluster` flag; compared unless both sides know a cluster id."""
+    """Hash of the dialler's `--cluster` flag and of the checksum of the backup it was restored from, if any.
+    Unless both sides know a cluster id, the listener refuses a dialler whose hash differs from its own."""
     node_id: NodeNumber
     """Node id of the dialler."""
     target_id: NodeNumber
@@ -67,8 +68,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     purpose: Counter = 0
     """What the connection is for: `MESSAGES` or `STATE`."""
     peer_address: Address = ""
-    """The host:port at which peers reach the dialler. A listener with an outdated configuration may not know
-    it yet (rule M1)."""
+    """The host:port at which peers reach the dialler. A listener with an outdated list of members may not
+    know this address yet (rule M1)."""
     authentication: Counter = NO_PROOF
     """How the two sides authenticate: `NO_PROOF` or `SHARED_SECRET`."""
     nonce: MaybeDigest = b""
@@ -110,7 +111,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True):
     proof: MaybeDigest = b""
     """The result of `proof.answer_proof`; empty without a shared secret."""
     batch_format: Counter = 0
-    """The highest feature level that the listener supports; 0 if its version omits this field."""
+    """The highest feature level that the listener supports; 0 if its release predates this field."""
     boot: Counter = 0
     process: Identity = b""
     """`boot` and `process` mean the same as in `Hello`, for the listener."""
@@ -132,8 +133,8 @@ class Refused(msgspec.Struct, frozen=True, array_like=True):
     copy: bool = False
     """True if another process already runs as the dialler's node, so the dialler must exit (rule W5).
 
-    The proof does not cover this field: an attacker who can forge it in transit can also forge everything
-    that follows a `Welcome`.
+    `proof` does not cover this field. That adds no risk: an attacker who can forge the field in transit can
+    also forge everything that follows a `Welcome`.
     """
 
     def cut(self) -> Refused:

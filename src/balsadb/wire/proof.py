@@ -32,10 +32,10 @@ SECRET_BYTES_MIN: Final = 32
 
 _LABEL: Final = b"balsadb peer proof 1"
 _HELLO_FIELDS: Final = Hello.__struct_fields__.index("nonce") + 1
-"""Number of leading `Hello` fields that a proof covers. Of a `Welcome` or `Refused`, it covers the fields
-before `proof`.
+"""Number of leading `Hello` fields that a proof covers. A proof also covers the fields of a `Welcome` or
+`Refused` that precede `proof`.
 
-Fields that later versions append are not covered, so that nodes that don't know them can still verify.
+Fields that later versions append are not covered, so that older nodes can still verify the proof.
 """
 
 

@@ -56,7 +56,8 @@ def describe(client: ClientState, now_ms: int) -> bytes:
             idle_s,
             _flags(client),
             client.database,
-            len(client.subscribed.get(0, ())),  # 0, 1 and 2 are the values of `subscriptions.Kind`
+            # Subscription counts by `subscriptions.Kind`: 0 is channels, 1 patterns, 2 shard channels.
+            len(client.subscribed.get(0, ())),
             len(client.subscribed.get(1, ())),
             len(client.subscribed.get(2, ())),
             multi,

@@ -87,8 +87,8 @@ def _replicas(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     status = view.status()
-    # Some clients connect only to a node whose state is ok, so a node reports ok during an election as long
-    # as it considers itself ready.
+    # Some clients connect only to a node that reports `cluster_state:ok`. So a node reports ok even during an
+    # election, as long as it is ready in the sense of /readyz.
     good = status.leader != NO_NODE or status.ready
     slots = SLOT_LAST + 1
     fields = (

@@ -82,7 +82,7 @@ def _docs(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     for name in argv[2:]:
         match _find(name):
             case None:
-                continue  # Redis also omits unknown names
+                continue  # like Redis, omit unknown command names from the reply
             case command, None:
                 pairs.append((command.name.lower(), _doc(command)))
             case command, subcommand:
@@ -123,7 +123,8 @@ def _list(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return [command.name.lower() for command in _LISTED if value in command.categories]
     if kind == b"PATTERN":
         if len(value) > WORD_BYTES_MAX:
-            return []  # no command name is that long, and compiling a long pattern is slow
+            # An overlong pattern matches nothing: compiling it would be slow, and command names are short.
+            return []
         return [*filter(Glob(value).matches, [command.name.lower() for command in _LISTED])]
     return SYNTAX_ERROR
 

@@ -168,9 +168,12 @@ def logged_form(view: NodeView, argv: list[bytes]) -> list[bytes] | None:
     pairs = zip(argv[2::2], argv[3::2], strict=False)
     values = {name.lower(): value for name, value in pairs if name.lower() in _REPLICATED}
     if EVENTS in values and view.events & FOLLOWED:
-        values[EVENTS] += b"d"  # class `d` enables the change feed, which a CONFIG SET must not turn off
+        # Keep class `d` in `notify-keyspace-events`: it enables the change feed, which a CONFIG SET must not
+        # turn off.
+        values[EVENTS] += b"d"
     if values.keys() == {EVENTS}:
-        # Nodes below feature level 4 know CONFIG.EVENTS, but not the general `CONFIG_SET` command.
+        # If only `notify-keyspace-events` is set, use the internal command CONFIG.EVENTS. Unlike the general
+        # CONFIG.SET, it also works below feature level 4.
         return [b"CONFIG.EVENTS", values[EVENTS]]
     return [CONFIG_SET, *(word for pair in values.items() for word in pair)] if values else None
 

@@ -46,7 +46,7 @@ def _named(handler: _OfMaster, unknown: Reply = _NO_SUCH_MASTER) -> Handler:
 
 def _address(status: NodeStatus, name: bytes) -> Reply:
     site = master(status)
-    # A null reply makes clients ask the next Sentinel.
+    # If no node can be offered as the master, reply null, which makes clients ask the next Sentinel.
     return [site.host, b"%d" % site.port] if _serves(status, site) else NullArray()
 
 
@@ -142,7 +142,8 @@ def _is_down(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     lost = any(
         (site.host, site.port) == (argv[2], port) and not site.connected for site in sites(view.status())
     )
-    return [int(lost), b"*", 0]  # "*" means no vote: Raft elects the leader, not Sentinels
+    # "*" in this reply means that the Sentinel casts no failover vote; only Raft elects leaders.
+    return [int(lost), b"*", 0]
 
 
 def _my_id(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

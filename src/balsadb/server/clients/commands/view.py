@@ -73,12 +73,13 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     ready: bool = True
     """True when this node can serve (what /readyz says)."""
     admitted: bool = True
-    """False while this node may not vote, because it may already have voted with another data directory (rule
-    W5)."""
+    """False while this node is barred from voting, because it might have cast votes that were lost with an
+    earlier data directory (rule W5)."""
     unready: str | None = None
     """Why the node is not ready; None when it is."""
     keys: int = 0
-    """Estimated number of keys. A key that was recently overwritten without being read may count twice."""
+    """Estimated number of keys. A key may count twice if it was recently overwritten without a lookup of its
+    old value."""
     keys_by_database: tuple[int, ...] = ()
     """Number of keys in each database."""
     keys_by_type: Mapping[str, int] = {}
@@ -185,7 +186,7 @@ class NodeView(Protocol):
         ...
 
     def may_batch(self, argv: list[bytes]) -> bool:
-        """Tell whether a command's script may share a request with the commands that follow it."""
+        """Tell whether a script command is quick enough to share a request with the commands after it."""
         ...
 
     @property
@@ -200,7 +201,7 @@ class NodeView(Protocol):
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
+        """Number of keys that commands are blocked on, and how many of them unblock a command if deleted."""
         ...
 
     @property

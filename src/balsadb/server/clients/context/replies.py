@@ -51,7 +51,7 @@ def unknown_command(argv: list[bytes]) -> ErrorReply:
 
 
 def word(argument: bytes) -> bytes:
-    """Convert an argument to upper case for matching option names; truncate an overlong one instead."""
+    """Upper-case an argument to match it against option names; an overlong argument is only truncated."""
     if len(argument) > WORD_BYTES_MAX:
         return argument[: WORD_BYTES_MAX + 1]
     return argument.upper()

@@ -15,7 +15,7 @@ from balsadb.kv.protocol.setting_types import Choice, Number, Setting, default_o
 _INT_MAX: Final = 2**31 - 1
 
 TRACKED_KEYS: Final = Number(1_000_000)
-"""Default and range of `tracking-table-max-keys`, which does take effect, unlike `WITHOUT_EFFECT`."""
+"""Default and range of `tracking-table-max-keys`, the limit on keys that CLIENT TRACKING remembers."""
 SLOWER_THAN_US: Final = Number(10_000, least=-1)
 """Default and range of `slowlog-log-slower-than`."""
 SLOW_COMMANDS: Final = Number(128)

@@ -25,8 +25,8 @@ from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.telemetry.counters import CommandCounts
 
 CHECKED_COMMANDS_MAX: Final = 256
-"""Limit on the commands checked in one call. The dispatcher may consume only the first of them, and the rest
-are then checked again."""
+"""Limit on the commands whose permissions one `AclGate.dispatch` checks. It bounds repeated work: commands
+that the dispatcher does not consume are checked again in the next call."""
 
 NOT_LOGGED_IN: Final = ErrorReply(b"NOAUTH Authentication required.")
 _HELLO_WITHOUT: Final = ErrorReply(
@@ -81,7 +81,7 @@ class AclGate:
             if refusal is not None:
                 if not allowed:
                     return self._dispatcher.refuse(argv, refusal)
-                break  # the forbidden command is rejected by the next call
+                break  # the next call of `dispatch` rejects the forbidden command
             allowed.append(argv)
         return self._dispatcher.dispatch(allowed, self._user, self._born)
 

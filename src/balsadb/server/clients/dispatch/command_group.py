@@ -185,7 +185,8 @@ class CommandGroup:
         if inner is not None and inner.group == _SCRIPTING:
             self.scripts = True
             if command.kind is not _WRITE or inner.subcommands or not view.may_batch(argv):
-                self.ended = True  # it may be slow, so other clients are served before the next script
+                # The script may be slow, so end the group and let other clients be served first.
+                self.ended = True
         if command.kind is _WRITE:
             self.writes.append(argv)
         else:
@@ -238,7 +239,7 @@ class CommandGroup:
         assert isinstance(transaction, ReadTransaction)
         header = [b"EXEC", b"%d" % len(transaction.commands)]
         block = [header, *transaction.commands]
-        # The transaction is the group's first command that needs the replica, so all others follow it.
+        # Insert the transaction at the front: the client sent it before the group's other reads and writes.
         self.writes[:0] = block
         self.reads = [(position + len(block), argv) for position, argv in self.reads]
         self.special = None

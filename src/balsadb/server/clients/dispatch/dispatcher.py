@@ -172,7 +172,10 @@ class Dispatcher:
         return command is _MEMORY and word(argv[1]) in _OF_NODE
 
     def _dispatch_subscribed(self, argv: list[bytes]) -> CommandGroup:
-        """Dispatch a RESP2 subscriber's command. Most are rejected: replies would look like messages."""
+        """Dispatch a command of a RESP2 client that has Pub/Sub subscriptions.
+
+        Most commands are rejected, because the client could not tell their replies from Pub/Sub messages.
+        """
         group = CommandGroup(self._state)
         group.taken, group.ended = 1, True
         command = lookup(argv[0])
@@ -265,9 +268,10 @@ class Dispatcher:
                 group.say(self._state, self._counts, reply)
                 return
             group.add_write(write)
-            group.then, group.ended = _unchanged, True  # a following CONFIG GET must see the change
+            # Later commands wait until the CONFIG SET is applied, so that a CONFIG GET sees the new value.
+            group.then, group.ended = _unchanged, True
         elif command is _OBJECT:
-            # OBJECT FREQ: only the state machine knows whether the key exists.
+            # OBJECT FREQ needs the state machine to check that the key exists; the access count is local.
             group.take(command, argv, self._view)
             group.then = partial(self._view.registry.key_frequency.answer, self._state.database, argv[2])
             group.ended = True
@@ -296,7 +300,8 @@ class Dispatcher:
             self._view.registry.forget(self._state)
             group.say(self._state, self._counts, _RESET)
             if self._log_out is not None:
-                group.ended = True  # later commands run as another user, or unauthenticated
+                # After RESET, later commands run as `default` or unauthenticated, so they need a new group.
+                group.ended = True
                 self._log_out()
         else:
             database, began = self._state.database, monotonic_ns()
@@ -313,7 +318,7 @@ class Dispatcher:
     def _track(
         self, group: CommandGroup, tracker: TrackingState, commands: list[list[bytes]]
     ) -> list[list[bytes]]:
-        """Set whether the keys that a group reads are tracked; return the commands to which that applies.
+        """Set whether the keys that a group reads are tracked; return the commands the group may take.
 
         CLIENT CACHING applies to the next command, or to the whole of the next transaction.
         """

@@ -158,7 +158,8 @@ class Transactions:
         assert transaction is not None
         answer: Callable[[], Reply] | None = None
         if command.name == b"SELECT" and not self._watched:
-            transaction.writes = True  # only a logged transaction can switch databases midway
+            # SELECT makes the transaction a write, because only log entries can switch databases midway.
+            transaction.writes = True
             transaction.select = argv
         elif command.name in _LOCAL_IN_MULTI or (
             command.name == b"CONFIG" and logged_form(self._view, argv) is None
@@ -231,8 +232,8 @@ class Transactions:
     def _await(self, group: CommandGroup, transaction: Transaction) -> None:
         """Expect the replica's reply to an EXEC."""
         group.answers += 1
-        # `scripts` makes the replica check for slow scripts. Always set it, because searching the
-        # transaction for scripts here would cost as much as that check.
+        # `group.scripts` makes the replica check the request for slow scripts. Set it for every transaction,
+        # because searching the transaction for scripts here would cost as much as the replica's check.
         group.scripts = True
         if transaction.local:
             group.then = transaction.complete

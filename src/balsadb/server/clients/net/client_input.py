@@ -10,8 +10,9 @@ from balsadb.server.clients.net.input_buffer import InputBuffer
 class ClientInput:
     """Input that was read but not dispatched. It moves from `deferred` through `parser` to `backlog`.
 
-    Normally a chunk skips `deferred`. It waits there if it is large, if the turn's command budget is used up,
-    if the client is in a blocking command, or if the client is not reading its replies.
+    Normally a chunk of input is parsed at once. It waits in `deferred` if it is large, if the turn has
+    reached its limit on commands, if the client is in a blocking command, or if the client is not reading its
+    replies.
     """
 
     __slots__ = ("backlog", "deferred", "eof", "gathered_bytes", "parser")
@@ -42,7 +43,7 @@ class ClientInput:
     def gather(self, size: int) -> int:
         """Parse up to `size` deferred bytes into the backlog; return the number of commands parsed.
 
-        More bytes are taken to complete a large argument, which is cheap because they are only copied.
+        `size` may be exceeded to complete a large argument, because copying an argument's bytes is cheap.
         """
         data = self.deferred.cut(max(size, self.parser.bulk_left))
         commands = self.parser.feed(data)

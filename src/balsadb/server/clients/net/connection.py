@@ -40,14 +40,14 @@ from balsadb.server.clients.net.reply_weight import unread_bytes
 from balsadb.server.telemetry.event_log import event_log
 
 INPUT_SLICE_BYTES: Final = 16 * 1024
-"""Larger input is parsed in slices of this size. One socket read can return 256 KiB, and parsing that many
-tiny commands at once would delay all other clients by 50 ms."""
+"""A larger chunk of input is parsed in slices of this size. One socket read can return 256 KiB, and parsing
+that many tiny commands at once would delay all other clients by 50 ms."""
 DEFERRED_SLICE_BYTES: Final = 2 * 1024
 """Bytes of a client's deferred input that are parsed in one time slice. The slice is extended until it yields
 a command; then the next client is served."""
 SMALL_INPUT_BYTES: Final = 512
-"""Input of at most this size may use a second command budget once the turn's main budget is used up, so that
-light clients don't queue behind heavy ones."""
+"""Input of at most this size is still accepted after a turn has reached `scheduler.TURN_COMMANDS_MAX`, up to
+twice that limit, so that light clients don't queue behind heavy ones."""
 
 PUSHED_BYTES_MAX: Final = 8 * 1024 * 1024
 """Bytes of push messages that a subscriber may leave unread; beyond that it is disconnected, as in Redis."""
@@ -152,7 +152,7 @@ class ClientConnection(Client):
             return
         registry = self._registry
         if (
-            # The rest of a large argument is only buffered, which is cheap at any size.
+            # Defer a large chunk, unless it only continues a large argument, which is cheap to buffer.
             (len(data) > INPUT_SLICE_BYTES and len(data) > incoming.parser.bulk_left)
             or incoming.deferred.length
             or flow.stall is not None
@@ -166,7 +166,8 @@ class ClientConnection(Client):
             if not flow.reading_paused:
                 self._take_deferred()
                 if incoming.deferred.length:
-                    self._flush_later()  # schedules another turn, in which the rest is parsed
+                    # The flush schedules this client, so that its remaining input is parsed later.
+                    self._flush_later()
             else:
                 self.update_memory()
         else:
@@ -219,7 +220,8 @@ class ClientConnection(Client):
             incoming.deferred.clear()
         if incoming.deferred.length:
             flow.pause_reading(self)
-            if flow.may_parse(self):  # otherwise a later flush schedules the client
+            # A client whose input may not be parsed yet is scheduled by a later flush instead.
+            if flow.may_parse(self):
                 self._registry.scheduler.schedule(self)
         elif incoming.eof and not incoming.backlog:
             self._end_of_input()
@@ -271,7 +273,7 @@ class ClientConnection(Client):
             del incoming.backlog[: group.taken]
         self._submit(group)
         if incoming.backlog:
-            flow.pause_reading(self)  # the rest is dispatched when this group is answered
+            flow.pause_reading(self)  # the remaining commands are dispatched once this group is answered
         if group.closing:
             self.close_after_replies()
         elif not incoming.backlog and (
@@ -356,8 +358,9 @@ class ClientConnection(Client):
         assert logins is not None
         request = Request(self._order, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
         request.context = None if group.silent else group.resp3
-        # Tag the request with its user even for `default`. A node whose release predates ACL users then stops
-        # at this log entry instead of applying it differently (`kv.protocol.batch`).
+        # Tag the request with its user even for `default`. The tag needs a newer batch format, so a node
+        # whose release predates ACL users stops at this log entry instead of applying it differently
+        # (`kv.protocol.batch`).
         request.asker = group.asker or (DEFAULT, 0, 0)
         self._flow.pause_reading(self)
         self._replies.wait_for(request)
@@ -419,8 +422,8 @@ class ClientConnection(Client):
         # Check `flow.stall` only now, because the write may have filled the transport's write buffer.
         stall = flow.stall
         if stall is not None:
-            # Measure the reply queue only here. It may hold thousands of replies, so measuring is slow, and
-            # their size changes only when a request is answered.
+            # Measure the reply queue's memory only during a flush. Measuring thousands of replies is slow,
+            # and their size changes only when a request is answered, which causes a flush.
             stall.queued_bytes, stall.largest_bytes = unread_bytes(out)
             self.update_memory()
         if flow.closing:

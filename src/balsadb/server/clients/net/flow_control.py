@@ -43,14 +43,14 @@ commands because they usually take less memory than their replies.
 COMMANDS_AHEAD_MAX: Final = 256
 """Limit on the commands in flight of a client that is not reading its replies."""
 REPLIES_AHEAD_BYTES: Final = 16 * 1024 * 1024
-"""Limit on the write buffer of a client that keeps sending commands without reading replies. It holds the
-replies to three million SETs, or to the largest MULTI."""
+"""Limit on the write buffer of a client that keeps sending commands without reading replies. The limit is
+enough for the replies to three million SETs, or to the largest MULTI."""
 FULL_MS_MAX: Final = 5_000
 """A client whose buffers exceed `PIPELINE_BYTES_MAX` is closed after reading no reply for this long."""
 STUCK_MS_MAX: Final = 30_000
 """A client that leaves a command incomplete, or reads no reply, is closed after this time."""
 _ARRIVING_BYTES: Final = 1024 * 1024
-"""An incomplete command gets another `STUCK_MS_MAX` whenever it has grown by this much."""
+"""The `STUCK_MS_MAX` timeout of an incomplete command restarts whenever this many more bytes have arrived."""
 WAITING_INPUT_BYTES: Final = 64 * 1024
 """Bytes of input that are still read while a client is in a blocking command. With reading paused, the node
 would not notice a disconnect."""
@@ -159,7 +159,8 @@ class FlowControl:
         if not ready:
             return
         if scheduler.overloaded or not scheduler.may_resume():
-            # Reschedule, since the client may have no request in flight whose reply would wake it.
+            # Reading can't resume in this turn. Queue the client for another attempt, because it may have no
+            # request in flight whose reply would trigger one.
             scheduler.schedule(client)
         else:
             self.reading_paused = False

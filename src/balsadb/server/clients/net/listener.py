@@ -36,8 +36,9 @@ class Listener:
         """Connections whose TLS handshake failed."""
         self._server: asyncio.Server | TlsListener | None = None
         self._held: list[int] = []
-        """High-numbered duplicates of the listening sockets' descriptors. If the process is killed, they make
-        Linux close the port before the client connections (`sockets.hold_high`)."""
+        """High-numbered duplicates of the listening sockets' descriptors. Linux closes a killed process's
+        descriptors from the highest down, so the port closes before the client connections do, and a
+        reconnecting client is refused at once (`sockets.hold_high`)."""
 
     async def start(self, host: str, port: int) -> None:
         """Listen. Raises OSError when the address is taken."""

@@ -13,9 +13,10 @@ from balsadb.server.telemetry.event_log import event_log
 BUFFERED_BYTES_MAX: Final = 128 * 1024 * 1024
 """Limit on the total memory of all clients' unfinished commands, open MULTIs and unread replies.
 
-The limit grows by `LARGEST_FACTOR` times the largest command, transaction or answer among them. Beyond it,
-the client that holds the most loses its unfinished command, or else its connection. Per-client limits are not
-enough, because there may be thousands of clients.
+The effective limit is this value plus `LARGEST_FACTOR` times the largest single command, transaction or
+reply. Beyond it, the node discards the unfinished command of the client that holds the most memory, or closes
+that client if the command is less than half of its memory. Per-client limits are not enough, because there
+may be thousands of clients.
 """
 LARGEST_FACTOR: Final = 2
 PIPELINE_BYTES_MAX: Final = 24 * 1024 * 1024
@@ -49,7 +50,8 @@ class ClientMemoryLimit:
     def update(self, connection: Client, size: int) -> None:
         """Record a client's memory use, and enforce the limit on the total.
 
-        While the total is too high, the largest client loses its unfinished command, or else its connection.
+        While the total is too high, take the client that holds the most memory, and discard its unfinished
+        command if that frees at least half of that memory; otherwise close the client.
         """
         self.total_bytes += size - connection.buffered_bytes
         connection.buffered_bytes = connection.state.held_bytes = size

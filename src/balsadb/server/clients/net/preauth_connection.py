@@ -253,7 +253,8 @@ class LoginConnection(asyncio.BufferedProtocol):
     def _upgrade(self, transport: asyncio.Transport, login: Login) -> None:
         """Hand the transport and the remaining input to a new `ClientConnection`."""
         if transport.is_closing():
-            # The client has disconnected, and a new protocol object would never get `connection_lost`.
+            # Don't hand over the transport of a client that has disconnected: the new protocol object would
+            # never get `connection_lost`.
             self._release()
             return
         data = self._data[self._at :]

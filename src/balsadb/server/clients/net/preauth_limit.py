@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 SHARE: Final = 4
-"""Unauthenticated connections may use a quarter of `maxclients`."""
+"""Unauthenticated connections are limited to `maxclients` divided by this."""
 CONNECTIONS_MIN: Final = 8
 """Minimum limit on unauthenticated connections, however low `maxclients` is."""
 

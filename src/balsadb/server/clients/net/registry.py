@@ -252,7 +252,7 @@ class ClientRegistry:
             connection.push(data)
 
     def _drop_subscribers(self) -> None:
-        """Close all subscribers after this node has missed messages, so that no gap goes unnoticed."""
+        """Disconnect all subscribers after this node has missed Pub/Sub messages, so they notice the gap."""
         if self._replica.removed:
             self.subscriptions.refusal = removed_refusal(self._replica.node.id)
         for connection in list(self._connections.values()):
@@ -315,8 +315,8 @@ class ClientRegistry:
         """Send all ready replies, in one write per connection; then serve clients with deferred work."""
         self._time_due = True
         if self.slow_log.stopwatch.slow:
-            # `finished` has logged the slow commands of the answered requests. Any others, such as writes
-            # from other nodes, count only for LATENCY.
+            # `finished` has logged the slow commands of the answered requests. The remaining slow commands,
+            # such as writes from other nodes, are recorded for LATENCY but not for SLOWLOG.
             self.slow_log.look()
         if self.pause.active and self.pause.is_over:
             self.resume()

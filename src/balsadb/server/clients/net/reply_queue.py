@@ -18,7 +18,8 @@ OUTPUT_BYTES_HIGH: Final = 128 * 1024
 """Limit on the reply bytes that are encoded for one write. Further replies stay unencoded, as references to
 the stored values."""
 STREAMED_BYTES_HIGH: Final = 8 * 1024
-"""The lower limit for a streamed reply, whose elements are also read from disk while it is encoded."""
+"""Replaces `OUTPUT_BYTES_HIGH` for a `Streamed` reply. It is smaller, because encoding such a reply includes
+reading its elements from disk."""
 
 
 class ReplyQueue:
@@ -70,8 +71,8 @@ class ReplyQueue:
     def push(self, data: bytes) -> None:
         """Queue a push message, ahead of the reply to a command that is still blocked.
 
-        That order is safe: the blocked command has read nothing yet, so its reply can't be older than the
-        message.
+        Overtaking that reply is safe: the blocked command has read nothing yet, so its reply can't hold data
+        that is older than the message.
         """
         items = self.items
         last = items[-1] if items else None

@@ -22,8 +22,8 @@ TURN_INPUT_SECONDS_MAX: Final = 0.010
 """Approximate time budget for parsing large input. Each turn has it twice: once for newly arrived input, and
 once for input deferred earlier."""
 TURN_OUTPUT_SECONDS_MAX: Final = 0.001
-"""Approximate time budget per turn for sending replies that did not fit into one write. The kernel may accept
-megabytes per client, so full sockets would not limit this work."""
+"""Approximate time budget per turn for sending replies that did not fit into one write. Writing until each
+socket is full could take too long, because the kernel may accept megabytes per client."""
 TURN_RESUMES_MAX: Final = 64
 """Limit on the clients for which reading is resumed in one turn, since each may have 256 KiB of input
 waiting."""
@@ -56,7 +56,7 @@ class Scheduler:
 
     @property
     def has_room_for_small(self) -> bool:
-        """Whether anything is left of the turn's second command budget, which is only for small inputs."""
+        """Whether this turn still accepts small inputs, for which the limit is twice `TURN_COMMANDS_MAX`."""
         return self.commands_processed < self.commands_processed_max + TURN_COMMANDS_MAX
 
     def schedule(self, connection: Client) -> None:

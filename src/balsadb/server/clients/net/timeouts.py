@@ -103,7 +103,8 @@ class Sweeper:
         elif self.idle_ms_max and self._is_idle(connection, now_ms):
             connection.transport.abort()
         elif connection.buffered_bytes or connection.transport.get_write_buffer_size():
-            # Measure again, because a flush updates the client's memory use only if the write buffer is full.
+            # The client's recorded memory use may be stale: a flush updates it only while the client is
+            # write-blocked.
             connection.update_memory()
             self.active.add(connection)
 

@@ -17,8 +17,8 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.wrappers import unwrap_once
 
 KEYS_MAX: Final = 10_000
-"""Size of each of the two tables of counts. When the newer table is full, the older one is discarded, with
-the counts of all keys that were not accessed in the meantime."""
+"""Keys in each of the two tables of access counts, a young and an old one. An access copies a key's count to
+the young table. When the young table is full it replaces the old one, so idle keys lose their counts."""
 _NOT_COUNTED: Final = frozenset({b"EXISTS", b"MEMORY", b"OBJECT", b"PTTL", b"TTL", b"TYPE"})
 """Commands that don't count as an access, because tools that scan the keyspace send them for every key."""
 

@@ -38,7 +38,10 @@ class Monitors:
     def __init__(
         self, deliver: Deliver, may_hear: MayHear, may_run: MayHear, wall_us: Callable[[], int]
     ) -> None:
-        """`may_hear` checks a monitor's ACL permission for MONITOR, `may_run` for each command shown."""
+        """`may_hear` checks a monitor's ACL permission for MONITOR itself.
+
+        `may_run` checks its permission for a monitored command: a monitor sees only commands it may run.
+        """
         self.clients: dict[ClientState, None] = {}
         self._deliver, self._may_hear, self._may_run = deliver, may_hear, may_run
         self._wall_us = wall_us

@@ -13,7 +13,7 @@ class ReadBarrier:
     """Waits until this node has applied everything that was committed when the barrier was made (rule R1)."""
 
     state: Final = None
-    """The owner of a request normally has a `ClientState`; a barrier has none."""
+    """Always None: a barrier owns a request as a client connection does, but has no `ClientState`."""
 
     def __init__(self, done: Callable[[ErrorReply | None], None]) -> None:
         self._done = done

@@ -88,7 +88,8 @@ class SlowLog:
         for request in answered:
             for argv in (*request.commands, *[read for _, read in request.reads]):
                 if id(argv) in senders:
-                    senders[id(argv)] = request.order.owner.state  # None for the node's own read barrier
+                    # `state` is None if the node issued the request itself, as a `ReadBarrier`.
+                    senders[id(argv)] = request.order.owner.state
         for argv, took_ns in slow:
             self.latency.add(COMMAND, took_ns / 1e9)
             if (sender := senders[id(argv)]) is not None:

@@ -1,9 +1,9 @@
 """CLIENT TRACKING: sends invalidations to clients that cache what they have read.
 
 The node that served a read remembers the keys that were read, and sends an invalidation when it applies a
-change to one of them. The node also remembers the log index that the read reflected, so it misses no later
-change. A client gets one invalidation per key; the key is then untracked until it is read again. With BCAST a
-client gets invalidations for all keys with its prefixes.
+change to one of them. The node also remembers the log index at which the read was served, and invalidates
+only for changes after that index. A client gets one invalidation per key; the key is then untracked until it
+is read again. With BCAST a client gets invalidations for all keys with its prefixes.
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ class Tracking:
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
         self._trackers: dict[TrackingState, None] = {}
         self._readers: dict[bytes, dict[TrackingState, Index]] = {}
-        """For each key, the clients that have read it and the log index that each read reflected. Clients
-        that have stopped tracking stay listed until the key changes."""
+        """For each key, the clients that have read it and the log index at which each read was served.
+        Clients that have stopped tracking stay listed until the key changes."""
         self._bytes = 0
         """Memory of `_readers`."""
         self._prefixes: dict[bytes, dict[TrackingState, None]] = {}
@@ -120,8 +120,8 @@ class Tracking:
             if tracker is None or tracker.ended:
                 continue
             if request.progress is not None:
-                # The request was answered in several steps, so a key may have changed since it was read.
-                # Invalidate its keys at once instead of tracking them.
+                # The request ran over several turns or log entries, so a key may have changed since it was
+                # read. Invalidate its keys at once instead of tracking them.
                 for key in keys_read(request):
                     self._send(tracker, [key])
                 continue
@@ -206,7 +206,7 @@ class Tracking:
 
 
 def _writer(change: Touched) -> ClientState | None:
-    """Return the client that made a change, for NOLOOP; None unless it was one client of this node."""
+    """Return the client that changed a key, for NOLOOP; None unless a single client of this node did."""
     if change.writer is None or change.writer.owner is None:
         return None
     state: ClientState | None = getattr(change.writer.owner, "state", None)
