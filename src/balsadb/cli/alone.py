@@ -63,12 +63,14 @@ def _beside(given: Mapping[str, object]) -> dict[str, object]:
     if "data_dir" not in given:
         raise UsageError("--data-dir is missing; each node has a directory of its own: write --data-dir DIR")
     meta = _identity(str(given["data_dir"]))
-    # A node that has never reached a member picks a new id: another node may have taken its stored one.
+    # If this node has never contacted the cluster, choose a new id: another node may have joined with the id
+    # that is stored in this data directory.
     if meta is None or meta.unknown:
         node = _next_id(given)
     else:
         node = meta.node_id
-        claim(HOST, _ports(node).values())  # the result is ignored: startup reports ports that are taken
+        # The result of `claim` is ignored: if a port is taken, the server reports that when it starts.
+        claim(HOST, _ports(node).values())
     return {"id": node, **{name: f"{HOST}:{port}" for name, port in _ports(node).items()}, **given}
 
 
@@ -78,11 +80,12 @@ def _ports(node: int) -> dict[str, int]:
 
 
 def _next_id(given: Mapping[str, object]) -> int:
-    """Return a node id that the cluster has never used, and reserve it by claiming the id's ports."""
+    """Return a node id that the cluster has never used, and reserve the ports derived from that id."""
     first = max(_known_ids(given), default=0) + 1
     ids = range(first, first + PORTS_TRIED)
     for node in ids:
-        # Fetch the ids again after claiming: another node may have joined with this id and exited meanwhile.
+        # Check the cluster's ids again after claiming the ports: meanwhile, another node may have joined with
+        # this id and then exited, which freed the ports.
         if claim(HOST, _ports(node).values()) and node not in _known_ids(given):
             return node
     raise UsageError(

@@ -77,7 +77,7 @@ def _follow(cluster: LocalCluster, leader: int | None) -> None:
             if node.id in alive and not node.running:
                 alive.discard(node.id)
                 _say(f"node {node.id} is gone ({node.exit_text}); start it again: {_start_again(node)}")
-        # This also asks nodes that the user restarted by hand, which are not our child processes.
+        # `cluster.leader()` also queries nodes that the user restarted, which are not our child processes.
         now = cluster.leader()
         if now is not None and now != leader:
             _say(f"node {now} leads")

@@ -229,7 +229,8 @@ def _absent(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _revive(error: str) -> str:
-    if error == "connection refused":  # the machine is up, but the process is not
+    # A refused connection means that the machine is up, but the server process is not running.
+    if error == "connection refused":
         return "Start it again; its log says why it stopped. If it is lost for good: balsadb member replace."
     return "Its process hangs, or its machine or the network is gone. If it is lost: balsadb member replace."
 
@@ -568,7 +569,7 @@ def _facts(cluster: Cluster) -> list[tuple[int, Mapping[str, Any]]]:
 
 
 def _alike(cluster: Cluster, *names: str) -> dict[tuple[Any, ...], list[int]]:
-    """Group nodes by their values of the status fields `names`. Skip nodes whose first field is unset."""
+    """Group nodes by their values of the status fields `names`. Skip nodes with no value for `names[0]`."""
     groups: dict[tuple[Any, ...], list[int]] = {}
     for node, facts in _facts(cluster):
         if facts.get(names[0]):

@@ -63,7 +63,7 @@ def sentences(failed: int = FAILED) -> Iterator[None]:
 
 def _leave(sentence: str, status: int) -> None:
     try:
-        # Indent continuation lines, so that untrusted text can't pass for a message of ours.
+        # Indent continuation lines, so that a newline in untrusted text can't forge a `balsadb:` message.
         say("balsadb: " + sentence.replace("\n", "\n  "), error=True)
         sys.stderr.flush()
     except OSError:  # stderr is broken: redirect it, or the flush at exit would change the exit status

@@ -288,7 +288,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         """Run a blocking command on a secondary client, so that other calls can continue.
 
         The command needs its own connection, because later replies would queue behind its reply. It needs its
-        own session, because a session allows only a limited number of writes after its oldest unanswered one.
+        own session, because a session accepts only `SESSION_WINDOW` writes from its oldest unanswered write
+        on, so a long wait would stall the other writes.
         """
         clock = self._here().time
         other = self._idle.pop() if self._idle else self._another()
@@ -359,8 +360,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         call = self._core.submit(command, deadline, loop.create_future(), ordered)
         if not self._turn_is_due:
             self._turn_is_due = True
-            # Defer by one more loop iteration, so that closed connections are noticed first. A write sent on
-            # a dead connection would needlessly have an unknown outcome.
+            # Defer sending by one more event loop iteration, so that closed connections are noticed first. A
+            # write sent on a dead connection would needlessly have an unknown outcome.
             loop.call_soon(loop.call_soon, self._turn)
         return call
 

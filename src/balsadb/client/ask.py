@@ -86,7 +86,8 @@ class SyncConnection:
     def interrupt(self) -> None:
         """Abort a call in which another thread is blocked."""
         with suppress(OSError):
-            # Shut down the raw socket, because the blocked thread is using the TLS layer.
+            # Call `shutdown` of the plain socket class: `SSLSocket.shutdown` would also discard the TLS
+            # state, which the blocked thread is using.
             socket.socket.shutdown(self._connection, socket.SHUT_RDWR)
 
     def close(self) -> None:

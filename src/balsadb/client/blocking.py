@@ -239,7 +239,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         """Run a blocking command on a secondary client, so that other threads can continue.
 
         The command needs its own connection, because later replies would queue behind its reply. It needs its
-        own session, because a session allows only a limited number of writes after its oldest unanswered one.
+        own session, because a session accepts only `SESSION_WINDOW` writes from its oldest unanswered write
+        on, so a long wait would stall the other writes.
         """
         self._check_open()
         other = self._take_idle()

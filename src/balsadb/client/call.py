@@ -175,7 +175,7 @@ class Call:
 
 
 class Before:
-    """Stands in `Link.sent` for the reply to a transaction's MULTI or to one of its queued commands."""
+    """A placeholder in `Link.sent` for a reply that precedes EXEC's: to MULTI or to a queued command."""
 
     __slots__ = ("call",)
 

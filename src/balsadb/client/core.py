@@ -281,7 +281,8 @@ class ClerkCore:
                     answered = True
                 again.append(what)
                 if what.command.led and verdict in _NOT_EXECUTED and not reply.text.startswith(b"EXECABORT"):
-                    # The error was not EXECABORT, so the connection may still be inside MULTI. Drop it.
+                    # The transaction failed with an error other than EXECABORT, so the connection may still
+                    # be inside MULTI. Drop the connection.
                     self._break(link, f"a transaction was answered {what.reason}")
                     break
             else:

@@ -76,7 +76,8 @@ class CommandHost:
         super().__init_subclass__()
         own = vars(cls)
         for kind, run in (Method, own.get("_as_method")), (Scan, own.get("_as_scan")):
-            # A class without its own `_as_method` or `_as_scan` inherits those commands, or lacks them.
+            # Skip a kind of method for which this class defines no `_as_method` or `_as_scan` itself: the
+            # class inherits those methods, or does not support them.
             if run is None:
                 continue
             for base in cls.__mro__:

@@ -41,7 +41,7 @@ class ScanAt:
         self._keys: Iterable[bytes] | None = None
         """The keys of the current page, until they are yielded."""
         self._read_at: int | None = None
-        """A revision taken after the current page was read."""
+        """The revision just after the current SCAN page was read. The change feed is read up to it."""
 
     def __call__(self, _: int) -> Operation[Part]:
         """Return the next operation."""

@@ -43,7 +43,7 @@ class ServerSelector:
         """The server to try next."""
         self.paused_until = -inf
         """End of the current backoff; no connection is attempted before this time."""
-        # `_unreachable`, `_answering` and `_tried` are cleared when a command gets a reply that ends it.
+        # `_unreachable`, `_answering` and `_tried` are cleared when a command gets a final reply.
         self._unreachable: dict[Address, Failure] = {}  # the latest connection failure, by server
         self._answering: set[Address] = set()  # servers that have replied, even if only with an error
         # Servers that failed to connect since the last successful connection.

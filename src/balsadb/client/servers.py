@@ -145,7 +145,7 @@ def describe_failure(error: OSError) -> str:
     if isinstance(error, socket.gaierror):
         return "unknown host name"
     if isinstance(error, ConnectionRefusedError):
-        # asyncio's own message is different if the host name has several addresses.
+        # Use a fixed text, because asyncio words this error differently for a host with several addresses.
         return "connection refused"
     if type(error).__module__ == "ssl":
         from balsadb.util.tls import describe  # this import is cheap, because `ssl` is already loaded

@@ -83,7 +83,7 @@ class Sockets:
 
     @property
     def is_entered(self) -> bool:
-        """Tell whether this thread is already in `call` or `close`, as seen from a signal handler."""
+        """Tell whether this thread is inside `call` or `close`, which a signal handler may re-enter."""
         return threading.get_ident() in self._inside
 
     def call(self, commands: Sequence[Command], deadline: float) -> list[Call]:

@@ -114,7 +114,8 @@ def fetch_state(
             )
         except OSError as error:
             if error.filename is not None:
-                raise  # a local file has failed, not the connection
+                # The error comes from a local file, so trying another server would not help.
+                raise
             failures[address] = describe_failure(error)
         except HTTPException as error:
             answered = True

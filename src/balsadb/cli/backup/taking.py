@@ -80,7 +80,7 @@ class _NewFile:
             raise
 
     def tidy(self) -> None:
-        """Do nothing: `workspace` has already removed the temporary files of killed backup commands."""
+        """Do nothing: the function `workspace` has already removed the temporary files of killed backups."""
 
 
 class _NewObject:

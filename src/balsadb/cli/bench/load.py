@@ -178,9 +178,9 @@ class Tally:
     def __init__(self, kind: str) -> None:
         self.kind = kind
         self.latest = Histogram()
-        """Latencies since the last call of `turn`."""
+        """Latencies of the current reporting interval, which the method `turn` ends."""
         self.total = Histogram()
-        """Latencies up to the last call of `turn`."""
+        """Latencies of all finished reporting intervals."""
         self.errors: dict[str, int] = {}
         """Number of errors, by error code."""
         self.first_errors: dict[str, str] = {}
@@ -195,7 +195,7 @@ class Tally:
         self.first_errors.setdefault(word, text)
 
     def turn(self) -> Histogram:
-        """Start a new interval, and return the histogram of the previous one."""
+        """Start a new reporting interval, and return the latency histogram of the previous one."""
         latest, self.latest = self.latest, Histogram()
         self.total.add(latest)
         return latest

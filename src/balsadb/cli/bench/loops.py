@@ -59,7 +59,7 @@ class Client(asyncio.Protocol):
         self._login: asyncio.Future[bytes] | None = None
         """The pending reply to AUTH; None when no login is in progress."""
         self.sent: deque[tuple[int, int, int]] = deque()
-        """Commands in flight, as (start time, index of the tally, count)."""
+        """Commands in flight, as (start time, index of the `Tally` for their kind, number of commands)."""
         self.transport: asyncio.Transport | None = None
         self._turn = 0
 

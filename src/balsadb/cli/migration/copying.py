@@ -98,8 +98,9 @@ class Copier:
             }
 
         sizes = measure(keys, SAMPLES)
-        # MEMORY USAGE only estimates the size of a key with more than SAMPLES elements. Any key of more than
-        # SAMPLES bytes could be one, so measure it exactly, unless it will be copied in slices anyway.
+        # The first MEMORY USAGE gives only an estimate for keys with more than SAMPLES elements. Any key of
+        # more than SAMPLES bytes may have that many, so measure such keys again without sampling, except
+        # those that are already large enough to be copied in slices.
         return sizes | measure([key for key, size in sizes.items() if SAMPLES < size <= WHOLE_BYTES_MAX], 0)
 
     def _sync_whole(self, keys: list[bytes], is_new: bool, outcome: Outcome) -> None:
@@ -162,7 +163,8 @@ class Copier:
     def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
         """Delete `keys`, which the source lacks, from the target, after verifying the source servers."""
         for server in {self._source.server_of(key) for key in keys}:
-            # A source that is a replica or a proxy can lose its data while our connection stays open.
+            # Check that the keys were really deleted: a source that is a replica or a proxy can lose its data
+            # while our connection stays open.
             server.verify()
         for key, reply in zip(
             keys, self._target.run(self._into, [("DEL", key) for key in keys]), strict=True

@@ -149,7 +149,7 @@ class Importer:
         self._has_gap = False
 
     def databases_only_here(self) -> list[int]:
-        """Return the selected target databases that have keys although their source databases had none."""
+        """Return the selected databases that have keys in the target, but had none in the source."""
         keyspace = parse_info(self._target.clerk(0).execute("INFO", "keyspace"))
         here = {int(name.removeprefix("db")) for name in keyspace}
         if (only := self._selection.only) is not None:
@@ -201,8 +201,8 @@ class Importer:
                 differed += self._sync(
                     number, chain([first], islice(groups, PASSED_GROUPS - 1)), work, advance
                 )
-                # Copy the keys that clients have changed now, when no batch in flight can overwrite them with
-                # older values. Skip this once the scan has covered as many keys as the source had at first:
+                # No batch is in flight now that could overwrite newer values, so copy the keys that clients
+                # have changed. Stop doing so once the scan has covered the source's initial number of keys:
                 # otherwise a scan of the target could keep finding newly copied keys and never end.
                 if rounds * PASSED_GROUPS * SCANNED <= counts.get(number, 0):
                     self.catch_up()

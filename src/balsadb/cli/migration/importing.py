@@ -1,7 +1,7 @@
 """`balsadb import URL`: copies a running source while its clients keep writing.
 
 Keys that still differ are copied again, or reported at the end. With `--follow`, changes are copied
-continuously, so that moving the clients to BalsaDB only has to wait for the last few.
+continuously, so that only the last few changes remain to be copied when the clients move to BalsaDB.
 """
 
 from __future__ import annotations

@@ -110,7 +110,8 @@ class Server:
                 self._drop(database)
                 problem = str(error)
             except KeyboardInterrupt:
-                self._drop(database)  # otherwise the next command would read the interrupted command's reply
+                # Drop the connection, or the next command would read the interrupted command's reply.
+                self._drop(database)
                 raise
             if time.monotonic() > deadline or not self._last_info or self._is_closed:
                 raise SourceUnreachable(f"the source can't be read: {problem}")
@@ -146,7 +147,7 @@ class Server:
                 return
 
     def reset(self, setting: str, value: str) -> None:
-        """Restore a setting with CONFIG SET in one short attempt, even if `verify` would fail."""
+        """Restore a setting with CONFIG SET in one short attempt, unless the server has restarted."""
         login, seconds = self._login, min(self.seconds, _RESET_SECONDS)
         try:
             with SyncConnection(login.address, seconds, login.credentials, login.tls or False) as connection:

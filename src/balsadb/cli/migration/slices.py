@@ -215,7 +215,8 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
         except CommandError as error:
             if not str(error).startswith(TOO_LONG):
                 raise
-            return False  # the items fit in the source's reply but not in the target's, so they differ
+            # The same items fit in one reply from the source but not from the target, so the values differ.
+            return False
         start += len(items)
     if value.stream is None:
         return True

@@ -32,9 +32,10 @@ ID_BYTES = 16
 
 
 def from_directories(directories: Sequence[str], confirm: str | None, force: bool, as_json: bool) -> bool:
-    """Report on the data directories of stopped nodes; if confirmed, recover from the longest safe log.
+    """Report on the data directories of stopped nodes; if confirmed, recover from the most up-to-date log.
 
-    Returns False if no directory is usable.
+    A log is a candidate only if it certainly holds everything that its node acknowledged. Returns False if no
+    directory is usable.
     """
     os.umask(0o077)
     for directory in directories:
@@ -233,7 +234,10 @@ def _next_step(
 
 
 def _live_step(judgement: Judgement, stuck: int) -> tuple[str, str]:
-    """Like `_next_step`, for running servers. `stuck` is the failed log entry that blocks one (0: none)."""
+    """Like `_next_step`, for running servers.
+
+    `stuck` is the index of a log entry that a server has failed to apply; 0 if there is none.
+    """
     chosen = judgement.chosen
     if chosen is None:
         return "None of these servers can carry the cluster on. Restore the newest backup.", ""
@@ -270,7 +274,8 @@ def _report(judgement: Judgement, as_json: bool, step: Callable[[], tuple[str, s
     for line in [*_unfit(judgement.survivors), *_findings(judgement)]:
         say(line)
     say("")
-    # Compute the advice after the report is printed, because `step` replays the log and may hang on an entry.
+    # Call `step`, which computes the advice, only after the report is printed: it replays the log, and may
+    # hang on an entry.
     say(step()[0])
     return judgement.chosen is not None
 
@@ -328,7 +333,7 @@ def _unfit(survivors: Iterable[Survivor]) -> list[str]:
 
 
 def _findings(judgement: Judgement) -> Iterable[str]:
-    """Yield the report's lines on which node has the longest safe log, and which writes may be lost."""
+    """Yield the report's lines on which node to recover from, and which writes may be lost."""
     chosen = judgement.chosen
     if chosen is None:
         return

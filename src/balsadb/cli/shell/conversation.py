@@ -234,7 +234,8 @@ class Conversation:
             raise type(error)(f"{error}{lost}") from None
         except CommandError:
             if self._in_transaction:
-                self._disconnect()  # otherwise the connection would stay inside MULTI
+                # Close the connection, which would otherwise stay inside MULTI.
+                self._disconnect()
             raise
 
     def _connect(self) -> tuple[str, SyncConnection]:

@@ -129,7 +129,10 @@ class Hashes(Generic[Text]):
 
     @Method
     def hrandfield(self, key: Word, count: int | None = None, withvalues: bool = False) -> Operation[Any]:
-        """Return a random field, or a list of `count` fields. `withvalues` puts its value after each."""
+        """Return a random field, or a list of `count` fields.
+
+        With `withvalues`, each field is followed by its value.
+        """
         wanted = [] if count is None else [count]
         return ask(as_it_is, b"HRANDFIELD", key, *wanted, *options(WITHVALUES=withvalues))
 

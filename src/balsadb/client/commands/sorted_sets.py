@@ -306,7 +306,10 @@ class SortedSets(Generic[Text]):
 
     @Method
     def zrandmember(self, key: Word, count: int | None = None, withscores: bool = False) -> Operation[Any]:
-        """Return a random member, or a list of `count` members. `withscores` puts its score after each."""
+        """Return a random member, or a list of `count` members.
+
+        With `withscores`, each member is followed by its score.
+        """
         wanted = [] if count is None else [count]
         return ask(as_it_is, b"ZRANDMEMBER", key, *wanted, *options(WITHSCORES=withscores))
 

@@ -1,7 +1,7 @@
 """A fixed number of leased slots: the common base of locks, semaphores and elections.
 
-A client holds a slot under a *lease*, which is measured in log time and renewed while the slot is held. Two
-scripts make all decisions; client clocks only determine when to ask again.
+A client holds a slot under a *lease*, which is measured in log time and renewed while the slot is held. Lua
+scripts on the servers grant and release the slots; a client's clock only determines when it asks again.
 
 Waiters block on a list. A release pushes a message to that list, which wakes one waiter, and reserves the
 slot for that waiter for one second. Without the reservation, a client that reacquires in a loop would starve

@@ -129,7 +129,8 @@ def only(operation: Operation[T]) -> Steps[T]:
 def interruptible(steps: Steps[T], undo: Operation[Any]) -> Steps[T]:
     """Run `steps`, and also `undo` if the caller is cancelled or interrupted meanwhile.
 
-    A `ClientError` does not trigger `undo`: the Clerk has used up its timeout, and leases expire anyway.
+    A `ClientError` does not trigger `undo`, which could wait for a second timeout. Whatever `steps` acquired
+    is released anyway when its lease expires.
     """
     try:
         return (yield from steps)

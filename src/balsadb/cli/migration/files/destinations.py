@@ -32,7 +32,7 @@ class Destination(NamedTuple):
 
     name: str = ""
     version: int = dumping.VERSION
-    """The newest RDB version that BalsaDB writes and this server loads."""
+    """The newest RDB version that BalsaDB can write and the destination server can load."""
     is_tight: bool = False
     """Whether the server needs the listpack variant of Redis 8.8 and Valkey 9.1 (`packed.DISPUTED_SIZES`)."""
 

@@ -254,5 +254,5 @@ def _skip_array(source: Input) -> None:
     _skip(source, "*l")  # the array's insert position for ARINSERT, if it has one
     for _ in range(count):
         source.length()  # the element's index in the array
-        # The element: 8 bytes for an integer or a double, otherwise a string.
+        # Skip the element's value: 8 bytes for an integer or a double, otherwise a string.
         _skip(source, "d" if source.length() in (1, 2) else "s")

@@ -183,7 +183,7 @@ class Replay:
     def _fail(self, argv: list[bytes], reason: str) -> None:
         """Put a failure marker in each key that a failed command writes.
 
-        If the command may have changed other keys too, report it in `failures`.
+        If the command may have changed other keys too, also add the command to the import's `Failures`.
         """
         keys = _keys(argv, without=b"RO")
         for key in keys:

@@ -95,7 +95,7 @@ def _hsetex(scratch: Scratch, argv: list[bytes]) -> None:
 
 
 def _hpexpireat(scratch: Scratch, argv: list[bytes]) -> None:
-    """Run HPEXPIREAT with its condition (NX, GT, ...) first; since Redis 8.4 it may follow the fields."""
+    """Run HPEXPIREAT, moving its condition (NX, GT, ...) before FIELDS; Redis 8.4+ accepts either order."""
     options = _options(argv[3:], {b"NX": 0, b"XX": 0, b"GT": 0, b"LT": 0, b"FIELDS": -1})
     fields = options.pop(b"FIELDS", [])
     scratch.run([*argv[:3], *options, *_fields(fields)])
