@@ -1,4 +1,4 @@
-"""The replicated state machine: what the database *is*, without any network, disk or clock.
+"""The replicated state machine: the data and the commands, without any network, disk or clock.
 
 The log says which batches of commands ran and in which order; this package says what they do.
 
@@ -12,11 +12,11 @@ The log says which batches of commands ran and in which order; this package says
 
 Each subpackage imports only those listed below it.
 
-Three properties hold everything together:
+The state machine has three properties:
 
 * *Deterministic* (rule S4). Nothing here looks at a clock, at randomness, at a node's settings or at the
-  iteration order of a Python set; every bound is a constant in `limits`. So replicas that apply the same log
-  agree, byte for byte, and `digests` lets an operator check that they do (rule S8).
+  iteration order of a Python set; every limit is a constant in `protocol.limits`. So replicas that apply the
+  same log agree, byte for byte, and RAFT DIGEST lets an operator check that they do (rule S8).
 * *Total.* Every payload of a known format version can be applied: a malformed batch changes nothing and is
   counted as an alarm, and a malformed command gets an error reply. An unknown version stops the node, because
   running on would make replicas diverge.

@@ -3,7 +3,7 @@
 Invariants, on every replica after the same entry:
 
 * A user is identified by name and by the log index of its creation, so a re-created user is a different one.
-* A command runs with the permissions that its user has at the command's position in the log, so a delayed
+* A command runs with the permissions that its user has when the command is applied, so a delayed
   batch can't use a revoked permission.
 * A deleted or disabled user has no permissions.
 * The user `default` is not stored here: it has all permissions, and its password is a setting of each node.

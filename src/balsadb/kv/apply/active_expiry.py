@@ -1,13 +1,14 @@
 """Active expiry by log time (rules S5, S6).
 
 No replica removes anything because of its own clock. Every entry carries log time, and the first entry at or
-after an expiry time removes what has expired before its own commands run. So all replicas remove the same
-things at the same entry, including one that started from a checkpoint or a snapshot. One entry removes at
-most `EXPIRED_PER_ENTRY_MAX` items and leaves the rest to later entries. While no client writes, the leader
-appends CLOCK entries, which only advance log time, until nothing expired remains.
+after an expiry time removes what has expired before its own commands run. So every replica, even one that
+started from a checkpoint or a snapshot, removes the same things at the same entry. One entry removes at most
+`EXPIRED_PER_ENTRY_MAX` items and leaves the rest to later entries. While no client writes, the leader appends
+CLOCK entries, which only advance log time, until nothing expired remains.
 
-So each part of the state with expiry times (keys, sessions) must treat an expired item as absent even before
-its removal, and must remove items in an order that depends only on the replicated state.
+Because removal can lag, each part of the state with expiry times (keys, sessions) must treat an expired item
+as absent even before its removal, and must remove items in an order that depends only on the replicated
+state.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Expiring(Protocol):
 
 
 def next_deadline_ms(parts: Iterable[Expiring]) -> int | None:
-    """Return the earliest expiry time of all parts; None if nothing expires."""
+    """Return a lower bound of the earliest expiry time in any of `parts`; None if nothing expires."""
     deadlines = [deadline for part in parts if (deadline := part.next_deadline_ms()) is not None]
     return min(deadlines, default=None)
 

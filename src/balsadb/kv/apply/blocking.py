@@ -14,7 +14,7 @@ from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM
 ANY_KIND: Final = -1
 """The `BlockedOn.kind` of CHANGES, which waits for a change to a key of any type."""
 _KINDS: Final = {b"list": LIST, b"sorted-set": SORTED_SET, b"stream": STREAM}
-"""For each group of COMMAND DOCS, the type of collection that its blocking commands wait for."""
+"""The type of collection that a blocking command waits for, by the command's `group` in COMMAND DOCS."""
 
 
 class BlockedOn:

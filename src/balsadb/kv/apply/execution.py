@@ -70,8 +70,9 @@ def run_batch(
     runs before the command at its position or, if that command is part of a transaction, after the
     transaction.
 
-    From feature level 4 on, an entry that uses up its budget ends early, at `space.stop` (rule S5). The
-    entry's limit on items read grows by one for each of its `size` bytes, which is enough for a bulk load.
+    From feature level 4 on, an entry that writes or reads too much ends early: the commands from position
+    `space.stop` on don't run (rule S5). The limit on items read is `Limits.entry_work` plus `size`, the
+    entry's length in bytes, so that a bulk load does not reach it.
     """
     space.spent = space.read_bytes = space.looked = space.tree_looked = 0
     space.spent_max, space.stop = space.limits.change_bytes, len(commands)
@@ -92,7 +93,7 @@ def run_batch(
             reply = run_read(space, argv) if space.read_bytes <= READS_BYTES_MAX else TOO_MUCH
         except Exception as error:
             reply = read_failed(space, argv, error)
-        # Don't charge the read to the entry, since other replicas don't run it.
+        # This read must not count towards the entry's work limit, since other replicas don't run it.
         space.looked, space.tree_looked = looked, tree_looked
         added = len(reply) if type(reply) is bytes else reply_bytes(reply, space.meter.end_interval)
         space.read_bytes += added
@@ -175,8 +176,8 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             except CommandFailed as refused:
                 reply = refused.refusal
             if reply is _OVER_BUDGET:
-                # This command exceeded the write budget. Later ones must not overtake it, so they are
-                # rejected too (rule S5).
+                # This command exceeded the write budget. Mark the budget as used up, so that later commands
+                # are rejected too instead of overtaking this one (rule S5).
                 space.spent = space.spent_max + 1
         elif argv and argv[0] in HEADERS:
             count = _count(argv, len(commands) - position - 1)
@@ -237,8 +238,8 @@ def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[
     """Skip a command or transaction because of a verdict; return the error and the last skipped position.
 
     If the command is wrapped in ONCE, its session stores the error. Otherwise a retry could run although the
-    client was told that nothing was done (rule S2). After a second verdict nothing is stored, because storing
-    the error has itself raised an exception.
+    client was told that nothing was done (rule S2). A second verdict on the same command means that storing
+    the error raised an exception too, so then nothing is stored.
     """
     argv, last = commands[position], position
     refusal = undone(space.index) if position in space.skips else skipped(space.index)
@@ -266,7 +267,7 @@ def _skip(space: Keyspace, commands: list[list[bytes]], position: int) -> tuple[
 def _count(header: list[bytes], available: int) -> int | None:
     """Return the number of commands in a transaction's header, or None if it is malformed.
 
-    In the header, the count is followed by the watched keys, each with its version at the time of WATCH
+    In the header, the count is followed by the watched keys, each with its revision at the time of WATCH
     (rule S7).
     """
     words = HEADERS[header[0]]
@@ -281,7 +282,7 @@ def _run_transaction(
     """Run the transaction whose header is at `position`, atomically.
 
     As in Redis, a failing command does not stop the others. The whole transaction is rejected, without any
-    change, if it is malformed, its reply would be too long, or it exceeds the entry's write budget (rule S5).
+    change, if it is malformed, its reply would be too long, or it exceeds the write budget (rule S5).
     """
     if count is None:
         return BAD_TRANSACTION  # the rest of the batch is skipped too, since the transaction's end is unknown
@@ -307,9 +308,7 @@ def _run_queued(
         if isinstance(reply, Blocked):
             reply = reply.otherwise  # commands don't block inside a transaction
         if reply is OVER_BUDGET:
-            space.spent = (
-                space.spent_max + 1
-            )  # the discarded transaction still uses up the entry's write budget
+            space.spent = space.spent_max + 1  # the discarded transaction still uses up the write budget
             return transaction_too_large(space.limits.change_bytes)
         size += charged_size(space, reply)
         if size > space.limits.reply_bytes:

@@ -29,7 +29,8 @@ class ExpiringKeys:
     def expire(self, index: int, now_ms: int, limit: int) -> int:
         """Process up to `limit` expiry index entries whose time has passed, and return how many.
 
-        The limit counts index entries and not removed keys, because a stale entry costs a lookup too.
+        The limit counts index entries and not removed keys, because an index entry costs a lookup even if its
+        key turns out not to have expired.
         """
         store = self._store
         next_ms = store.deadlines.next_ms

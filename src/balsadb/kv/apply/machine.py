@@ -58,11 +58,12 @@ _ROBUST: Final = ROBUST
 _END_OF_ENTRY: Final = 2**32
 """A position in a batch that is greater than that of any command."""
 ALL_SERVED: Final = 2**62
-"""How many blocked commands a stream or the change feed can serve: all, since reading consumes nothing."""
+"""A count of blocked commands to wake that means "all". Used for streams and the change feed, where one
+reader takes nothing away from the others."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The default size of the record cache. Nodes may use different sizes, because no reply depends on it."""
 VIEW_CACHE_BYTES: Final = 1024 * 1024
-"""The size of a read view's record cache. It needs to hold little more than the branches of a B+-tree."""
+"""The size of a read view's record cache. It needs to hold little more than a B+-tree's inner pages."""
 
 
 @dataclass
@@ -149,7 +150,7 @@ class StateMachine:
         self._expiry_paused_ms = 0
         self._records_seen = 0
         self._running: list[list[bytes]] | None = None
-        """The commands of the current entry, if they came in parts."""
+        """The commands being applied, if they were reassembled from the parts of a large request."""
         self.alarms = 0
         """The number of malformed payloads that this process has seen. Not replicated."""
         self.store = CachedStore(MemoryBackend() if base is None else base, 0, cache_bytes_max, presence)
@@ -171,7 +172,8 @@ class StateMachine:
         self._history = self._space.history
         self._replayed_index = 0
         """The applied index before the last `roll_back`. Until the log is replayed up to this index, commands
-        use temporary copies of the users and the change feed, so that clients don't see those go back."""
+        use temporary copies of the users and the change feed, so that clients never see an older version of
+        either."""
         self._written = self._metadata()
         """The metadata of the last checkpoint written to the backend."""
         if metadata is not None and base is not None:
@@ -426,7 +428,7 @@ class StateMachine:
         return outcome
 
     def _join_parts(self, argv: list[bytes]) -> list[list[bytes]]:
-        """Return the commands that `RAFT.WHOLE count start` stands for; none if it is malformed."""
+        """Reassemble a large request from its parts, for `RAFT.WHOLE count start`; empty if malformed."""
         space = self._space
         commands = space.parts.commands(space.origin, integer(argv[1]) or 0, space.meter)
         if commands is None:
@@ -563,7 +565,7 @@ class StateMachine:
         return cell is not None and (cell.index, cell.position) > revision
 
     def offer(self, name: bytes) -> tuple[int, int]:
-        """Return a key's collection type and how many blocked commands it can serve.
+        """Return a key's collection type and how many of the commands blocked on the key can be woken.
 
         The result is (0, 0) if the key is missing or holds a string.
         """
@@ -620,8 +622,8 @@ class StateMachine:
         expires = len(skips) == 0 or EXPIRY not in skips
         try:
             if expires and term > self.applied_term:
-                # A new term extends all sessions (rule S6). Remove the expired ones first, because their
-                # clients may already have been told that they expired.
+                # A new Raft term restarts the TTL of all sessions (rule S6). Remove the expired ones first,
+                # because their clients may already have been told that they expired.
                 self.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
             if time_ms > self.log_time_ms:
                 self.log_time_ms = time_ms
@@ -698,7 +700,7 @@ class StateMachine:
         view._space.newest_limits, view._space.streams = self._space.newest_limits, True
         view.restore(base, self._written, None if with_sessions else Sessions())
         view._space.random_reads = self._space.random_reads
-        view._space.events = 0  # the read's first attempt, on the live state, already published `keymiss`
+        view._space.events = 0  # `keymiss` was published before the read moved to this read view
         return view
 
     def abort_read(self) -> None:
@@ -724,7 +726,7 @@ class StateMachine:
             self.sessions.term_ms,
             len(self.sessions),
         )
-        if self._users.data:  # without users, the digest matches that of versions that have no ACL
+        if self._users.data:  # omit an empty user list, so that versions without ACL get the same digest
             header = (*header, self._users.data)
         if self.level:
             databases = self._space.databases

@@ -216,7 +216,8 @@ class Permissions:
         if b"*" in self._channels:
             return None
         for name in argv[1 : _CHANNELS[command.name]]:
-            # PSUBSCRIBE needs the very same pattern in the ACL, since another could match forbidden channels.
+            # A PSUBSCRIBE pattern must equal one of the user's ACL channel patterns. Merely matching one is
+            # not enough: the pattern could still cover forbidden channels.
             literally = command.name == b"PSUBSCRIBE"
             if name in self._channels if literally else any(g.matches(name) for g in self._channels.values()):
                 continue

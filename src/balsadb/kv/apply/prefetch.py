@@ -103,7 +103,7 @@ def cold_names(
         except LocalFault:
             raise
         except Exception:
-            continue  # an exception is handled when the command really runs (rule S9)
+            continue  # don't prefetch; if the command raises again when it runs, rule S9 applies
         found += missing
         if needs is not None:
             for name in missing:

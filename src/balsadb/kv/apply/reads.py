@@ -87,8 +87,8 @@ def _drawing(handler: Handler) -> Handler:
 def _without_uses(handler: Handler) -> Handler:
     """Make OBJECT FREQ return the error that `redis-cli --hotkeys` expects when accesses are not counted.
 
-    This applies only to reads outside the log. A logged OBJECT FREQ returns 0, because a session may store
-    the reply, and all versions must store the same.
+    This applies only to reads outside the log. A logged OBJECT FREQ returns 0, as in older versions, because
+    a session may store the reply, and all replicas must store the same.
     """
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -136,7 +136,8 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
     runners = INSIDE if refusal is NOT_ONCE else _WITH_SCANS if space.level >= ROBUST else _TRANSACTED
     if space.level < TYPES:
         # Older versions don't check the command inside a ONCE before logging it, so the log may hold a
-        # command that they don't know. Every replica must then reject it as they do.
+        # command that they don't know. Below feature level 3, reject such a command as unknown, so that all
+        # replicas agree.
         runners = INSIDE
         command = lookup(argv[0]) if argv else None
         if command is not None and command.level >= TYPES:
@@ -201,7 +202,7 @@ def _find_inside(
 
 
 def charged_size(space: Keyspace, reply: Reply) -> int:
-    """Return the size that a reply counts as towards the write budget and the reply limit (rule S5)."""
+    """Return the bytes charged for a reply against the write budget and the reply size limit (rule S5)."""
     if isinstance(reply, bytes):
         return len(reply)
     if space.level < _TYPES:  # older versions count only the top-level strings of an array

@@ -32,8 +32,8 @@ _CHUNK_BYTES: Final = 32 * 1024
 """Long strings are processed in chunks that fit the CPU's cache. A command can be suspended after each."""
 _CHUNK_UNITS: Final = _CHUNK_BYTES // LOOKED_BYTES
 _STEP_BYTES: Final = 128 * PIECE_BYTES
-"""Each BITFIELD operation copies the table of pieces in which a long string is stored. That counts as one
-unit of work per this many bytes of the string."""
+"""Bytes of a string for which each BITFIELD operation counts one unit of work. A long string is stored as a
+list of pieces, and each operation copies that list."""
 _FLIPPED: Final = bytes(range(255, -1, -1))
 _FIELD_OPTIONS: Final = {b"OVERFLOW": 1, b"GET": 2, b"SET": 3, b"INCRBY": 3}
 
@@ -179,7 +179,8 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     if operation == b"NOT" and len(argv) > 4:
         return _NOT_ONE
-    # Only one operand is held at a time. Little-endian order pads the shorter ones with zeros.
+    # Only one source string is in memory at a time. Its chunks are read as little-endian integers, so a
+    # shorter string acts as if it ended in zero bytes.
     size = 0
     chunks: list[int] = []
     for place in range(3, len(argv)):
@@ -207,7 +208,7 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _combine(space: Keyspace, chunks: list[int], value: String, operation: bytes) -> None:
-    """Apply AND, OR or XOR with a string to `chunks`, which has an integer for each `_CHUNK_BYTES`."""
+    """AND, OR or XOR a string into `chunks`, the result so far as one integer per `_CHUNK_BYTES` bytes."""
     count = (len(value) + _CHUNK_BYTES - 1) // _CHUNK_BYTES
     for place in range(count):
         space.meter.add(_CHUNK_UNITS)

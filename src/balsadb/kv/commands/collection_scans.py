@@ -27,7 +27,7 @@ COUNT: Final = 10
 COUNT_MAX: Final = 1_024
 """The most items that one HSCAN, SSCAN or ZSCAN call visits, even with a higher COUNT."""
 MATCHED_BYTES: Final = 128
-"""Matching this many bytes against a pattern counts as reading one more item."""
+"""Matching this many bytes against the MATCH pattern counts as much work as reading one item."""
 _CURSOR_DIGITS_MAX: Final = 20
 
 

@@ -18,8 +18,7 @@ _string = Family("string", level=PLAIN)
 
 _SIMPLE_BITS: Final = 512
 _LARGE_FLOAT_BYTES: Final = 512 * 1024
-"""Bytes charged to the log entry's write budget for a very long INCRBYFLOAT operand, which can take
-milliseconds to add."""
+"""Bytes charged to the write budget for a very long INCRBYFLOAT operand, which takes milliseconds to add."""
 _SUM_ITEMS: Final = 32
 """In a script, one INCRBYFLOAT counts towards the step limit like reading this many collection items."""
 _INFINITE_SUM: Final = ErrorReply(b"ERR increment would produce NaN or Infinity")

@@ -12,7 +12,7 @@ from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
 
 _CATEGORY: Final = {"sorted-set": "sortedset", "generic": "keyspace", "transactions": "transaction"}
-"""The ACL category of each COMMAND DOCS group whose name differs from that of its category."""
+"""Maps a command's `group` in COMMAND DOCS to its ACL category, where the two names differ."""
 
 
 class Family:

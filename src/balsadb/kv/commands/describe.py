@@ -27,7 +27,7 @@ def describe(command: Command) -> Reply:
 
 def _subcommands(command: Command) -> Reply:
     described = [describe_subcommand(command, subcommand) for subcommand in command.subcommands]
-    return described or SetReply([])  # Redis sends an empty set here, not an empty array
+    return described or SetReply([])  # without subcommands, Redis sends an empty set, not an empty array
 
 
 def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:

@@ -56,7 +56,7 @@ def dump_(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _release(meter: WorkMeter, content: Content) -> None:
-    """Free a value's elements in slices (rule B4)."""
+    """Free a value's elements a few at a time, so that a large value does not stall the node (rule B4)."""
     if isinstance(content, Elements):
         release(meter, content.elements)
     elif isinstance(content, (Scores, Fields)):
@@ -101,7 +101,8 @@ def _content(space: Keyspace, value: Value) -> Content:
 
 
 def _few_items(tree: Tree) -> list[tuple[bytes, Any]]:
-    # Only a group's pending list can be too long here: the caller has checked the stream's length.
+    # The error suggests XACK because only a consumer group's pending list can exceed the item limit here: the
+    # stream's length has already been checked.
     tree.space.check_items(len(tree), b"DUMP", b"XACK first")
     return tree.item_range()
 
@@ -209,7 +210,7 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
 
 
 def _size(meter: WorkMeter, content: Content) -> int:
-    """Return the bytes that storing a collection charges to the log entry's write budget."""
+    """Return the bytes that storing a collection charges to the write budget."""
     if isinstance(content, Elements):
         return total_length(meter, content.elements)
     if isinstance(content, Scores):

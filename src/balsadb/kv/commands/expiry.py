@@ -118,7 +118,8 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     record = space.get(key)
     if record is None or not suits(conditions, deadline_of(record), deadline):
         return 0
-    # An expiry time in the past deletes the key at once. It is raised to at least 1, since 0 means no expiry.
+    # An expiry time in the past deletes the key at once. The time is stored as at least 1, since 0 means no
+    # expiry.
     refusal = space.replace(key, record[VALUE], max(deadline, 1), record)
     if refusal is not None:
         return refusal

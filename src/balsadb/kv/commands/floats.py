@@ -12,7 +12,8 @@ from typing import Final
 _TEXT_BYTES_MAX: Final = 8_192
 """Maximum length of a number's text. It is more than the length of any result of INCRBYFLOAT."""
 _PIECE: Final = 640
-"""Digits converted between int and str at a time. Python's limit on such conversions can be set this low."""
+"""Digits converted between int and str at a time. This is the lowest limit that Python's
+`sys.set_int_max_str_digits` can set."""
 _PIECE_POWER: Final[int] = pow(10, _PIECE)
 _MANTISSA_BITS: Final = 64
 _EXPONENT_MIN: Final = -16_445
@@ -91,7 +92,7 @@ def parse_float(text: bytes) -> Finite | Infinite | None:
         value = _round(mantissa, 5**-exponent, exponent)
     else:
         value = _round(mantissa * 5**exponent, 1, exponent)
-    # Redis rejects what strtold reports as out of range.
+    # Like Redis, reject a number that overflows a `long double` or underflows to 0.
     return None if not value.mantissa or value.overflows else value
 
 

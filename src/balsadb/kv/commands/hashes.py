@@ -44,7 +44,7 @@ def find(space: Keyspace, key: bytes) -> Hash | None:
 
 
 def own(space: Keyspace, argv: list[bytes]) -> tuple[Hash, Collection]:
-    """Charge a command's arguments to the log entry's write budget, and return the key's hash for writing."""
+    """Charge a command's arguments to the write budget, and return the key's hash for writing."""
     space.spend(total_length(space.meter, argv))
     collection = space.own(argv[1], HASH)
     return Hash(space, collection), collection
@@ -190,7 +190,7 @@ def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     if space.streams or len(found) < len(found.tree):  # some fields have expired but are still stored
         return _all(found, argv, found.show_fields, array)
     check_range(space, len(found), b"HKEYS", b"HSCAN")
-    # `all_keys` skips the values, whose size may exceed the reply limit.
+    # Read only the field names, so that large values can't make HKEYS exceed the reply size limit.
     fields: list[Any] = found.tree.all_keys(0, len(found))
     space.check_reply(total_length(space.meter, fields))
     return fields
@@ -338,7 +338,7 @@ def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
 
 
 def _spend_values(space: Keyspace, found: Hash, fields: list[bytes]) -> None:
-    """Charge the fields' values to the entry's write budget, since a new expiry time rewrites the value."""
+    """Charge the fields' values to the write budget, since setting a field's expiry time rewrites it."""
     if space.level >= ROBUST:
         for field in fields:
             space.spend(len(found.get(field) or b""))

@@ -65,8 +65,8 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
 def pfcount(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the estimated number of distinct elements in the union of HyperLogLogs."""
     count = _count(space, argv[1]) if len(argv) == 2 else estimate(_union(space, argv[1:]))
-    # The estimate is capped, because replies and sessions hold 64-bit integers. A script gets it uncapped, as
-    # a double, because older versions do the same and all replicas must agree.
+    # Cap the estimate at the largest 64-bit integer, which is the most that a reply can hold. A script gets
+    # the uncapped estimate, as in older versions, because all replicas must agree.
     return count if space.scripting else min(count, INTEGER_MAX)
 
 

@@ -127,7 +127,10 @@ def _all_matches(space: Keyspace, glob: Glob, kind: bytes | None = None) -> list
 
 
 def _streamed_matches(space: Keyspace, glob: Glob) -> Streamed:
-    """Collect the matches, since a reply starts with their number. Packing them saves memory."""
+    """Return the matching keys as a streamed reply.
+
+    All are collected first, as msgpack to save memory, because the reply starts with their count.
+    """
     packed: list[bytes] = []
     waiting: list[bytes] = []
     count = size = 0
@@ -161,8 +164,8 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
     while position is not None:
         keys, position, _ = space.slice(position, _SLICE_KEYS, glob.prefix)
         length = sum(len(key) for key in keys)
-        # Slices of keys end at different places on different replicas. Near a limit, check the keys one by
-        # one, so that all replicas fail at the same key (rule S4).
+        # Each replica may get a different number of keys from `space.slice`. So near a limit of KEYS, check
+        # the limit after each key instead of each batch, so that all replicas fail at the same key (rule S4).
         together = (
             length <= SLICE_BYTES
             and (space.streams or (visited + len(keys) <= VISITED_MAX and count + len(keys) <= limits.items))
@@ -199,8 +202,8 @@ def _legacy_keys(space: Keyspace, glob: Glob) -> Reply:
         looked = looked + count if size <= LEGACY_BYTES_MAX else LEGACY_KEYS_MAX + 1
         if looked <= LEGACY_KEYS_MAX:
             found += [key for key in some if glob.matches(key)]
-    # Charge for the keys visited: unlike the number of records read, their number is the same on all replicas
-    # (rule S4).
+    # Count the keys visited towards the script's step limit. Unlike the number of records read, the number of
+    # keys is the same on all replicas (rule S4).
     space.look(looked)
     space.tree_looked += _KEYS_LOOKS
     return found if looked <= LEGACY_KEYS_MAX else _too_long(LEGACY_KEYS_MAX)

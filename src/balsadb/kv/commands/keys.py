@@ -35,7 +35,7 @@ def delete(space: Keyspace, argv: list[bytes]) -> Reply:
             space.notify(events.GENERIC, b"del", key)
             space.meter.add(1)
     count = len(former)
-    while len(former) > SLICE_ITEMS:  # freeing all values at once could not be suspended
+    while len(former) > SLICE_ITEMS:  # free the deleted values one by one, so that DEL can be suspended
         former.popitem()
         space.meter.add(1)
     return count

@@ -55,8 +55,8 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
         lines = [b"MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
         for subcommand in MEMORY:
             if subcommand.name in OF_NODE:
-                # Omit the subcommands that older versions don't list: a session may store this reply, so it
-                # must be the same on all replicas.
+                # Omit STATS and DOCTOR, which older versions don't list: a session may store the reply to
+                # MEMORY HELP, so that reply must be the same on all replicas.
                 continue
             lines += [subcommand.name, b"    %b." % subcommand.summary]
         return [Status(line) for line in lines]

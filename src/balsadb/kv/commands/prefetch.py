@@ -63,7 +63,7 @@ class Overwrite(Headers):
     """Prefetching for commands that replace their keys with strings, whatever the keys held."""
 
     def is_blind(self, argv: list[bytes]) -> bool:
-        """Return True, so that nothing is prefetched in a database where SET need not read the old value."""
+        """Return True: the command overwrites its keys without reading their values."""
         return True
 
 
@@ -146,7 +146,8 @@ class ListEnd(Prefetch):
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
         """Return the first uncached page on the path to the list's end.
 
-        None asks for a dry run, which a pop needs if it has a count or empties the leaf.
+        Return None to request a dry run if a pop may need further pages: it has a count argument, or it
+        empties the leaf.
         """
         if collection.kind != LIST:
             return None

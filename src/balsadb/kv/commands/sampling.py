@@ -16,7 +16,8 @@ from balsadb.kv.store.work_meter import WorkMeter
 
 _COUNT_MAX: Final = 2**62 - 1
 _AT_ONCE_MAX: Final = 4_096
-"""From feature level 4 on, a larger sample without replacement is drawn in buckets of about this size."""
+"""The largest sample without replacement that is drawn in one piece, from feature level 4 on. A larger one is
+split into buckets of about this size."""
 _OUT_OF_RANGE: Final = ErrorReply(b"ERR value is out of range")
 
 
@@ -72,8 +73,8 @@ def _repeating(chance: Rng, size: int, count: int) -> Iterator[int]:
 
 def _many(meter: WorkMeter, chance: Rng, size: int, count: int) -> Iterator[int]:
     """Yield `count` distinct random numbers below `size` in ascending order, with no large set or sort."""
-    # For more than half of the numbers, draw those to leave out instead. So fewer than half of the draws hit
-    # a number that was already drawn.
+    # If `count` is more than half of `size`, draw the numbers to leave out instead. That keeps the chance of
+    # drawing a duplicate below one half.
     inverted = count > size // 2
     missing = size - count if inverted else count
     width = _AT_ONCE_MAX * size // count

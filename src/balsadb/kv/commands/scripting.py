@@ -79,7 +79,7 @@ _UNIT_STEPS: Final = 16
 
 
 class _Exhausted(Exception):
-    """Raised when a script's writes exceed the write budget of a whole log entry."""
+    """Raised when a script's writes exceed its write budget."""
 
 
 class Compiling(Host):
@@ -176,7 +176,8 @@ _TRANSACTION_SCRIPTS: Final = 4
 """All scripts of a transaction together may run this many times the step limit of one script. They share a
 limit because no other client's command runs between them."""
 _ENTRY_ITEM_STEPS: Final = 8
-"""This many steps count as one item towards the work after which a log entry ends early (rule S5)."""
+"""Lua steps that count as one item read towards `Limits.entry_work`, the limit on the work of one log entry
+(rule S5)."""
 _GARBAGE_STEPS: Final = 4_000
 """After a script with more steps than this, the garbage collector is run at once. Such a script may leave
 over 64 KB of cyclic garbage, and Python would collect only after 2,000 new objects."""
@@ -229,7 +230,7 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
         space.spent += inner.spent  # a failed script's discarded writes still count towards the write budget
         return ErrorReply(error.text)
     except _Exhausted:
-        space.spent = space.spent_max + 1  # the discarded script still uses up the entry's write budget
+        space.spent = space.spent_max + 1  # the discarded script still uses up the write budget
         return script_too_large(space.limits.change_bytes)
     finally:
         used = min(steps, program.steps)

@@ -78,8 +78,8 @@ class Attempt:
     def end(self, space: Keyspace, reply: Reply) -> Reply:
         """Store the reply in the session, and return it.
 
-        A command that exceeded the entry's write budget or that blocks has not run, so its sequence number
-        stays free for a retry.
+        Nothing is stored if the command exceeded the write budget or blocks: it has not run, so its sequence
+        number stays free for a retry.
         """
         assert self._session is not None
         if self._is_last and isinstance(reply, Blocked):
@@ -96,7 +96,7 @@ def once(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a command exactly once in a session, however often it is sent."""
     command = unwrap_once(argv)
     if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
-        # A ONCE around an EXEC that ends a MULTI is logged as ONCE.EXEC, so this EXEC has no MULTI.
+        # This EXEC has no MULTI: after a MULTI, the node would have logged ONCE.EXEC instead of ONCE.
         return EXEC_WITHOUT_MULTI
     attempt = Attempt(space.sessions.newest.note(space.position))
     reply = attempt.begin(space, argv)
@@ -104,7 +104,7 @@ def once(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def last_attempt(argv: list[bytes]) -> list[bytes] | None:
-    """Return a blocked ONCE marked as its final attempt, for its timeout; None for other commands."""
+    """Return the final attempt to send when a blocking ONCE times out (see `LAST`); None if not a ONCE."""
     if not is_once(argv[0]):
         return None
     return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *unwrap_once(argv)]

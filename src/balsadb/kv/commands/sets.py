@@ -318,7 +318,7 @@ def take_limit(argv: list[bytes], start: int) -> int:
 
 
 def store(space: Keyspace, key: bytes, members: list[bytes], event: bytes) -> int:
-    """Replace a key with a set, or delete it if that is empty; return its size.
+    """Store `members` as a set, or delete the key if there are none; return their number.
 
     `members` must be distinct and sorted, and is emptied.
     """

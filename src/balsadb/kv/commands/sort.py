@@ -111,7 +111,7 @@ class _Order:
                     self.target = values[0]
 
     def bring(self, space: Keyspace, elements: list[bytes]) -> list[bytes]:
-        """Return the elements in the order that the options ask for. `elements` is used up."""
+        """Return the elements in the order that the options ask for. May empty `elements`."""
         meter = space.meter
         if self.by is not None and b"*" not in self.by:
             if self.backwards:
@@ -126,7 +126,7 @@ class _Order:
         # Reversing before and after a stable sort keeps ties in their order.
         if self.backwards:
             pairs.reverse()
-        # The element breaks a tie between numbers, but not between strings.
+        # A numeric sort breaks ties by comparing the elements themselves; an ALPHA sort does not.
         pairs = sort(meter, pairs, itemgetter(0) if self.alpha else None)
         if self.backwards:
             pairs.reverse()

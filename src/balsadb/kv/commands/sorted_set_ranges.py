@@ -49,7 +49,7 @@ def _score_bound(word: bytes) -> tuple[float, bool]:
 
 
 def score_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
-    """Return the first rank and the number of the members with scores between two bounds."""
+    """Return (first rank, count) of the members whose scores lie between two bounds."""
     (least, with_least), (most, with_most) = _score_bound(low), _score_bound(high)
     start = ranking.below(least, not with_least)
     return start, max(0, ranking.below(most, with_most) - start)
@@ -76,7 +76,7 @@ def check_names(*words: bytes) -> None:
 
 
 def name_bounds(ranking: SortedSet, low: bytes, high: bytes) -> _Bounds:
-    """Return the first position, in lexicographic order, and the number of the members between two bounds."""
+    """Return (first index in lexicographic order, count) of the members between two lexicographic bounds."""
     start = _name_place(ranking, low, False)
     return start, max(0, _name_place(ranking, high, True) - start)
 

@@ -45,12 +45,15 @@ def own(space: Keyspace, key: bytes) -> tuple[SortedSet, Collection]:
 
 
 def reply_scored(space: Keyspace, found: list[Any], with_scores: bool) -> Reply:
-    """Format (member, score) pairs as a reply, with or without the scores. `found` is used up."""
+    """Format (member, score) pairs as a reply, with or without the scores. May empty `found`."""
     return Pairs(found) if with_scores else convert(space.meter, found, keys_of)
 
 
 def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]], event: bytes) -> int:
-    """Replace a key with a sorted set, or delete it if that is empty; return its size. Uses `members` up."""
+    """Store `members` as a sorted set, or delete the key if there are none; return their number.
+
+    May empty `members`.
+    """
     count = len(members)
     space.spend(len(key) + total_length(space.meter, members, 0) + SCORE_BYTES * count)
     existed = space.drop(key)

@@ -152,7 +152,7 @@ class _Options:
         return self._max_length >= 0 or bool(self._min_id)
 
     def count(self, stream: Stream, id: bytes = b"") -> int:
-        """Return how many entries to trim. `id`, if given, is that of an entry added before the trim."""
+        """Return how many entries to trim. `id` is the id of the entry that XADD is about to add, if any."""
         more = int(bool(id))
         if self._max_length >= 0:
             count = max(0, len(stream) + more - self._max_length)
@@ -300,8 +300,8 @@ def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwa
     start, size = stream.positions(*bounds)
     count = size if count < 0 else min(count, size)
     if count > space.limits.items and space.level < ROBUST and space.in_transaction:
-        # Older versions read one entry past the limit before they fail. Do the same, so that a script's step
-        # count is the same on all replicas.
+        # Older versions read one stream entry more than `Limits.items` before they return the error. Do the
+        # same, so that a script's step count is the same on all replicas.
         count = space.limits.items + 1
         stream.entries.key_range(start + size - count if backwards else start, count)
     check_range(space, count, argv[0], b"COUNT")

@@ -59,7 +59,7 @@ def setrange(space: Keyspace, argv: list[bytes]) -> Reply:
     piece = argv[3]
     if not piece:
         return size
-    if offset + len(piece) > space.limits.value_bytes:  # checked before the padding is allocated
+    if offset + len(piece) > space.limits.value_bytes:  # fail before allocating the zero padding
         return VALUE_TOO_LONG
     return overwrite(space, argv[1], former, offset, piece, b"setrange") or max(size, offset + len(piece))
 

@@ -111,7 +111,8 @@ def append(space: Keyspace, argv: list[bytes]) -> Reply:
     former = space.stored(argv[1])
     size = len(string_of(former))
     if former is not None and size + len(argv[2]) > space.limits.value_bytes:
-        # Check the length before copying the value, since a failed APPEND is not charged to the write budget.
+        # Fail before copying the value. A failed APPEND is not charged to the write budget, so nothing would
+        # limit the time spent on such copies.
         return VALUE_TOO_LONG
     return overwrite(space, argv[1], former, size, argv[2], b"append") or size + len(argv[2])
 
@@ -139,7 +140,7 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
         values.append(value)
         if value is not None:
             size += len(value)
-            space.check_reply(size)  # checked after each key, since a short MGET can ask for gigabytes
+            space.check_reply(size)  # check the reply size per key: a short MGET can ask for gigabytes
     return values
 
 

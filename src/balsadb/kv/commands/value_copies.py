@@ -18,7 +18,10 @@ _PAGE_UNITS: Final = 8
 
 
 def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: bool) -> bool:
-    """Copy a key with its expiry time; return False if it is missing, or if `to` exists and not `replace`."""
+    """Copy a key with its expiry time to the key `to` in `database`; return whether it was copied.
+
+    Nothing is copied if `key` is missing, or if `to` exists and `replace` is False.
+    """
     record = space.get(key)
     if record is None:
         return False

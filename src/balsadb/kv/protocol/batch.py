@@ -37,8 +37,8 @@ NUMBER_MAX: Final = 2**62
 """Upper bound of a node id, boot number or sequence number."""
 SEQUENCE_GAP: Final = 2**20
 """How many batch sequence numbers an origin skips after one of its batches was cut short by the limits of a
-log entry. The gap exceeds the number of batches in flight, so none of those runs before the remaining
-commands are proposed again (rule S5)."""
+log entry. The origin's batches that are still in flight have numbers within this gap, so they are rejected
+and can't overtake the commands that did not run (rule S5)."""
 EXEC: Final = b"EXEC"
 """The command name in the header that precedes a transaction's commands in a batch."""
 ONCE: Final = b"ONCE"

@@ -20,7 +20,10 @@ from balsadb.kv.protocol.reply import ErrorReply
 
 
 class CommandFailed(Exception):
-    """Raised by a command handler instead of returning an error reply. Nothing may have been changed."""
+    """Raised by a command handler instead of returning an error reply.
+
+    The handler must not have changed anything yet.
+    """
 
     def __init__(self, refusal: ErrorReply) -> None:
         super().__init__(refusal.text)

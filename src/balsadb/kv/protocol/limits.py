@@ -15,8 +15,9 @@ KEY_BYTES_MAX: Final = 64 * 1024
 VALUE_BYTES_MAX: Final = 128 * 1024 * 1024
 """Maximum length of a value or an element, including the result of APPEND and similar commands."""
 LONG_ROOT_BYTES: Final = 32 * 1024
-"""A collection's root record above this size holds a long element. Any change to such a collection charges
-the whole record to the write budget, because the record stays in memory until a checkpoint has written it."""
+"""Size above which a collection's root record is charged in full to the write budget whenever the collection
+changes, because the record stays in memory until a checkpoint has written it. Only a long element makes a
+root record this large."""
 READS_BYTES_MAX: Final = 256 * 1024 * 1024
 """Limit on the total size of the replies to one batch of reads; later reads in the batch get TRYAGAIN.
 
@@ -58,7 +59,7 @@ SESSION_BYTES_MAX: Final = 256 * 1024
 REPLIES_BYTES_MAX: Final = 128 * 1024 * 1024
 """Limit on the size of the stored replies of all sessions."""
 SESSIONS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Limit on the memory with which all sessions remember executed commands, including the stored replies. Above
+"""Limit on the total size of all sessions' records of executed commands, including the stored replies. Above
 it no session runs a new command."""
 
 USERS_MAX: Final = 1_000
@@ -80,7 +81,8 @@ class Limits(msgspec.Struct, frozen=True, gc=False):
     items: int = 10_000_000
     """The most elements that one command may read, store or sort, and the most keys that KEYS returns."""
     compared_items: int = 100_000_000
-    """The higher limit of LREM, LINSERT and LPOS, which only compare the elements."""
+    """The most list elements that LREM, LINSERT or LPOS may scan. It exceeds `items`, because these commands
+    only compare the elements."""
     lookups: int = 100_000_000
     """The most member lookups of a command such as SINTER: the members times the number of input keys."""
     change_bytes: int = 1024 * 1024 * 1024
@@ -93,8 +95,8 @@ class Limits(msgspec.Struct, frozen=True, gc=False):
     """Maximum total size of the function libraries. Every checkpoint and backup holds them all."""
     entry_bytes: int = 64 * 1024 * 1024
     entry_work: int = 32_768
-    """An entry ends early once its commands have been charged `entry_bytes`, or have read this many items.
-    The origin proposes the remaining commands again (rule S5)."""
+    """The work limit of one log entry. Once its commands have read this many items, or produced `entry_bytes`
+    of writes and replies, its remaining commands don't run, and the origin proposes them again (rule S5)."""
     digest_records: int = 16_384
     """RAFT DIGEST of a state with more records than this is computed in the background (rule S8)."""
 

@@ -17,7 +17,8 @@ that is four times as fast as int(), which matters because every ONCE carries tw
 _ZERO: Final = 0x30
 _NINE: Final = 0x39
 _SMALL: Final = 2**61
-"""A bound for `fits` that is small enough for mypyc to compare with it without allocating an object."""
+"""The bound that `fits` tries first. Unlike the 64-bit bounds, it is an unboxed integer in mypyc, so
+comparing with it is fast."""
 
 
 def fits(number: int) -> bool:

@@ -74,7 +74,8 @@ class Blocked(msgspec.Struct, frozen=True):
     since: tuple[int, int]
     """When the command found no data: the log index, and the position within that entry."""
     argv: list[bytes] | None = None
-    """New last arguments for the command's next run, such as an id for XREAD's `$`; None for no change."""
+    """Replacements for the command's trailing arguments when it is retried, such as a concrete id for XREAD's
+    `$`; None to retry it unchanged."""
 
 
 class MapReply(msgspec.Struct, frozen=True):
@@ -160,7 +161,7 @@ def encode_reply(reply: Reply) -> Any:
     """
     match reply:
         case PublishCount():
-            return 0  # the real count differs between nodes, so store 0 on all of them
+            return 0  # PUBLISH's receiver count differs between nodes, so all of them store 0
         case Verbatim():
             return reply.text
         case SetReply():

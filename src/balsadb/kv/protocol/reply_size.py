@@ -104,6 +104,6 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None, pause: Callable[
         # A PUBLISH reply is only a number, but keeps the published message in memory until it is sent.
         if seen is not None:
             size += _walk([reply.message.channel, reply.message.content], 0, seen, None)
-    elif not isinstance(reply, (NullArray, Blocked, Streamed)):  # these hold no content
+    elif not isinstance(reply, (NullArray, Blocked, Streamed)):  # these reply types add no bytes
         assert_never(reply)
     return size

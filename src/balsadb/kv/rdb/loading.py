@@ -221,7 +221,7 @@ def _valkey_hash(reader: Reader) -> Content:
         pairs.append((field, reader.string()))
         date_ms = reader.number(8)
         if date_ms != _UNKNOWN:
-            # Later times are capped at `DEADLINE_MAX`, which is in the year 4199.
+            # Cap the field's expiry time at `DEADLINE_MAX`, which is in the year 4199.
             deadlines[field] = min(_bounded(date_ms, INTEGER_MAX), DEADLINE_MAX)
     return _fields(reader, pairs, deadlines)
 
@@ -300,7 +300,7 @@ def _id(reader: Reader) -> bytes:
 
 
 def _entries(first: tuple[int, int], words: list[bytes], reader: Reader) -> list[Entry]:
-    """Return the entries of a stream node's listpack, which begins with field names that they may share."""
+    """Return the entries of a stream node's listpack. Its master entry lists field names that they share."""
     count, shared = _number(words[0]) + _number(words[1]), _bounded(_number(words[2]), len(words))
     fields = words[3 : 3 + shared]
     at = 4 + shared
@@ -309,7 +309,8 @@ def _entries(first: tuple[int, int], words: list[bytes], reader: Reader) -> list
         reader.meter.add(1 + shared // 8)
         flags = _number(words[at])
         millis, number = first[0] + _number(words[at + 1]), first[1] + _number(words[at + 2])
-        # A difference of 2^63 or more from the node's first id is stored as a negative number.
+        # Ids are stored as signed 64-bit offsets from the stream node's first id, so an offset of 2^63 or
+        # more reads as negative. Wrap the sums around at 2^64.
         if reader.level >= ROBUST:
             millis, number = millis & _UNKNOWN, number & _UNKNOWN
         id = make_id(_bounded(millis, _UNKNOWN), _bounded(number, _UNKNOWN))

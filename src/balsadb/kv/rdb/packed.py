@@ -180,7 +180,7 @@ def read_zipmap(outer: Reader) -> list[bytes]:
     """Read a string that holds a zipmap, the encoding of small hashes in Redis before 2.6."""
     reader = Reader(outer.string())
     reader.meter = outer.meter
-    reader.take(1)  # skip the field count, which is valid only for few fields
+    reader.take(1)  # skip the one-byte field count, which is valid only below 254
     found: list[bytes] = []
     while (size := reader.number(1)) != _END[0] and len(found) <= _most(outer):
         size = reader.number(4) if size == 0xFE else size

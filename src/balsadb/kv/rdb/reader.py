@@ -38,8 +38,8 @@ class Reader:
         self.items_max = limits.items
         """How many elements a value may have."""
         self.level = level
-        """The feature level. At a lower level, payloads that older versions refuse must be refused here too,
-        so that replicas agree."""
+        """The cluster's feature level. Below level 4, the reader must refuse the payloads that older versions
+        refuse, so that replicas agree."""
         self.string_max = UNLIMITED
         """Maximum length of one decompressed string."""
         self.packed_room = UNLIMITED
