@@ -1,7 +1,7 @@
 """BalsaDB: a fault-tolerant, strongly consistent key-value database that speaks the Redis protocol.
 
     from balsadb import Clerk                       # asyncio
-    from balsadb import BlockingClerk               # without asyncio
+    from balsadb import BlockingClerk               # without
     from balsadb.testing import LocalCluster        # a cluster on this machine, for tests
 
 Names load on first use, so that a client does not pay for importing a server.
