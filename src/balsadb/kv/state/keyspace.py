@@ -2,7 +2,7 @@
 
 A write either succeeds completely or returns the error reply for the command, so a command whose only write
 comes last is atomic. A command that modifies a collection in several steps first reserves its share of the
-entry's write budget (`spend`, `check_room`), which raises CommandFailed if there is not enough. After that
+write budget (`spend`, `check_room`), which raises CommandFailed if there is not enough. After that
 nothing may fail.
 """
 
@@ -517,8 +517,7 @@ class Keyspace(RecordSpace):
     # -------------------------------------------------------------- collections
 
     def spend(self, size: int) -> None:
-        """Charge `size` bytes to the entry's write budget, or raise CommandFailed if they don't fit (rule
-        S5)."""
+        """Charge `size` bytes to the write budget, or raise CommandFailed if they don't fit (rule S5)."""
         if self.spent + size > self.spent_max:
             raise CommandFailed(OVER_BUDGET)
         self.spent += size
