@@ -15,6 +15,7 @@ from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.payload import seal, write_length
 from balsadb.kv.store.database_view import EFFECTS_MAX
 from balsadb.kv.store.pages import LIST
+from balsadb.kv.store.work_meter import WorkMeter
 from kv.commands.test_backlogs import Machine
 
 SIZE = 20_000
@@ -195,3 +196,12 @@ def test_options_are_not_repeated_without_end(monkeypatch):
     monkeypatch.setattr("balsadb.kv.commands.options.OPTIONS_MAX", 2)
     assert Machine(4).do("ZRANGE z 0 1 REV REV") == []
     assert Machine(4).do("ZRANGE z 0 1 REV REV REV").text == b"ERR syntax error"
+
+
+def test_the_digest_of_a_few_long_values_is_suspended_between_and_within_them():
+    machine, pauses = Machine(4), []
+    for key in b"a", b"b":
+        machine.do([b"SET", key, bytes(4 << 20)])
+    whole = machine.machine.digest()
+    assert machine.machine.digest(WorkMeter(lambda: pauses.append(None))) == whole
+    assert len(pauses) >= 2 * 16

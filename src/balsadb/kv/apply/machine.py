@@ -50,7 +50,7 @@ from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import LIST, SORTED_SET, Collection, Page
 from balsadb.kv.store.records import VALUE, Record
-from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 
 _READS: Final = READS  # module-level aliases: mypyc looks up an imported name on every use
 _ROBUST: Final = ROBUST
@@ -103,9 +103,13 @@ def load_sessions(base: Backend, metadata: StateMetadata) -> Sessions:
     return Sessions.load(base.sessions(), metadata.log_time_ms, metadata.term_time_ms, by_user)
 
 
-def _plain_records(records: Iterator[tuple[bytes, Record]]) -> Iterator[tuple[bytes, tuple[object, ...]]]:
+def _plain_records(
+    records: Iterator[tuple[bytes, Record]], meter: WorkMeter
+) -> Iterator[tuple[bytes, tuple[object, ...]]]:
     for name, record in records:
-        yield unquoted(name), _plain(record)
+        plain = _plain(record)
+        meter.add(len(record[VALUE]) // UNIT_BYTES)
+        yield unquoted(name), plain
 
 
 def _plain(record: Record) -> tuple[object, ...]:
@@ -350,9 +354,9 @@ class StateMachine:
                 yield name[len(prefix) :]
 
     def _all_records(self, meter: WorkMeter) -> Iterator[tuple[bytes, Record]]:
-        for item in self.store.sorted_items():
+        for item in self.store.sorted_items(meter):
             self._records_seen += 1
-            meter.add(1)
+            meter.add(1 + len(item[1][VALUE]) // UNIT_BYTES)
             yield item
 
     @property
@@ -739,5 +743,5 @@ class StateMachine:
         header = (*header, *self.settings.changed)
         if parts := self._space.parts.counts():
             header = (*header, parts)
-        items = chain(_plain_records(self._all_records(meter)), self.sessions.sorted_items())
-        return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))))
+        items = chain(_plain_records(self._all_records(meter), meter), self.sessions.sorted_items())
+        return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))), meter)

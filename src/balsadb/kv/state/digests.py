@@ -10,20 +10,26 @@ import msgspec
 
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.store.work_meter import WorkMeter
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _CHUNK_BYTES: Final = 64 * 1024
 """Records are buffered up to this size, so that one hash call covers many of them."""
+_UNIT_BYTES: Final = 1_024
+"""Hashing this many bytes counts as one unit of work."""
 
 
-def hash_state(header: tuple[object, ...], items: Iterable[tuple[bytes, object]]) -> bytes:
+def hash_state(header: tuple[object, ...], items: Iterable[tuple[bytes, object]], meter: WorkMeter) -> bytes:
     """Return the hex digest of a state: `header` is its metadata, `items` its sorted keys and sessions."""
     digest = hashlib.blake2b(_ENCODER.encode(header), digest_size=32)
     chunk = bytearray()
     for item in items:
         _ENCODER.encode_into(item, chunk, len(chunk))
         if len(chunk) >= _CHUNK_BYTES:
-            digest.update(chunk)
+            with memoryview(chunk) as view:
+                for start in range(0, len(view), 2 * _CHUNK_BYTES):  # a long value takes many steps
+                    meter.add(2 * _CHUNK_BYTES // _UNIT_BYTES)
+                    digest.update(view[start : start + 2 * _CHUNK_BYTES])
             chunk.clear()
     digest.update(chunk)
     return digest.hexdigest().encode("ascii")

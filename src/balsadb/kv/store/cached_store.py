@@ -34,6 +34,7 @@ from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.read_cache import RECORD_MEMORY_BYTES, ReadCache
 from balsadb.kv.store.record_table import MISSING, SHARD_SHIFT, RecordTable
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
+from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 if TYPE_CHECKING:
@@ -284,12 +285,12 @@ class CachedStore(Records):
         for key, _ in self.sorted_items():
             yield key
 
-    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
+    def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order. The store must not change during the iteration."""
         changed: dict[bytes, Cell | None] = {}
         for layer in self.buffer.layers():
             changed.update(layer.changes)
-        base = iter(()) if self.buffer.pending_clears else self.base.sorted_items()
+        base = iter(()) if self.buffer.pending_clears else self.base.sorted_items(meter)
         changes = [(key, None if cell is None else cell.record()) for key, cell in sorted(changed.items())]
         items = merged(base, iter(changes))
         dropped = self.buffer.dropped_ranges()

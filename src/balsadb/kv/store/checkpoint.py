@@ -24,6 +24,7 @@ from balsadb.kv.store.key_encoding import Range, is_page, patch_name
 from balsadb.kv.store.metadata import StateMetadata, encode_metadata
 from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import Record, encode_record
+from balsadb.kv.store.work_meter import WorkMeter
 
 SLICE_KEYS: Final = 256
 """Keys processed in one step of background work, which then takes well under a millisecond."""
@@ -92,8 +93,8 @@ class Backend(Protocol):
     def count_present(self, keys: Sequence[bytes]) -> int:
         """Return how many of the keys exist."""
 
-    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
-        """Yield all records in key order."""
+    def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
+        """Yield all records in key order. `meter` is told of the bytes that are read from disk."""
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
         """Return sorted keys from `start` on, as (key, expiry time), and the key to resume at.

@@ -8,6 +8,7 @@ from heapq import nsmallest
 from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
+from balsadb.kv.store.work_meter import WorkMeter
 
 
 class MemoryBatch:
@@ -87,7 +88,7 @@ class MemoryBackend:
         """Return how many of the keys exist."""
         return sum(key in self.records for key in keys)
 
-    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
+    def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order."""
         for key, data in whole_records(sorted(self.records.items())):
             yield key, decode_record(data)

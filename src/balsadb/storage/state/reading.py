@@ -10,6 +10,7 @@ from rocksdict import RdictIter
 from balsadb.errors import LocalFault
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
+from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 from balsadb.storage.io.failures import state_failure
 from balsadb.storage.state.checkpoint_batch import (
     EXPIRY,
@@ -66,13 +67,15 @@ class StateReader:
         starts = range(0, len(keys), KEYS_AT_ONCE)
         return len(keys) - sum(self._find(keys[start : start + KEYS_AT_ONCE]).count(None) for start in starts)
 
-    def sorted_items(self) -> Iterator[tuple[bytes, Record]]:
+    def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order, as of the start of the iteration."""
-        for name, data in self._records():
+        for name, data in self._records(meter):
             yield name, decode_record(data)
 
-    def _records(self) -> Iterator[tuple[bytes, bytes]]:
-        return whole_records((stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END))
+    def _records(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, bytes]]:
+        return whole_records(
+            (stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END, meter)
+        )
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield the id and the encoded data of each session."""
@@ -84,14 +87,19 @@ class StateReader:
         for key, value in self._range(REQUEST_PART, REQUEST_PARTS_END):
             yield key[len(REQUEST_PART) :], value
 
-    def _range(self, first: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def _range(
+        self, first: bytes, end: bytes, meter: WorkMeter | None = None
+    ) -> Iterator[tuple[bytes, bytes]]:
         cursor = self._cursor(for_range=True)
         cursor.seek(first)
         while cursor.valid():
             key = cursor.key()
             if key >= end:
                 break
-            yield key, cursor.value()
+            value = cursor.value()
+            if meter is not None and len(value) >= UNIT_BYTES:
+                meter.add(len(value) // UNIT_BYTES)
+            yield key, value
             cursor.next()
         # A corrupt block ends the iteration silently, so check the cursor's status.
         self._do("read", cursor.status)
