@@ -31,6 +31,7 @@ from large_values import MIB, PATIENCE_SECONDS, Cap, expect
 from report import print_rows
 
 PROBE_SECONDS = 0.05
+PROBE_VALUE = bytes(100)
 REFUSAL_SECONDS_MAX = 1.0
 FILL_ITEMS = 10_000
 SPIN = b"local n = 0 for i = 1, tonumber(ARGV[1]) do n = n + i % 7 end return redis.call('INCR', 'spun')"
@@ -69,7 +70,7 @@ def probe(address: str, pipe: Pipe) -> None:
     latencies: list[float] = []
     errors: list[str] = []
     while not pipe.poll(max(0.0, due - time.monotonic())) or not latencies:
-        reply = client.ask("GET", "probe") if len(latencies) % 2 else client.ask("SET", "probe", "v")
+        reply = client.ask("GET", "probe") if len(latencies) % 2 else client.ask("SET", "probe", PROBE_VALUE)
         latencies.append(time.monotonic() - due)
         errors += [str(reply)] if isinstance(reply, hiredis.ReplyError) else []
         due += PROBE_SECONDS
@@ -122,6 +123,7 @@ class Rows:
     def _refused(
         self, name: str, data: bytes, text: str, count: int = 1, seconds: float = REFUSAL_SECONDS_MAX
     ) -> None:
+        self._await_checkpoints()
         took = self._row(
             f"{name}: refused", data, lambda reply: text in str(reply if count == 1 else reply[-2:]), count
         )
@@ -131,6 +133,17 @@ class Rows:
     def _settle(self) -> None:
         for address in self._cluster.servers:
             expect("a read", Client(address).ask("EXISTS", "absent"), 0)
+
+    def _await_checkpoints(self) -> None:
+        """Wait until all nodes have written the earlier changes, so that a row shows its own cost."""
+        goal = raft_fact(self._address, "raft_applied_index")
+        for address in self._cluster.servers:
+            Client(address).ask("RAFT", "SNAPSHOT")
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while any(raft_fact(address, "raft_snapshot_index") < goal for address in self._cluster.servers):
+            if time.monotonic() > deadline:
+                raise BenchError("a node writes no checkpoint")
+            time.sleep(0.1)
 
     def _fill(self, commands: Iterable[Sequence[str | bytes]]) -> None:
         for argv in commands:
@@ -144,6 +157,7 @@ class Rows:
 
     def compare_digests(self) -> None:
         """Check that all nodes have the same state, and empty it."""
+        self._await_checkpoints()
         self._row("RAFT DIGEST", pack_command("RAFT", "DIGEST"), lambda reply: isinstance(reply, list))
         found = self._last
         for address in self._cluster.servers:
@@ -158,7 +172,9 @@ class Rows:
         self._refused(
             "SET of 1 byte more", pack_command("SET", "value", value + b"x"), "at most 134217728 bytes"
         )
-        self._refused("APPEND of 1 byte", pack_command("APPEND", "value", "x"), "maximum allowed size")
+        # This refusal depends on the stored value, which may have to be read from disk first.
+        append = pack_command("APPEND", "value", "x")
+        self._refused("APPEND of 1 byte", append, "maximum allowed size", seconds=PATIENCE_SECONDS)
         self._row("RPUSH of 128 MiB", pack_command("RPUSH", "list", "first", value), lambda reply: reply == 2)
         self._row("RPOP of 128 MiB", pack_command("RPOP", "list"), lambda reply: reply == value)
 

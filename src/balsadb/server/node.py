@@ -160,6 +160,7 @@ class Node:
         self._driver.on_incidents = self.incidents.take
         self._driver.on_wait = self._checkpoints.pause
         self._driver.on_collect = self._checkpoints.collect
+        self._driver.has_long_records = lambda: self._checkpoints.store.has_long_records
         if not leaves_garbage(loop):
             self._driver.on_long_work = freeze_long_work
 

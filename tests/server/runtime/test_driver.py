@@ -155,6 +155,7 @@ class TimedState:
     def __init__(self) -> None:
         self.now = 100.0
         self.key_seconds = 0.0
+        self.has_long_records = False
         self.threads: list[int] = []
 
     def get_many(self, keys):
@@ -170,6 +171,7 @@ def reading(loop, monkeypatch):
     monkeypatch.setattr(made._clock, "seconds", lambda: state.now)
     made.replica.awaits = lambda prefetch: True
     made._turn = lambda: None
+    made.has_long_records = lambda: state.has_long_records
 
     def read(keys: int) -> bool:
         """Have keys read, and tell whether the loop did it all by itself."""
@@ -189,6 +191,12 @@ def test_a_few_keys_are_read_by_the_loop_and_many_by_a_thread(reading):
     """To go through a thread takes longer than to read a few keys that the system has in memory."""
     read, _ = reading
     assert [read(1), read(SHORT_KEYS_MAX), read(SHORT_KEYS_MAX + 1)] == [True, True, False]
+
+
+def test_a_thread_reads_every_key_if_the_state_has_long_records(reading):
+    read, state = reading
+    state.has_long_records = True
+    assert not read(1)
 
 
 def test_a_thread_reads_the_rest_of_slow_keys_and_all_others_for_a_while(reading):

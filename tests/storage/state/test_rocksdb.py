@@ -557,3 +557,16 @@ def test_a_view_is_freed_with_its_streamed_reply_and_closed_with_its_store(tmp_p
     with pytest.raises(LocalFault, match="closed"):
         list(replies[0].chunks)
     StateStore(str(tmp_path / "state")).close()  # the view no longer holds RocksDB's lock
+
+
+def test_a_long_record_is_noticed_and_does_not_share_the_block_of_a_short_one(tmp_path, monkeypatch):
+    monkeypatch.setattr(state_module, "LARGE_FILE_BYTES", 1 << 20)
+    with contextlib.closing(StateStore(str(tmp_path))) as store:
+        put(store, 1, first=b"short")
+        assert not store.has_long_records
+        put(store, 2, a=bytes(100), b=bytes(2 << 20), c=bytes(100))
+        assert store.has_long_records
+        assert [store.get(key)[0] for key in (b"a", b"c")] == [bytes(100)] * 2
+        assert 0 < store.properties(["block-cache-usage"])["block-cache-usage"] < 1 << 16
+    with contextlib.closing(StateStore(str(tmp_path))) as store:
+        assert store.has_long_records

@@ -137,6 +137,8 @@ class Driver:
         """Called when WAL segments may have become obsolete."""
         self.on_long_work: Callable[[], None] = _nothing
         """Called at every tick while a command takes long."""
+        self.has_long_records: Callable[[], bool] = _never
+        """Tells whether the state has records so long that no prefetch may run on the event loop."""
         self.on_measure: Callable[[float], None] = _ignore
         """Called at the end of a turn with its start time, by `perf_counter`."""
         self.on_synced: Callable[[float], None] = _ignore
@@ -408,7 +410,7 @@ class Driver:
         seconds = self._clock.seconds
         began = seconds()
         records: list[Record | None] = []
-        if began >= self._read_from and is_short(prefetch):
+        if began >= self._read_from and is_short(prefetch) and not self.has_long_records():
             patience = READ_SECONDS_MAX + READ_KEY_SECONDS_MAX * len(prefetch.keys)
             try:
                 while not (done := read_some(prefetch, records)) and seconds() - began < patience:
@@ -460,6 +462,10 @@ def _stop(error: Exception) -> NoReturn:
 
 def _ignore(*_: object) -> None:
     """Do nothing; the default for callbacks with arguments."""
+
+
+def _never() -> bool:
+    return False
 
 
 def _nothing() -> None:

@@ -79,6 +79,8 @@ FILE_BYTES = 8 * 1024 * 1024
 RocksDB syncs each when it is full, and WAL syncs queue behind that: with the default of 64 MiB some clients
 waited for 150 ms.
 """
+LARGE_FILE_BYTES = 8 * FILE_BYTES
+"""An SST file above this size probably holds a very long record."""
 STATE_FILES_MIN, STATE_FILES_MAX = 256, 4096
 """Bounds on the number of files that the state store keeps open."""
 STATE_FILES_SHARE = 1 / 8
@@ -90,6 +92,12 @@ TABLE_FORMAT = 6
 
 Pinned, because newer RocksDB versions default to a newer format, which nodes that are not upgraded yet could
 not read in a snapshot.
+"""
+EARLY_BLOCK_END = {"block_based_table_factory": "{block_size_deviation=99}"}
+"""Ends a data block before a record that does not fit, unless the block is less than 1 % full.
+
+By default a long record joins any block that is less than 90 % full, and a lookup of a short key in that
+block reads the long record too. rocksdict has no setter for this option.
 """
 BLOOM_BITS = 10
 """Bits per key of the Bloom filters, which gives 1 % false positives."""
@@ -164,6 +172,9 @@ class StateStore(StateReader):
         if not read_only:
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(f"{path}/{NEXT_CHECKPOINT}")
+            self._do("open", lambda: self._database.set_options(EARLY_BLOCK_END))
+        self.has_long_records = self._has_large_file()
+        """True if a record may be so long that reading it takes as long as an election timeout."""
         self._writeback = None if read_only else Writeback(path, TABLE, self._is_writing)
         self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
 
@@ -228,6 +239,7 @@ class StateStore(StateReader):
                 raise self._refusal("write", error) from error
             _keep_alive(self._database, no_longer=True)
             self._whole = True
+        self.has_long_records = self._has_large_file()
         _lower_thread_priority()
         if self._writeback is not None:
             self._writeback.look()
@@ -242,6 +254,9 @@ class StateStore(StateReader):
                 if STALLED not in str(error):
                     raise
                 time.sleep(STALL_SECONDS)
+
+    def _has_large_file(self) -> bool:
+        return any(int(file["size"]) > LARGE_FILE_BYTES for file in self._database.live_files())
 
     def _is_writing(self) -> bool:
         """Tell whether a checkpoint is being written, or a compaction is running or pending."""
