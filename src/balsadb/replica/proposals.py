@@ -229,9 +229,9 @@ class Proposals:
     ) -> list[tuple[Request, list[Reply]]]:
         """Retire a payload that ran only up to command position `stop`; return its completed requests.
 
-        The other requests in flight have not run and never will, so they are queued again, with a deadline
-        of at least `deadline_ms`. The requests of the connection whose command ended the entry early, by
-        writing too many bytes, move to the end of the queue.
+        The state machine skips the rest of this payload and all later payloads in flight (rule S5). So their
+        requests are queued to be proposed again, with a deadline of at least `deadline_ms`. The requests of
+        the connection whose command used up the entry's budget move to the end of the queue.
         """
         payload = self._retire(sequence, now_ms)
         completed: list[tuple[Request, list[Reply]]] = []

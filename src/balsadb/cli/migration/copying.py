@@ -163,8 +163,8 @@ class Copier:
     def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
         """Delete `keys`, which the source lacks, from the target, after verifying the source servers."""
         for server in {self._source.server_of(key) for key in keys}:
-            # Check that the keys were really deleted: a source that is a replica or a proxy can lose its data
-            # while our connection stays open.
+            # Keys may also be missing because the source has lost all its data, which a replica or a proxy
+            # can do while our connection stays open. Then the import must stop and keep its copies.
             server.verify()
         for key, reply in zip(
             keys, self._target.run(self._into, [("DEL", key) for key in keys]), strict=True

@@ -81,7 +81,7 @@ return was_held
 
 
 class Hold:
-    """One acquisition of a lock, semaphore or election: a slot and its lease."""
+    """One acquisition of a lock, semaphore or election: its fencing token, and when its lease ends."""
 
     __slots__ = ("__weakref__", "caller", "ends_at", "id", "process", "stop", "token")
 

@@ -101,7 +101,7 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None, pause: Callable[
     elif isinstance(reply, MultiReply):
         return _walk(reply.replies, item_bytes, seen, pause)
     elif isinstance(reply, PublishCount):
-        # A PUBLISH reply is only a number, but keeps the published message in memory until it is sent.
+        # A PUBLISH reply is only a number, but keeps the published message in memory while the reply waits.
         if seen is not None:
             size += _walk([reply.message.channel, reply.message.content], 0, seen, None)
     elif not isinstance(reply, (NullArray, Blocked, Streamed)):  # these reply types add no bytes

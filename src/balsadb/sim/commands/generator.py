@@ -261,7 +261,7 @@ class CommandGenerator:
     # ------------------------------------------------------------------- replies
 
     def learn(self, argv: Sequence[bytes], reply: Reply) -> None:
-        """Remember values from a reply that later calls can use: payloads, stream ids, session ids."""
+        """Remember values from a reply that later calls can use: DUMP payloads, stream ids, session ids."""
         match argv[:2], reply:
             case _, ErrorReply():
                 self._remedy(argv, reply)

@@ -20,7 +20,7 @@ READ_AT_ONCE: Final = 16
 
 
 class Saved(msgspec.Struct, frozen=True):
-    """A file that `restore` finds."""
+    """A backup file in the directory or bucket that `balsadb restore` was given."""
 
     path: str
     label: Label | None
