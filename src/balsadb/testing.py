@@ -341,11 +341,11 @@ class LocalCluster:
         )
 
     def _ports_of_directory(self, nodes: int, base_port: int | None) -> list[tuple[int, int, int]] | None:
-        """Return the ports of an existing cluster in the directory, which must be reused; None if empty."""
+        """Return the ports that the directory's existing cluster must keep; None if there is no cluster."""
         files = sorted(self.directory.glob("node-*.toml"), key=lambda p: (len(p.name), p.name))
         if not files:
             return None
-        # Use the server's parser, since a user may have edited the files.
+        # Read the nodes' configuration files with the server's parser, since a user may have edited them.
         from balsadb.server.config import read_config_file
 
         tables = [read_config_file(file) for file in files]

@@ -135,7 +135,7 @@ class TlsClient:
 
 @lru_cache(maxsize=8)
 def _make(setting: Tls) -> SSLContext:
-    from balsadb.util import tls  # ssl takes a while to import
+    from balsadb.util import tls  # imported late, because `ssl` is slow to import
 
     context = tls.calling_context()
     tls.trust(context, setting.ca, "--tls-ca")

@@ -21,7 +21,7 @@ class Script(Program):
     """A compiled script, which can run any number of times."""
 
     def __init__(self, source: bytes, host: Host | None = None) -> None:
-        """Compile the script; `host` may suspend that. Raises LuaSyntaxError with the error reply's text."""
+        """Compile the script, pausing when `host` says so. Raises LuaSyntaxError with the reply's text."""
         super().__init__()
         self.sha = sha1(source, usedforsecurity=False).hexdigest().encode()
         host = host or Host()

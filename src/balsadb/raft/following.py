@@ -110,7 +110,8 @@ def _reject(core: Core, follower: Follower, message: Append) -> None:
             f"the leader's entry {prev} has term {message.prev_term} and this log has {log.term_at(prev)}, "
             f"but they agreed up to {follower.verified} (commit index {log.commit_index})"
         )
-    # The logs are known to match up to `verified`, so the conflict hint is never below that index.
+    # This log is known to match the leader's up to `verified`, so the conflict hint is never below that
+    # index.
     hint = max(log.agreement_at_most(prev, message.prev_term), follower.verified)
     core.outbox.append(
         AppendResponse(
@@ -160,7 +161,8 @@ def handle_commit_advance(core: Core, message: CommitAdvance) -> None:
 
 
 def _take_commit(core: Core, follower: Follower) -> None:
-    # Entries after `verified` may come from another leader, so they must not be committed yet.
+    # Commit only up to `verified`, the last index known to match the leader's log: later entries may come
+    # from another leader.
     commit = min(follower.leader_commit, follower.verified)
     if commit > core.log.commit_index:
         core.commit_to(commit)

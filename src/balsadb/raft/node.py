@@ -156,7 +156,7 @@ class Node:
         return state.clock.offset - state.clock.true_offset if isinstance(state, Leader) else 0
 
     def note_ahead(self, ahead_ms: int) -> None:
-        """Record log time minus the voters' median wall clock, as stored in the applied log.
+        """Record how far log time is ahead of the voters' median wall clock, per the last RAFT.AHEAD.
 
         After an outage of all nodes, the new leader resumes log time at the wall clock plus `ahead_ms`.
         """
@@ -398,7 +398,7 @@ class Node:
             self._core.compact(index)
 
     def begin_restore(self, index: Index) -> bool:
-        """Prepare for `restore`, and don't campaign until then. Return False if the snapshot is declined."""
+        """Stop campaigning until `restore` installs the snapshot at `index`; False if it is declined."""
         core = self._core
         core.installing = isinstance(core.state, Follower) and core.wants(index)
         return core.installing

@@ -148,7 +148,7 @@ class FailOver(Base):
         super().__init__(host=first, port=port, **settings)
 
     def _begin(self) -> None:
-        """Start without a session or a connection, initially and after a fork."""
+        """Reset this object to have no session and no socket. Called on creation and after a fork."""
         self.pid = os.getpid()
         members = members_of.get(self._servers, [])
         servers = sorted(self._servers, key=lambda server: server not in members[:1])
@@ -157,7 +157,7 @@ class FailOver(Base):
         # `secure=True` keeps `ClerkCore` from probing whether a server needs TLS: redis-py handles TLS.
         self._core = ClerkCore(servers, options, random.SystemRandom(), secure=True)
         self._number = 0  # `ClerkCore`'s id for the current socket; 0 if there is no socket
-        # Unread replies, each with its position in its transaction.
+        # The replies that redis-py has yet to read, each with its command's index within its transaction.
         self._answers: deque[tuple[Answer, int]] = deque()
         self._goes_past = False  # True in bypass mode, in which redis-py uses the socket directly
         self._ends = False  # True if redis-py's direct use of the socket ends with the next reply
@@ -208,7 +208,7 @@ class FailOver(Base):
 
     @property
     def _is_past(self) -> bool:
-        """Tell whether redis-py is using the socket directly."""
+        """Tell whether redis-py is using the socket directly, bypassing `ClerkCore`."""
         return self._is_busy or self._goes_past
 
     def _note_end(self) -> None:
@@ -291,7 +291,7 @@ class FailOver(Base):
         return reply
 
     async def _catch_up(self, answer: Answer) -> None:
-        """Read the replies that arrived while the caller was busy, and add that time to the deadlines.
+        """Read the replies that arrived while the application was busy; extend deadlines by that time.
 
         For example, a Celery worker sends the pop for its next task, and reads the reply only after it has
         run the current task. Retrying that pop could fail, because the session may have expired by then.
@@ -409,8 +409,8 @@ class FailOver(Base):
         if len(calls) > WATCHED_MAX or any(call.error for call in calls):
             return False
         unread: set[bytes] = set()
-        # A watched key also counts as read if its read is still pending, because that read will be resent on
-        # the new connection.
+        # Find the watched keys that were never read, whose values can't be compared after a reconnect. A
+        # pending read counts as a read, because it will be resent on the new connection.
         for call in [*calls, *(answer.call for answer, _ in self._answers)]:
             # Parse the encoded command back into its arguments.
             sent = ReplyParser().feed(call.command.encoded())[-1]

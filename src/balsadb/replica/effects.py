@@ -37,7 +37,7 @@ class Effects:
     )
 
     def __init__(self, finished: list[Request]) -> None:
-        """Start with no work but the requests that are already answered."""
+        """Start with no I/O to do, except to send the replies of the `finished` requests."""
         self.messages: list[Message] = []
         """Raft messages to send at once."""
         self.write: WriteBatch | None = None

@@ -87,11 +87,11 @@ class Reports:
 
     @property
     def due(self) -> bool:
-        """Tell whether a report must be sent even if nothing has changed."""
+        """Tell whether an `ApplyReport` must be sent even if nothing has changed."""
         return self.wanted or self._node.core.now - self._sent >= REPORT_TICKS
 
     def own(self, donor: NodeId, target: NodeId = NO_NODE, checksums: bytes = b"") -> ApplyReport:
-        """Build this node's report."""
+        """Build this node's `ApplyReport`. `donor` is the node that it asks for a snapshot, if any."""
         node, gate = self._node, self._gate
         fault = gate.fault
         return ApplyReport(

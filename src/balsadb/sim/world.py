@@ -119,7 +119,8 @@ class World:
                 AnyCommandClient(self, len(self.clients) + 1, random.Random(f"any of {seed}"))
             )
         self.repairs = Repairs(self)
-        # No prober in bulk runs: their FLUSHALL would delete the key that the prober checks.
+        # Runs with the bulk workload get no `Prober` client: that workload's FLUSHALL would delete the key
+        # that the `Prober` checks.
         if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:
             rng = random.Random(f"prober of {seed}")
             self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
@@ -235,7 +236,8 @@ class World:
 
     def _probe(self, server: Server, node: NodeId) -> None:
         """Send a server a liveness probe (a write, reads of all keys) unless one is answered or pending."""
-        # Wait until no client has a request in flight, so that nothing changes after the values are read.
+        # Don't probe while a client has a request in flight: it could change a key after the probe has read
+        # the final values.
         if any(client.waiting for client in self.clients):
             return
         asked = self._probes.values()
@@ -342,7 +344,7 @@ class World:
             self.scheduler.after(5_000, self.servers[here].connected, there)
 
     def started(self, server: Server) -> None:
-        """Note that a process has started."""
+        """Check a server that has just started against its durable state, and connect it to its peers."""
         assert server.replica is not None
         self.note(f"server {server.id} starts", server.id)
         check_restart(server.replica.node, server.durable)
@@ -381,7 +383,7 @@ class World:
         if node.role is Role.LEADER:
             self._led[node.term] = node.configuration, node.commit_index
         self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
-        if self.plan.small_caches:  # other runs use the default memory limits and never reach them
+        if self.plan.small_caches:  # only runs with small caches can reach the memory limits
             check_bounds(node)
         if self.log_checker.stepped(node):
             self.note(f"server {node.id} leads term {node.term}", node.id)

@@ -84,7 +84,7 @@ class _NewFile:
 
 
 class _NewObject:
-    """A backup in a bucket."""
+    """A new backup that is written to an S3 bucket."""
 
     def __init__(self, path: str, seconds: float) -> None:
         url, _, self._name = path.rpartition("/")

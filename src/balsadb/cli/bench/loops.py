@@ -167,7 +167,7 @@ class Client(asyncio.Protocol):
         load.pace.free(self, replies)
 
     def _take_refusals(self, replies: int, now: int) -> None:
-        """Record replies one by one, because some of them are errors."""
+        """Record replies that include errors, checking each one to count it as a success or a failure."""
         refusals = dict(self._counter.refusals)
         for number in range(replies):
             if not self.sent:
@@ -221,7 +221,7 @@ class FixedRate:
         """Number of operations that were due but still unsent at the end, because no client was free."""
 
     def begin(self) -> None:
-        """Start the schedule."""
+        """Start sending operations at the fixed rate."""
         # Use SIGALRM: `setitimer` is precise to microseconds, whereas event loop timers are precise only to a
         # millisecond, which is longer than many operations take.
         asyncio.get_running_loop().add_signal_handler(signal.SIGALRM, self._send)
@@ -229,7 +229,7 @@ class FixedRate:
         self._send()
 
     def stop(self) -> None:
-        """Stop the schedule, and count the operations that were due but not sent."""
+        """Stop sending, and count the operations that were due but not sent."""
         if self._schedule is not None:
             now_ns = perf_counter_ns()
             self._send()  # send what became due since the last tick, so that it does not count as unsent
@@ -356,7 +356,8 @@ class Load:
         for task in self._reconnecting:
             task.cancel()
         await asyncio.gather(*self._reconnecting, return_exceptions=True)
-        # After `abort`, `connection_lost` is only called in the next iteration of the event loop.
+        # Wait until the aborted connections are closed: asyncio calls `connection_lost` only in the next
+        # iteration of the event loop.
         while any(client.transport is not None for client in self._clients):  # noqa: ASYNC110
             await asyncio.sleep(0)
         for tally in self.tallies:

@@ -36,7 +36,7 @@ def show(contact: Contact, seconds: float, as_json: bool) -> None:
     """Print the members as the leader sees them, or as another node does if there is no leader."""
     status, members = _look(contact, seconds)
     if not status:
-        answers_of(contact, seconds)  # this raises an error that says why no server answers
+        answers_of(contact, seconds)  # raises an error that says why no server answers
         raise NoServer("the servers do not say who the members are")
     if as_json:
         print_json({"members": members, **{n: status[n] for n in ("voters", "learners", "removed")}})
@@ -163,7 +163,7 @@ class _Progress:
             try:
                 status, members = _look(self._contact, LOOK_SECONDS)
             except AuthenticationError:
-                return  # the main thread gets the same error and reports it
+                return  # the main thread's login fails too, and that thread reports it
             stage = _stage(status, members) if status else ""
             if stage and stage != said and not self._stop.is_set():
                 say(stage, error=True)

@@ -89,7 +89,7 @@ class Importer:
         return ""
 
     def copy(self, progress: Progress, is_new: bool = False) -> int:
-        """Copy the keys that the target lacks, and return how many. `is_new` assumes an empty target."""
+        """Copy the keys that the target lacks; return how many. With `is_new`, assume that it lacks all."""
         work = Copier.copy if is_new else Copier.copy_missing
         return self._pass(progress, "copied", self.source.scan, work)
 
@@ -134,11 +134,11 @@ class Importer:
 
     @property
     def has_untracked_changes(self) -> bool:
-        """Whether some changes are not tracked at all, so that only a full comparison finds them."""
+        """Whether some of the source's changes aren't tracked, so that only comparing all keys finds them."""
         return not self._followers or len(self._streams) >= STREAMS_MAX
 
     def has_gap(self) -> bool:
-        """Return whether notifications may have been lost since `forget_gap`."""
+        """Return whether the source's keyspace notifications may have been lost since `forget_gap`."""
         for follower in self._followers:
             self._has_gap |= follower.take_gap()
         return self._has_gap

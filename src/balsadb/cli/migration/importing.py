@@ -47,7 +47,7 @@ def import_(source: Source, target: Target, selection: Selection, resume: bool, 
 
 
 def _copy(importer: Importer, resume: bool, follows: bool) -> int:
-    """Run all passes; return how many keys clients are still changing."""
+    """Copy and compare all keys; return how many keys the source's clients are still changing."""
     if reason := importer.follow():
         say(f"What clients change meanwhile can't be followed ({reason}), so stop them first.")
     with show_progress() as progress:
@@ -108,7 +108,7 @@ def _compare(importer: Importer, progress: Progress) -> int:
 
 
 def _finish(importer: Importer) -> int:
-    """Copy the last changes; return how many keys clients are still changing."""
+    """Copy the source's last changes; return how many keys its clients are still changing."""
     changed = 0
     for _ in range(ROUNDS_MAX):
         changed = importer.catch_up() + importer.catch_up_groups()

@@ -188,7 +188,8 @@ def _try_log(report: Report) -> None:
         with committed_machine(f"{report.directory}/group-0", report.meta, current, whole_log=True):
             pass
     except (DataError, FileNotFoundError):
-        # Ignore the error if the node is running: it may have replaced its files while they were being read.
+        # Ignore a corrupt or missing file if the node is running: the node may have replaced its files while
+        # they were being read.
         if report.process is None:
             raise
 
@@ -274,7 +275,7 @@ def _report(judgement: Judgement, as_json: bool, step: Callable[[], tuple[str, s
     for line in [*_unfit(judgement.survivors), *_findings(judgement)]:
         say(line)
     say("")
-    # Call `step`, which computes the advice, only after the report is printed: it replays the log, and may
+    # Print the report before `step` computes the advice for the operator: `step` replays the log, and may
     # hang on an entry.
     say(step()[0])
     return judgement.chosen is not None

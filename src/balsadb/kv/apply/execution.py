@@ -184,7 +184,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             run = _run_transaction if argv[0] == EXEC else _run_transaction_once
             reply = run(space, commands, position, count)
             position += len(commands) if count is None else count
-            space.position = position  # a read that follows must come after the whole transaction
+            space.position = position  # so a following read is ordered after the transaction's last command
         elif space.spent > space.spent_max:
             reply = OVER_BUDGET
         else:

@@ -125,7 +125,7 @@ def name_of(command: Command, argv: Sequence[bytes]) -> bytes | None:
 
 
 def goes_with(name: bytes) -> bytes | None:
-    """Return the ACL permission that is checked in place of a command's own; None if there is none."""
+    """Return the command whose ACL permission also governs `name` (`get` for CHANGES), or None."""
     meant = None if b"." in name else _MEANT.get(name.upper())
     return None if meant is None else meant.lower()
 

@@ -44,7 +44,7 @@ def delete_users(space: Keyspace, argv: list[bytes]) -> Reply:
 def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.GETUSER name [nopass]`.
 
-    `nopass` means that `default` has no password on this node.
+    `nopass` means that the user `default` has no password on this node.
     """
     if argv[1] == b"default":
         return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*")

@@ -76,7 +76,10 @@ def _sort_target(argv: Sequence[bytes]) -> tuple[int, ...]:
 
 
 def parse_specs(text: bytes, notes: bytes = b"") -> tuple[KeySpec, ...]:
-    """Parse key specifications in the notation of this module's docstring. The first one gets `notes`."""
+    """Parse key specifications in the notation of this module's docstring.
+
+    `notes` becomes the `notes` field of the first specification.
+    """
     specs: list[KeySpec] = []
     for part in text.split(b";") if text else ():
         place, _, access = part.strip().partition(b":")

@@ -38,7 +38,7 @@ class MemoryBatch:
         self.expiry_changes.append((entry, present))
 
     def clear(self) -> None:
-        """Delete all keys and expiry entries. Must be called first."""
+        """Delete all keys and expiry entries. Call this before adding other changes to the batch."""
         self.cleared = True
 
     def put_session(self, id: bytes, data: bytes) -> None:
@@ -58,7 +58,7 @@ class MemoryBatch:
         self.data = data
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Delete ranges of storage keys after everything else is written."""
+        """Delete ranges of storage keys, after the batch's other changes are applied."""
         self.dropped = ranges
 
 
@@ -116,7 +116,7 @@ class MemoryBackend:
         return iter(sorted(self.stored_parts.items()))
 
     def view(self) -> MemoryBackend:
-        """Return a backend that keeps the current content."""
+        """Return a read view: a copy of this backend that later writes don't change."""
         return self.copy()
 
     @property

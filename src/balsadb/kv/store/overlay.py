@@ -89,7 +89,7 @@ class OverlayStore(Records):
         self._change(key, None)
 
     def own(self, name: bytes, index: i64, position: i64) -> Page:
-        """Return a private copy of an existing record's page, for in-place modification."""
+        """Return the overlay's own copy of the existing page `name`, which may be modified in place."""
         cell = self.cell(name)
         page = None if cell is None else cell.value
         if cell is None or not isinstance(page, Page):
@@ -116,7 +116,7 @@ class OverlayStore(Records):
         return [(name, names[name]) for name in some[:count]], then
 
     def drop(self, ranges: list[Range], count: int) -> None:
-        """Delete storage key ranges, with `count` records in total. The keys must never be used again."""
+        """Delete storage key ranges that hold `count` records. No key in them may be written again."""
         self._dropped.append((ranges, count))
         self._grown -= count
 

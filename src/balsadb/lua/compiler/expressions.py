@@ -36,7 +36,7 @@ class Pool(Protocol):
     """Allocates names in generated code."""
 
     def constant(self, value: Value) -> str:
-        """Return the name of a constant."""
+        """Return the Python name by which generated code refers to the constant `value`."""
 
     def temporary(self) -> str:
         """Return a fresh name for a temporary variable."""

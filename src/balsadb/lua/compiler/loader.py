@@ -74,7 +74,7 @@ class Chunk:
         self._main = self._make()
 
     def main(self) -> Function:
-        """Return the main function: a new one per run if the chunk can change its environment."""
+        """Return the chunk's top-level function; a new one each time if the chunk can change its globals."""
         return self._main if self.are_fixed else self._make()
 
     def _make(self) -> Function:

@@ -87,5 +87,5 @@ class Copies:
         return self._reached[node].boot if node in self._reached else 0
 
     def found(self, now_ms: Millis) -> tuple[NodeId, ...]:
-        """Return the nodes that were recently found to run twice."""
+        """Return the ids of the nodes for which a duplicate process was recently detected."""
         return tuple(sorted(n for n, at_ms in self._found.items() if now_ms - at_ms < REMEMBERED_MS))

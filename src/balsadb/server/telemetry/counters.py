@@ -141,7 +141,7 @@ class Stages:
         self._committed: deque[tuple[Index, float]] = deque(maxlen=PENDING_MAX)
 
     def turn_ended(self, began: float, log: Log) -> None:
-        """Record a turn's duration and the commit and apply latencies it completed.
+        """Record a turn's duration, and the latencies of the entries that it committed or applied.
 
         `began` is the turn's start time, by `perf_counter`.
         """
@@ -150,7 +150,7 @@ class Stages:
         last = log.last_index
         if last != self._last:
             if last < self._last:
-                self._appended.clear()  # the log was truncated, so the pending entries may be gone
+                self._appended.clear()  # the log was truncated, so entries being timed may be gone
             self._appended.append((last, now))
             self._last = last
         appended, committed = self._appended, self._committed

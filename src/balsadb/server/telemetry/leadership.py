@@ -71,7 +71,7 @@ class Leadership:
         """Called when this node learns of a leader other than the previous one."""
 
     def recent(self, since_ms: Millis) -> int:
-        """Return the number of remembered leader changes since `since_ms`."""
+        """Return how many of the recorded `changes` since `since_ms` brought a new leader."""
         return sum(change.leader != NO_NODE and change.time_ms >= since_ms for change in self.changes)
 
     def look(self) -> None:

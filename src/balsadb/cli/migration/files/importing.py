@@ -209,6 +209,6 @@ def _has_expired(one: Stored | Unsupported, now_ms: int) -> bool:
     try:
         content = load_whole(one.payload)
     except BadPayloadError:
-        return False  # writing this key to the target will report the corrupt payload
+        return False  # the corrupt DUMP payload is reported when the key is written to the target
     assert isinstance(content, Fields)
     return len(content.deadlines) == len(content.pairs) and max(content.deadlines.values()) < now_ms

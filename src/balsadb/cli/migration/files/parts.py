@@ -30,7 +30,7 @@ _COPY_AGAIN: Final = "Copy the whole directory again, while the server does not 
 
 
 class Part(NamedTuple):
-    """An open file that can be read more than once."""
+    """An open RDB or AOF file to import. It can be read more than once."""
 
     name: str
     file: IO[bytes]
@@ -42,7 +42,7 @@ class Part(NamedTuple):
 
 
 class Parts(NamedTuple):
-    """Files in the order in which Redis loads them."""
+    """The RDB or AOF files of one import, in the order in which Redis loads them."""
 
     files: list[Part]
     has_manifest: bool

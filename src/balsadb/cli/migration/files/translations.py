@@ -163,7 +163,7 @@ def _apply_policy(stream: Stream, id: bytes, policy: bytes) -> bool:
 
 
 def _group_for_write(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group]:
-    # XPENDING raises the usual error if the group does not exist.
+    # Run XPENDING only to raise Redis' NOGROUP error if the consumer group does not exist.
     scratch.run([b"XPENDING", argv[1], argv[2], b"0", b"0", b"1"])
     stream = streams.own(scratch.space, argv[1])
     group = stream.find_group(argv[2])

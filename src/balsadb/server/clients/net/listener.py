@@ -50,7 +50,7 @@ class Listener:
             self._server = TlsListener(
                 self.certificates,
                 protocol,
-                # Connections in a handshake use file descriptors, so they count against `maxclients`.
+                # Connections in a TLS handshake use file descriptors, so they count against `maxclients`.
                 # `HANDSHAKES_MAX` also limits them, because all handshakes may need the CPU at the same
                 # moment.
                 lambda: min(HANDSHAKES_MAX, self._registry.room),

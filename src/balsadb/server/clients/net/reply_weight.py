@@ -13,7 +13,7 @@ from balsadb.replica.request import Request
 
 
 def unread_bytes(waiting: Iterable[bytes | Request]) -> tuple[int, int]:
-    """Return two sizes in bytes: of all queued replies, and of the largest answer to a single request."""
+    """Return the total bytes of a client's queued replies, and the most that belong to one request."""
     seen: set[int] = set()
     size = largest = 0
     for item in waiting:
