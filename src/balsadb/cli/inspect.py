@@ -99,7 +99,7 @@ def get(directory: str, key: str, database: int) -> bool:
 
 
 def _words(element: Reply | tuple[Reply, Reply]) -> Iterator[bytes]:
-    """Yield the strings and numbers of an element, flattened."""
+    """Yield the strings and numbers in one element of a collection, such as a field and its value."""
     if isinstance(element, list | tuple):
         for part in element:
             yield from _words(part)
@@ -137,7 +137,7 @@ def _machine(directory: str) -> Iterator[StateMachine]:
 
 
 def _where(report: Report) -> tuple[str, Meta, Current | None]:
-    """Return the arguments for `committed_machine`. Raises if the directory can't be read."""
+    """Return a data directory's path, `META` and state directory. Raises if it is damaged or unusable."""
     for finding in report.findings:
         if finding.damage:
             raise DataError(finding.path, finding.offset, finding.problem, finding.remedy)

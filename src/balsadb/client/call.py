@@ -16,7 +16,7 @@ Address: TypeAlias = tuple[str, int]
 
 
 class Random(Protocol):
-    """The core's source of randomness: `random.SystemRandom()`, or a fake in tests."""
+    """The source of randomness of a `ClerkCore`: `random.SystemRandom()`, or a fake in tests."""
 
     def uniform(self, a: float, b: float) -> float:
         """Return a random number between `a` and `b`, for backoff jitter."""
@@ -184,7 +184,7 @@ class Before:
 
 
 class Link:
-    """The core's state of one connection, connecting or open."""
+    """What a `ClerkCore` knows about one connection, which is being opened or is open."""
 
     __slots__ = (
         "address",

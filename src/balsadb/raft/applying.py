@@ -26,7 +26,7 @@ def take(core: Core) -> tuple[Entry, ...]:
     log = core.log
     first = core.handed_index + 1
     if core.apply_fetched:
-        # The driver may have read back more than `apply_bytes_max`, so these entries are split too.
+        # Entries read back from the WAL may exceed `apply_bytes_max`, so hand them out in batches.
         entries = bounded(core.apply_fetched, core.options.apply_bytes_max)
         core.apply_fetched = core.apply_fetched[len(entries) :]
         if not core.apply_fetched:

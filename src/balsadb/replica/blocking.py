@@ -131,7 +131,7 @@ class BlockedCommands:
         """
         for request, blocked in self._waiters.overdue(now_ms):
             if request.kind is _READ:
-                request.leaving = True  # rerun the read without blocking, for a current reply
+                request.leaving = True  # timed out: rerun the read without blocking, for an up-to-date reply
                 self._skip_others(request, blocked, self._machine.applied_index)
                 self._due.append(request)
             elif (last := last_attempt(request.commands[0])) is None:

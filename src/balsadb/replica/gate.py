@@ -128,7 +128,7 @@ class ApplyGate:
         self.renew()
 
     def give_up_admission(self, index: Index) -> None:
-        """Give up any permission to apply granted up to `index`, so no verdict waits for this process."""
+        """Ignore this process's admissions in entries up to `index`, so that no verdict waits for it."""
         self.returned = max(self.returned, index)
         self.renew()
 

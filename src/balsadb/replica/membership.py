@@ -27,7 +27,7 @@ class Membership:
         """The error reply for clients while this node is not yet, or no longer, a member."""
 
     def take(self, configuration: Configuration) -> None:
-        """Adopt an applied configuration. Raises LocalFault if it has another store id for this node."""
+        """Switch to an applied configuration. Raises LocalFault if it has another store id for this node."""
         self.configuration = configuration
         if self.removed:
             return

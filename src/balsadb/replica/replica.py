@@ -53,7 +53,7 @@ from balsadb.replica.request import Request, RequestKind
 from balsadb.replica.wait_command import WaitCommands
 from balsadb.replica.waiters import FOREVER, Waiters
 
-# Cached, because an enum attribute lookup costs more than the rest of dispatching a request.
+# Aliases of enum members: an enum attribute lookup costs more than the rest of dispatching a request.
 _READ: Final = RequestKind.READ
 _WRITE: Final = RequestKind.WRITE
 _CHANGE: Final = RequestKind.CHANGE
@@ -361,7 +361,7 @@ class Replica:
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
+        """How many keys have blocked commands, and how many of these keys would unblock one if deleted."""
         return self._waiters.keys
 
     @property
@@ -399,12 +399,12 @@ class Replica:
         self.now_ms, self.wall_ms = max(self.now_ms, now_ms), wall_ms
 
     def persisted(self, number: int) -> None:
-        """Note that write `number` is on disk."""
+        """Tell Raft that the log write with this `number` is on disk."""
         self._disk.finished(self.now_ms)
         self.node.persisted(number)
 
     def fetched(self, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
-        """Take entries that were read back from the WAL."""
+        """Pass Raft the log entries that it asked to have read from the WAL."""
         self.node.fetched(fetch, entries)
 
     def take_snapshot(self) -> None:
@@ -581,7 +581,7 @@ class Replica:
                     executor.apply()
             elif self._checkpoints.urgent:
                 executor.freeze()
-            if machine.applied_index > before:  # the new entries may have made confirmed reads runnable
+            if machine.applied_index > before:  # reads whose read index is now applied can run
                 executor.due.extend(reads.runnable(machine.applied_index))
             if executor.due:
                 executor.answer_reads()
@@ -624,7 +624,7 @@ class Replica:
         return effects
 
     def _resume(self) -> None:
-        """Continue the suspended entry or read. Reads go next after a long entry, so they can't starve."""
+        """Continue the suspended entry or read. After an entry, run waiting reads so that none starves."""
         executor, was_entry = self._executor, self._executor.running > 0
         self.slices.resume()
         if was_entry and not executor.is_busy:
@@ -667,7 +667,7 @@ class Replica:
         proposals.flush(now_ms, disk_idle)
 
     def _take(self, ready: Ready, effects: Effects) -> None:
-        """Process a `Ready`, except for its committed entries."""
+        """Process Raft's output (a `Ready`), except for its committed entries."""
         if ready.write is not None:
             effects.write = ready.write
             self._disk.began(self.now_ms)
@@ -706,7 +706,7 @@ class Replica:
         return prefetch is self._executor.prefetcher.in_flight
 
     def prefetched(self, prefetch: Prefetch, records: Sequence[Record | None]) -> None:
-        """Accept the results of `prefetch`."""
+        """Cache the records that `prefetch` has read from disk."""
         # While a command is suspended the cache must not change, so the records are dropped and reread later.
         self._executor.prefetcher.take(prefetch, () if self.is_busy else records)
 

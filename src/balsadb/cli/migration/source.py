@@ -91,7 +91,7 @@ class Source:
             yield from server.scan(database)
 
     def verify(self) -> None:
-        """Raise SourceError if the data is stale, was replaced, or has moved between shards."""
+        """Raise SourceError if a source server has restarted or is a stale replica, or slots have moved."""
         for server in self.servers:
             server.verify()
             if self._owners and (server.is_replica or _read_slots(server, "")[0] != self._slots):
@@ -115,7 +115,7 @@ def _connect(login: Login, seconds: float) -> tuple[Login, Server, dict[str, str
             if "connection refused" not in str(error):
                 raise SourceError(f"{error}; look at --source-tls-ca and --source-tls-cert") from None
             raise
-        from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
+        from balsadb.util.tls import is_spoken_at  # imported late, because `ssl` is slow to import
 
         if not is_spoken_at(*login.address, min(seconds, _TLS_SECONDS)):
             raise

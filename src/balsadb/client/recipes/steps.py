@@ -79,11 +79,11 @@ class Managed(Recipe[AnyClerk]):
     """A recipe that is a context manager, for `with` or `async with`."""
 
     def _enter(self) -> Steps[object]:
-        """Return the steps to run before the block."""
+        """Return the steps to run on entering the `with` block."""
         raise NotImplementedError
 
     def _leave(self, error: BaseException | None) -> Steps[object]:
-        """Return the steps to run after the block; `error` is the exception that ended it, if any."""
+        """Return the steps to run after the `with` block; `error` is the exception that ended it, if any."""
         raise NotImplementedError
 
     def __enter__(self: Blocking) -> Blocking:

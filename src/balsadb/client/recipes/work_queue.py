@@ -155,7 +155,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         return run(_SETTLE, self._queue._keys, self.id, self.attempt, due)
 
     def _enter(self) -> Steps[None]:
-        """Renew the visibility timeout while the block runs."""
+        """Keep renewing the job's visibility timeout while the `with` block runs."""
         visibility_ms = self._queue._visibility_ms
         renewal = renew(ref(self), self._settling(visibility_ms), visibility_ms / 1000)
         self._stop = self._clerk._follow_aside(renewal)

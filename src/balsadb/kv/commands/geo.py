@@ -221,7 +221,7 @@ class _Search:
                 case b"BYBOX" if len(self.sides) != 1:
                     self.within_box(*values)
                 case _:
-                    raise CommandFailed(SYNTAX_ERROR)  # this option conflicts with an earlier one
+                    raise CommandFailed(SYNTAX_ERROR)  # conflicting options, such as BYBOX after BYRADIUS
         self._check(where)
 
     def _check(self, where: bool) -> None:

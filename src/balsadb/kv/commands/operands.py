@@ -18,7 +18,7 @@ looked up again at each use. No reply depends on this limit."""
 
 
 class Operand:
-    """One input set or sorted set."""
+    """A set or sorted set that is an input of a union, intersection or difference."""
 
     __slots__ = ("_held", "_name", "_space", "count", "kind")
 
@@ -62,7 +62,7 @@ class Union:
     __slots__ = ("_part", "_seen", "_size", "_space", "items")
 
     def __init__(self, space: Keyspace, part: int = -1) -> None:
-        """The items are members, or tuples with the member at index `part`."""
+        """Start an empty union. Its items are set members, or tuples with the member at index `part`."""
         self._space, self._part = space, part
         self.items: list[Any] = []
         """The items in the order of their inputs, with duplicates."""

@@ -1,4 +1,4 @@
-"""Decodes RDB payloads, in every encoding of Redis up to 8.8 and Valkey up to 9.1."""
+"""Decodes DUMP payloads (values in RDB format), in every encoding of Redis up to 8.8 and Valkey up to 9.1."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def load(body: bytes) -> Content:
 
 
 def read(reader: Reader) -> Content:
-    """Read one value, which must extend to the end of the input."""
+    """Decode one value in RDB format, which must extend to the end of the input."""
     kind = reader.number(1)
     if kind == KEY_METADATA and reader.level >= ROBUST:
         skip_key_metadata(reader)
@@ -284,15 +284,15 @@ def _ascends(meter: WorkMeter, entries: list[Entry]) -> bool:
 
 def skip_producers(reader: Reader) -> None:
     """Skip a stream's `XADD IDMP` state, which BalsaDB does not support."""
-    reader.length()  # how long idempotent ids are kept
-    reader.length()  # how many idempotent ids are kept per producer
+    reader.length()  # skip how long `XADD IDMP` remembers an id
+    reader.length()  # skip how many ids `XADD IDMP` remembers per producer
     for _ in range(reader.length()):
         reader.skip_string()
         for _ in range(reader.length()):
             reader.skip_string()
             _id(reader)
-    reader.length()  # number of idempotent ids ever added
-    reader.length()  # number of duplicates detected
+    reader.length()  # skip the number of ids that `XADD IDMP` has ever added
+    reader.length()  # skip the number of duplicates that `XADD IDMP` has detected
 
 
 def _id(reader: Reader) -> bytes:
@@ -300,7 +300,7 @@ def _id(reader: Reader) -> bytes:
 
 
 def _entries(first: tuple[int, int], words: list[bytes], reader: Reader) -> list[Entry]:
-    """Return the entries of a stream node's listpack. Its master entry lists field names that they share."""
+    """Return the stream entries in a listpack, whose first (master) entry lists shared field names."""
     count, shared = _number(words[0]) + _number(words[1]), _bounded(_number(words[2]), len(words))
     fields = words[3 : 3 + shared]
     at = 4 + shared

@@ -21,7 +21,7 @@ _FUNCTION_BYTES: Final = 32
 
 
 def libraries_full(bytes_max: int) -> ErrorReply:
-    """Return the error reply for a library that does not fit."""
+    """Return the error reply for exceeding the limit on the number or total size of function libraries."""
     text = b"ERR the cluster keeps %d libraries of %d bytes together at most; use FUNCTION DELETE"
     return ErrorReply(text % (LIBRARIES_MAX, bytes_max))
 
@@ -73,7 +73,7 @@ class Libraries:
         return name, self.join([Library(source, host)], True, bytes_max)
 
     def join(self, new: Sequence[Library], replace: bool, bytes_max: int) -> Libraries:
-        """Return a set with the `new` libraries added. Raises CommandFailed on a name conflict, unless
+        """Return these libraries plus the `new` ones. Raises CommandFailed on a name conflict, unless
         `replace` allows it, or if a limit is exceeded."""
         known = set() if replace else {one.name for one in self.kept}
         for library in new:
@@ -94,7 +94,7 @@ class Libraries:
         return Libraries(kept, {**self._read, **{library.kept.source: library for library in new}})
 
     def without(self, name: bytes) -> Libraries:
-        """Return a set without the named library."""
+        """Return a copy of these libraries without the named one."""
         return Libraries(tuple(one for one in self.kept if one.name != name), self._read)
 
 

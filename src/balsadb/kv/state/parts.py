@@ -103,7 +103,10 @@ class Parts:
             self._by_origin.setdefault(_ID.unpack(id)[0], []).append(part)
 
     def add(self, origin: int, number: int, part: bytes) -> bool:
-        """Add a part; number 0 starts a new request. On a gap, drop the origin's parts and return False."""
+        """Add a part of a large request; `number` 0 starts a new request.
+
+        If `number` is out of sequence, drop the origin's parts and return False.
+        """
         if number == 0 or number != len(self._by_origin.get(origin, ())):
             self.drop(origin)
             if number:
@@ -130,6 +133,6 @@ class Parts:
         return sorted([(origin, len(parts)) for origin, parts in self._by_origin.items()])
 
     def freeze(self) -> dict[bytes, bytes | None]:
-        """Return the changes since the last call, for a checkpoint."""
+        """Return the parts that were added or deleted (None) since the last call, for a checkpoint."""
         changes, self._changes = self._changes, {}
         return changes

@@ -374,7 +374,7 @@ class CachedStore(Records):
         self.buffer.written(checkpoint)
         self.deadlines.written()
         if self.buffer.pending_clears:
-            # A later FLUSHALL has deleted all records of this checkpoint.
+            # A FLUSHALL since this checkpoint has deleted its records, so free them instead of caching them.
             self.discarded.add(checkpoint.changes)
             self.discarded.bytes += checkpoint.size
         else:

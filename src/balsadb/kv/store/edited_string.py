@@ -31,7 +31,7 @@ class EditedString(Page):
         self.patchable = False
 
     def part(self, first: int, behind: int) -> bytes:
-        """Return the bytes from `first` up to `behind`, or up to the end."""
+        """Return the bytes `[first:behind]` of the edited string."""
         behind = min(behind, self.size)
         base = self.base if behind - first <= PIECE_BYTES else memoryview(self.base)
         parts: list[bytes | memoryview] = []

@@ -68,7 +68,7 @@ def _cell(place: Place, steps: int, latitude_max: float) -> tuple[int, int]:
 
 
 def _edge(number: int, steps: int, most: float) -> float:
-    """Return the coordinate at which a column or row begins."""
+    """Return the longitude or latitude at which column or row `number` of the geohash grid begins."""
     return -most + (float(number) / float(1 << steps)) * (2 * most)
 
 
@@ -160,7 +160,7 @@ class Area:
         return max(1, min(steps, _STEPS))
 
     def _bounds(self) -> tuple[float, float, float, float]:
-        """Return how far the area reaches west, south, east and north."""
+        """Return the search area's bounding box in degrees: west, south, east and north."""
         longitude, latitude = self.middle
         width, height = (self.width, self.width) if self.height < 0 else (self.width / 2, self.height / 2)
         up = degrees(height / EARTH_RADIUS_M)

@@ -62,7 +62,7 @@ class Module:
         self._temporaries = 0
 
     def add(self, lines: list[Line]) -> None:
-        """Add a function. Raises LuaSyntaxError when there are too many lines."""
+        """Append a generated function's lines. Raises LuaSyntaxError if the module gets too long."""
         if len(self.lines) - self._starts[-1] >= _PART_LINES:
             self._starts.append(len(self.lines))
         self.lines += lines

@@ -23,7 +23,7 @@ def border(table: dict[Value, Value]) -> int:
         return 0
     if table.get(float(high)) is not None:
         low, high = high, high + 1
-        while table.get(float(high)) is not None:  # loops only if the table has holes
+        while table.get(float(high)) is not None:  # search for a nil; repeats only if the table has holes
             if high > _BORDER_MAX:
                 return high
             low, high = high, 2 * high

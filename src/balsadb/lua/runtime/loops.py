@@ -56,7 +56,7 @@ def _is_whole(number: float) -> bool:
 
 
 def _blocks(run: Run, steps: int, number: float, end: float, step: float) -> Iterator[Iterable[float]]:
-    """Yield the values of a loop in batches, charging for each batch in advance."""
+    """Yield a `for` loop's control values in batches, charging each batch's steps in advance."""
     sizes = chain(_BLOCKS, repeat(_BLOCKS[-1]))
     whole = number.is_integer() and step.is_integer() and step != 0 and max(abs(end), abs(number)) < _WHOLE
     left = int((end - number) // step) + 1 if whole else 0

@@ -148,13 +148,13 @@ class Run:
             raise LimitExceeded(text % (self.steps_max // ITEM_STEPS))
 
     def answer(self, size: int) -> None:
-        """Count `size` bytes of strings towards the limit on the size of the reply."""
+        """Count `size` bytes of strings towards the size limit of the script's reply."""
         self.answered += size
         if self.answered > REPLY_BYTES_MAX and self.answered > (most := self.host.reply_bytes_max()):
             raise LimitExceeded(b"ERR reply would exceed %d bytes; nothing was done" % most)
 
     def refill(self) -> None:
-        """Take the next portion of the step budget. Raises LimitExceeded if the budget is used up."""
+        """Top up the counter `steps` from the script's step budget. Raises LimitExceeded if none is left."""
         portion = min(self._reserve, PORTION_STEPS - self.steps)
         self._reserve -= portion
         self.steps += portion

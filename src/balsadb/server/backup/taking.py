@@ -129,7 +129,7 @@ class Backups:
         return replica.machine.applied_index
 
     async def _checkpoint(self, index: Index) -> None:
-        """Wait until the state on disk includes `index`."""
+        """Wait until a durable checkpoint covers log entry `index`, requesting one if needed."""
         replica = self._driver.replica
         if replica.snapshot_index < index:
             replica.take_snapshot()

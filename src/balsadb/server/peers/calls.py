@@ -69,7 +69,7 @@ class Calls:
         channel.decoder.expect_transfer()
 
     async def introduce(self) -> None:
-        """Try the other servers until a handshake succeeds. If none does, raise the last error."""
+        """Check that some other server accepts this node's handshake. If none does, raise the last error."""
         failure: Exception = ProtocolError("no other server is known")
         for node in list(self._addresses):
             try:

@@ -74,7 +74,7 @@ class Secrets:
         return self._secrets.now
 
     def reload(self) -> None:
-        """Read the file again."""
+        """Reread the file of shared secrets."""
         self._secrets.reload()
 
 
@@ -206,7 +206,7 @@ class Reception:
         answer: Callable[[Hello], Welcome | Refused],
         certificate: Certificate | None,
     ) -> None:
-        """`answer` decides on an authenticated hello; `certificate` is the dialler's, if it has one."""
+        """`answer` accepts or refuses an authenticated hello; `certificate` is the connecting peer's."""
         self._trust = trust
         self._answer = answer
         self._certificate = certificate

@@ -237,7 +237,7 @@ class Connections:
                 end.close()
 
     def forget(self, end: End) -> None:
-        """Stop tracking a closed end."""
+        """Stop tracking one end of a connection, which has closed."""
         self._ends.pop(end, None)
 
 

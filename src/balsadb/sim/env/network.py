@@ -21,7 +21,7 @@ STRAGGLE_US_MAX = 1_000_000
 
 
 class Network:
-    """Delivers messages between nodes, with the faults of the plan."""
+    """Delivers messages between nodes, with the network faults of the run's `FaultPlan`."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class Network:
         self._cut.update(links)
 
     def mend(self, links: Iterable[tuple[NodeId, NodeId]]) -> None:
-        """Repair these links."""
+        """Undo `cut` for the given one-way links."""
         self._cut.difference_update(links)
 
     def heal(self) -> None:

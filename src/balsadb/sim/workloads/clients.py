@@ -167,7 +167,7 @@ class Client:
     def _note(self, action: Action, key: bytes, argument: bytes, reply: Reply, called: float) -> None:
         if isinstance(reply, ErrorReply):
             if reply.text.startswith(DEFINITE):
-                # A refused command is not recorded. If an append ran anyway, `check_ledger` reports it.
+                # Omit a refused command from the history. `check_ledger` detects a refused APPEND that ran.
                 self.refused += 1
             elif reply.text.startswith(b"UNKNOWN"):
                 self._open(action, key, argument, called)

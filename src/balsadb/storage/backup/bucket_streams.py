@@ -86,7 +86,7 @@ class Upload:
             self._send()
 
     def flush(self) -> None:
-        """Send the last part."""
+        """Upload the buffered data as the last part of the multipart upload."""
         if self._waiting or not self._parts:
             self._send()
 
@@ -101,7 +101,7 @@ class Upload:
         """Abort the upload to free its parts, unless it has completed."""
         if "UploadId" in self._where:
             abort = self._client.hasty.abort_multipart_upload
-            with suppress(BucketError):  # if the abort fails, a later backup aborts the upload
+            with suppress(BucketError):  # a later backup cleans up abandoned uploads anyway
                 self._client.call(self._url, lambda: abort(**self._where), retry=False)
 
     def _send(self) -> None:

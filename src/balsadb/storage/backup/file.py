@@ -249,7 +249,7 @@ class BackupReader:
     """
 
     def __init__(self, file: BinaryIO, path: str) -> None:
-        """Read the header."""
+        """Read and verify the backup's header."""
         self._file = file
         self._path = path
         self._hash = hashlib.sha256()
@@ -286,7 +286,7 @@ class BackupReader:
         return info
 
     def blocks(self) -> Iterator[list[Pair]]:
-        """Yield the pairs block by block, each checked, and check the whole file at the end."""
+        """Yield each block's (key, record) pairs after verifying it; verify the whole file at the end."""
         has_types = self.info.state_version > RECORDS_VERSION_WITHOUT_TYPES
         bytes_max = TYPED_BLOCK_BYTES_MAX if has_types else BLOCK_BYTES_MAX
         while True:

@@ -1,4 +1,4 @@
-"""What `balsadb restore` finds in a directory or bucket: every file that is a backup, or may be one."""
+"""Lists the files in a directory or bucket that are backups, or may be, for `balsadb restore`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def find_saved(where: str, seconds: float = ANSWER_SECONDS_MAX) -> list[Saved]:
         found += looked_at
         failures = [one.failure for one in looked_at if isinstance(one.failure, StorageError)]
         if start == 0 and len(failures) == READ_AT_ONCE:
-            raise failures[0]  # the first reads all failed, so don't wait for retries on every other file
+            raise failures[0]  # no header in the first batch was readable: give up on the other files
     return sorted(found, key=lambda one: (one.label.created_ms if one.label else 0, one.path), reverse=True)
 
 

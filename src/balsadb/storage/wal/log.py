@@ -440,8 +440,8 @@ class Wal:
         self._check()
         assert self._end_file is not None
         try:
-            # The event loop may run after this thread reads `_sequence` and before it reads `_batch`. That is
-            # harmless: each is a valid lower bound for the log's end by itself.
+            # A write may complete between this thread's reads of the segment number and the batch number.
+            # That is harmless: each is a valid lower bound for the log's end by itself.
             self._end_file.note(LogEnd(self._sequence, self._batch, lost))
         except BaseException as error:
             self._failure = self._failure or str(error)

@@ -50,7 +50,7 @@ class LogEnd(msgspec.Struct, frozen=True, gc=False):
     """
 
     def joined(self, other: LogEnd) -> LogEnd:
-        """Return the field-wise maximum of two bounds."""
+        """Return a `LogEnd` with the greater value of each field of this one and `other`."""
         return LogEnd(
             max(self.sequence, other.sequence), max(self.batch, other.batch), max(self.lost, other.lost)
         )

@@ -166,7 +166,7 @@ class ClientConnection(Client):
             if not flow.reading_paused:
                 self._take_deferred()
                 if incoming.deferred.length:
-                    # The flush schedules this client, so that its remaining input is parsed later.
+                    # `flush` will ask the scheduler for a time slice to parse the remaining input.
                     self._flush_later()
             else:
                 self.update_memory()
@@ -207,7 +207,7 @@ class ClientConnection(Client):
         incoming, flow = self._input, self._flow
         gathered, incoming.gathered_bytes = incoming.gathered_bytes, 0
         if not gathered:
-            pass  # the backlog is dispatched once the commands before it are answered
+            pass  # nothing new was parsed; older undispatched commands wait for earlier replies
         elif incoming.backlog:
             if flow.stall is None:
                 self.stuck_since_ms = 0
@@ -220,7 +220,7 @@ class ClientConnection(Client):
             incoming.deferred.clear()
         if incoming.deferred.length:
             flow.pause_reading(self)
-            # A client whose input may not be parsed yet is scheduled by a later flush instead.
+            # If parsing must wait for earlier commands, `flush` schedules the client after their replies.
             if flow.may_parse(self):
                 self._registry.scheduler.schedule(self)
         elif incoming.eof and not incoming.backlog:
@@ -255,7 +255,7 @@ class ClientConnection(Client):
             self.update_memory()
 
     def _advance(self) -> None:
-        """Dispatch the next group of commands from the backlog."""
+        """Dispatch the next command group from the backlog of parsed commands."""
         incoming, flow = self._input, self._flow
         if self._replies.awaited is not None:
             flow.pause_reading(self)
@@ -331,7 +331,8 @@ class ClientConnection(Client):
         elif isinstance(group.special, UserChange):
             self._change_users(group, group.special.argv)
         else:
-            self._flush_later()  # the group has no reply, but a flush also schedules any remaining input
+            # No reply to send, but `flush` also asks the scheduler to process the client's remaining input.
+            self._flush_later()
 
     # ------------------------------------------------------------------- users
 
@@ -373,7 +374,7 @@ class ClientConnection(Client):
         self.state.user = DEFAULT if logins.accounts.open else NO_USER
         self.user_changed()
         if self._flow.logged_out(self):
-            # The remaining input waits until all earlier commands are answered.
+            # Input after RESET waits until all earlier commands are answered.
             self._flow.pause_reading(self)
 
     def _return_to_preauth(self) -> None:
@@ -419,7 +420,7 @@ class ClientConnection(Client):
                 self._registry.scheduler.write_later(self)
         if parts:
             transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
-        # Check `flow.stall` only now, because the write may have filled the transport's write buffer.
+        # Check for a write-blocked client only after the write, which may have filled the write buffer.
         stall = flow.stall
         if stall is not None:
             # Measure the reply queue's memory only during a flush. Measuring thousands of replies is slow,

@@ -82,7 +82,7 @@ class ClientMemoryLimit:
         self._scheduler.schedule(connection)
 
     def remove_write_blocked(self, connection: Client) -> None:
-        """Record that a client reads replies again or has gone; schedule other write-blocked clients."""
+        """Record that a client is no longer write-blocked; schedule those that still are, to read input."""
         if connection in self.write_blocked:
             del self.write_blocked[connection]
             for other in islice(self.write_blocked, RESCHEDULED_MAX):
