@@ -71,7 +71,7 @@ def handle_request(core: Core, message: ReadIndexRequest) -> None:
     """Handle a follower's ReadIndex request. If `reads_max` reads wait, drop it; the follower retries."""
     leader = core.state
     if not isinstance(leader, Leader):
-        return  # the follower will learn who leads and ask that node
+        return  # not the leader: the follower will find the leader and repeat its request there
     progress = leader.progress.get(message.source)
     if progress is None:
         return
@@ -110,7 +110,7 @@ def confirm_reads(core: Core, leader: Leader) -> None:
             leader.reads_count -= 1
             _answer(core, leader, read)
     for number, reads in pending:
-        # A follower's read needs one acknowledgement fewer: the request counts as that follower's.
+        # A follower's ReadIndex request is itself an acknowledgement, so its read needs one fewer.
         askers = {read.source for read in reads} - {core.id}
         sure = {asker for asker in askers if _confirmed_with(core, leader, number, asker)}
         if sure:

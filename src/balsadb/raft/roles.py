@@ -91,7 +91,7 @@ class PreCandidate:
     leader: NodeId = NO_NODE
 
     def __init__(self, deadline: int, hurry_until: int) -> None:
-        """Begin without votes."""
+        """Start a pre-vote round in which no voter has responded yet."""
         self.elapsed = 0
         self.deadline = deadline
         """Timeout in ticks: the pre-vote is repeated when `elapsed` reaches it."""
@@ -126,7 +126,7 @@ class PendingRead:
     __slots__ = ("boot", "counter", "index", "source")
 
     def __init__(self, source: NodeId, boot: int, counter: int, index: Index) -> None:
-        """Identify the read by (source, boot, counter)."""
+        """Create a pending read. `source`, `boot` and `counter` together identify it."""
         self.source = source
         """The requesting node. The request counts as that node's confirmation of the leader (rule R4)."""
         self.boot = boot
@@ -170,7 +170,7 @@ class Leader:
     role = Role.LEADER
 
     def __init__(self, node: NodeId, first_index: Index, origins_max: int) -> None:
-        """Begin in a term whose first entry, the no-op, will be at `first_index`."""
+        """Start leading a term whose first entry, the no-op, will be at `first_index`."""
         self._id = node
         self.leader = node
         self.first_index = first_index

@@ -31,7 +31,7 @@ def _needed(request: Request) -> int:
         return ROBUST
     needed = TYPES if request.asker is not None and request.asker[2] else 0
     for argv in request.commands:
-        # Older versions don't enforce `OPTIONS_MAX`, so they could reply differently to a longer command.
+        # Older versions accept more than `OPTIONS_MAX` options, so such a command could make replicas differ.
         if len(argv) > OPTIONS_MAX:
             return ROBUST
         command = lookup(argv[0]) if argv else None
@@ -64,7 +64,7 @@ class FeatureLevels:
         proposals.level = machine.level
 
     def is_early(self, request: Request) -> bool:
-        """Tell whether a request needs a higher feature level, or its connection already waits for one."""
+        """Tell whether a request must wait for a higher feature level, or behind a request that does."""
         if any(other.order is request.order for other in self._early):
             return True
         return _needed(request) > self._machine.level
@@ -94,7 +94,7 @@ class FeatureLevels:
         while self._early and _needed(self._early[0]) <= level:
             request = self._early[0]
             if self._large.holds(request.order):
-                break  # the connection's earlier request must not be overtaken
+                break  # don't overtake this connection's unanswered large request
             del self._early[0]
             if level >= ROBUST and self._large.is_large(request):
                 self._large.add(request)
@@ -102,12 +102,12 @@ class FeatureLevels:
                 proposals.add(request)
 
     def overdue(self, now_ms: int) -> Iterator[tuple[Request, ErrorReply]]:
-        """Remove and yield the held requests that have timed out, each with its error reply."""
+        """Remove and yield the requests that timed out waiting for a feature level, each with its error."""
         while self._early and self._early[0].deadline_ms <= now_ms:
             request = self._early.pop(0)
             yield request, too_new(self._find_older(_needed(request)))
 
     def everything(self) -> list[Request]:
-        """Remove and return all held requests."""
+        """Remove and return all requests that wait for a higher feature level."""
         early, self._early = self._early, []
         return early

@@ -37,7 +37,7 @@ from balsadb.replica.waiters import FOREVER
 
 
 class Payload:
-    """One batch that was handed to Raft."""
+    """A batch of this node's write commands that was proposed to Raft, with the requests that it serves."""
 
     __slots__ = ("batch", "data", "reads", "requests", "term")
 
@@ -261,9 +261,9 @@ class Proposals:
         return [(request, some) for request, some in completed if request.replies is None]
 
     def could_reach(self, last: int) -> bool:
-        """Tell whether the payloads that this process has proposed can lead to sequence number `last`.
+        """Tell whether this process's own proposals explain the sequence number `last`.
 
-        `last` is the sequence number that a snapshot records for this process.
+        `last` is what a snapshot records as this process's last applied payload.
         """
         ended_early = last - SEQUENCE_GAP
         return last <= self.sequence or any(one.batch.sequence == ended_early for one in self._window)
@@ -301,7 +301,7 @@ class Proposals:
         self._progress_ms = now_ms
         node = self._node
         if self._window and node.leader != node.id and self._window[0].term == node.term:
-            # Use one message: payloads run only in sequence, and separate messages could be reordered.
+            # Resend in one message: separate ones could be reordered, and out-of-order payloads are skipped.
             node.propose_again([payload.data for payload in self._window], node.term)
 
     def tick(self, now_ms: int, late_ms: int) -> tuple[list[Request], list[Request]]:

@@ -20,7 +20,7 @@ Command: TypeAlias = list[bytes]
 
 
 class RequestKind(IntEnum):
-    """How a request gets its answer."""
+    """The kind of a request, which decides how it is served: by ReadIndex, through the log, and so on."""
 
     READ = 1
     """Linearizable reads, by read index."""
@@ -143,7 +143,7 @@ class Request:
         """The replies; None until the request is answered, and never changed afterwards."""
 
     def interrupt(self) -> Progress:
-        """Mark the request as answered in several steps, and return its progress."""
+        """Mark the request as running over several log entries or turns, and return its `Progress`."""
         if self.progress is None:
             self.progress = Progress()
         return self.progress

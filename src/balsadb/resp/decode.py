@@ -245,6 +245,6 @@ def _parse_lines(window: bytes, replies: list[Reply]) -> int:
             else:
                 break
     except IndexError:
-        # A bulk string is longer than the precomputed `HEADERS` cover, so `_step` parses it.
+        # `HEADERS` has no precomputed header for a bulk string this long, so leave it to `_step`.
         pass
     return sum(map(len, lines[:at])) + CRLF_BYTES * at

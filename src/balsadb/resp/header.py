@@ -1,4 +1,4 @@
-"""Numbers in header lines, and the headers of short bulk strings."""
+"""RESP header lines such as `$5`: parsing of their numbers, and precomputed headers for bulk strings."""
 
 from __future__ import annotations
 

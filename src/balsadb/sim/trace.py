@@ -49,7 +49,7 @@ class Event(NamedTuple):
 def explaining(events: Sequence[Event], failure: Exception) -> list[str]:
     """Return the most recent events that are relevant to a failure, as lines of text."""
     if not isinstance(failure, SafetyViolation):
-        # A hang or a crash names no servers or entries by which to filter.
+        # Return the last events unfiltered: a hang or a crash names no servers or entries to filter by.
         return [str(event) for event in events[-TOLD_MAX:]]
     concerned = (event for event in reversed(events) if _concerns(event, failure))
     return [str(event) for event in islice(concerned, TOLD_MAX)][::-1]

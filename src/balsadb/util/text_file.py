@@ -44,7 +44,7 @@ def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda 
     `caution` is called with a warning if the file is group-readable; see `check_private`.
     """
     with reading(path, what), open(path, "rb", buffering=0) as file:
-        # Check the open file, not the path, which may name another file by now.
+        # Check the permissions of the open file, not of the path, which may name another file by now.
         if warning := check_private(path, what, os.fstat(file.fileno()).st_mode):
             caution(warning)
         return _read(file.fileno(), path, what)

@@ -40,7 +40,7 @@ class Follower:
         """A permanent error of the subscription, if any. While it is set, nothing waits for notifications."""
 
     def start(self) -> None:
-        """Enable notifications and subscribe. Raises CommandError if the server denies either."""
+        """Enable and subscribe to the source's keyspace notifications. Raises CommandError if denied."""
         self._counters = self._read_counters()
         self._original_setting = self._read_setting()
         try:

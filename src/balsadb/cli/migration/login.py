@@ -21,7 +21,7 @@ PASSWORD_VARIABLE: Final = "BALSADB_SOURCE_PASSWORD"
 
 @dataclass(frozen=True)
 class Flags:
-    """The flags that begin with `--source-`."""
+    """The `--source-*` flags of `balsadb import`: credentials and TLS settings for the source server."""
 
     user: str | None = None
     password_file: str | None = None

@@ -25,7 +25,7 @@ _PROBE_SECONDS: Final = 10.0
 
 
 class Stored(NamedTuple):
-    """A key with its value."""
+    """A key that was read from the import's source, with its expiry time and its DUMP payload."""
 
     database: int
     """The database number in the source."""
@@ -68,7 +68,7 @@ class Target:
             raise ClientError(f"BalsaDB can't be reached: {self._contact.no_server(failures)}")
 
     def check_empty(self, database: int, advice: str) -> None:
-        """Raise UsageError when a database has keys."""
+        """Raise UsageError if a database of the import's target is not empty."""
         if count := self.clerk(database).execute("DBSIZE"):
             raise UsageError(f"database {database} has {count:,} keys here already. {advice}")
 
@@ -102,8 +102,8 @@ class Target:
         large = [one for one in keys if len(one.payload) > BATCH_BYTES and one.key not in failed]
         restores = (("RESTORE", one.key, one.date_ms, one.payload, "REPLACE", "ABSTTL") for one in small)
         replies = self.run(database, restores)
-        # Retry in slices what RESTORE rejected: huge collections, and below feature level 4 also payloads of
-        # recent RDB versions.
+        # Retry in slices what RESTORE rejected: huge collections, and below feature level 4 also DUMP
+        # payloads of recent RDB versions.
         large += [one for one, reply in zip(small, replies, strict=True) if isinstance(reply, CommandError)]
         for one in large:
             try:

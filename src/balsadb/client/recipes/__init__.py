@@ -101,7 +101,7 @@ class Recipes(Generic[Text]):
         return RateLimit(self, name, limit, per)
 
     def barrier(self: AnyClerk, name: Word, parties: int, ttl: float | timedelta = 10.0) -> Barrier[AnyClerk]:
-        """Return a barrier for `parties` clients. A waiter that dies stops counting after `ttl` seconds."""
+        """Return a barrier for `parties` clients. A client that dies is dropped after `ttl` seconds."""
         from balsadb.client.recipes.barrier import Barrier
 
         return Barrier(self, name, parties, ttl)

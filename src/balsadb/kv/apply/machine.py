@@ -242,7 +242,7 @@ class StateMachine:
         self._pass_time()
 
     def scale_limits(self, limits: Limits) -> None:
-        """Replace the limits of the newest feature level, for tests. All replicas must use the same."""
+        """Override the newest feature level's command limits, for tests. All replicas need equal values."""
         self._space.newest_limits = limits
         self._space.set_level(self.level)
 
@@ -541,7 +541,10 @@ class StateMachine:
         return [found for argv in commands if (found := place(argv, self._space)) is not None]
 
     def cold_due_keys(self, time_ms: int, entries: int) -> list[bytes]:
-        """Return the uncached keys that expire by `time_ms`, as many as `entries` log entries can remove."""
+        """Return the uncached keys that expire by `time_ms`, for prefetching.
+
+        Each log entry expires a limited number of keys, so the result covers only the next `entries` entries.
+        """
         store = self.store
         next_ms = store.deadlines.next_ms
         if next_ms is None or next_ms > time_ms:
@@ -634,7 +637,7 @@ class StateMachine:
             self.sessions.clock(self.log_time_ms, term > self.applied_term)
             self.applied_term = term
             self._space.index, self._space.position = index, 0
-            # The only place where expiry removes anything: before the commands of an entry of any kind.
+            # Expired keys are removed only here: at the start of every log entry, before its commands.
             if not expires:
                 self._expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
             elif self.log_time_ms >= self._expiry_paused_ms:
@@ -649,7 +652,7 @@ class StateMachine:
         self._space.pass_time(self.log_time_ms, next_ms is not None and next_ms <= self.log_time_ms)
 
     def _admit(self, batch: Batch) -> bool:
-        """Tell whether to run a batch, and record it if so.
+        """Tell whether a batch is its origin's next one and may run; if so, record its sequence number.
 
         Each batch runs once, in its origin's order (rule P2).
         """

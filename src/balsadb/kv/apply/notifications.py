@@ -15,7 +15,7 @@ def notify_misses(space: Keyspace, argv: list[bytes]) -> None:
     """Publish `keymiss` for each missing key of a read, on the node that answers the read."""
     command = lookup(argv[0])
     if command is not None and command.name != b"OBJECT":
-        space.observed.reading = False  # these lookups must not count as hits or misses
+        space.observed.reading = False  # keep the checks below out of the keyspace hit and miss counts
         for place in key_places(command.specs, argv):
             if space.header(argv[place]) is None:
                 space.notify(MISS, b"keymiss", argv[place])

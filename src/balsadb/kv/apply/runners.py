@@ -174,7 +174,7 @@ def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
     """Tell whether any of the commands runs a script that was slow before or has not yet run on this node."""
     for argv in commands:
         if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
-            continue  # the common case, a script known to be fast, needs no lookup in the command table
+            continue  # a script known to be fast is the common case, so skip the command table lookup
         command = lookup(argv[0]) if argv else None
         if command is _ONCE:
             argv = unwrap_once(argv)
@@ -205,9 +205,9 @@ def charged_size(space: Keyspace, reply: Reply) -> int:
     """Return the bytes charged for a reply against the write budget and the reply size limit (rule S5)."""
     if isinstance(reply, bytes):
         return len(reply)
-    if space.level < _TYPES:  # older versions count only the top-level strings of an array
+    if space.level < _TYPES:  # older versions size an array reply by its top-level strings only
         return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
     if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
         return 0
-    # From `features.ROBUST` on, each element's overhead counts too.
+    # From feature level `ROBUST` on, a reply's size also includes a fixed overhead per element.
     return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply, space.meter.end_interval)

@@ -233,7 +233,7 @@ def _store_elements(space: Keyspace, key: bytes, content: Elements) -> None:
         content.elements = sort(space.meter, content.elements)
         tree.extend(content.elements, [])
     else:
-        # Insert in the order that older versions use, so that all replicas build the same pages.
+        # Insert the members unsorted, as older versions do, so that all replicas build the same pages.
         for element in content.elements:
             tree.add(element)
 

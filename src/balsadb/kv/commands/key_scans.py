@@ -224,7 +224,7 @@ _generic.command(
 )
 def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
     """Internal: return a key at or after a random point chosen by the node."""
-    # The argument is 8 random bytes, which select a point between the first and the last key.
+    # `argv[1]` is 8 random bytes, which select a point between the database's first and last key.
     chance = int.from_bytes(argv[1][:8], "big")
     some, then, _ = space.slice(b"", RANDOM_ALL_MAX)
     if some and then is None:
@@ -251,7 +251,10 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def logged_random_key(space: Keyspace, argv: list[bytes]) -> Reply:
-    """RANDOMKEY in a script or transaction: return one of the first keys, the same on all replicas."""
+    """Run RANDOMKEY in a script or transaction: pick among the first `SCAN_KEYS_MAX` keys.
+
+    The choice comes from the log entry's random generator, so it is the same on all replicas.
+    """
     first: list[bytes] = []
     position: bytes | None = b""
     while position is not None and len(first) < SCAN_KEYS_MAX:

@@ -220,7 +220,7 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 
 
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
-    """Run a script with `number` keys in the open transaction `inner`, and commit unless the script fails."""
+    """Run a script in the open transaction `inner`, and commit unless it fails. `number` is its `numkeys`."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
     budget = space.settings.script_steps if space.level >= _ROBUST else STEPS_MAX
     steps = min(budget, _TRANSACTION_SCRIPTS * budget - space.steps)

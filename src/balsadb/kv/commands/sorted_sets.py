@@ -68,7 +68,7 @@ def cut_out(space: Keyspace, key: bytes, start: int, count: int, event: bytes) -
     seen = find(space, key)
     assert seen is not None
     start = max(0, len(seen) + start) if start < 0 else start
-    # Reading may exceed the reply limit and raise, so it comes before any change.
+    # Read the members before removing any, because the read raises if they exceed the reply limit.
     found = seen.by_rank(start, count)
     ranking, collection = own(space, key)
     ranking.cut_out(start, found)

@@ -26,19 +26,19 @@ def seal(body: bytes, version: int) -> bytes:
 
 
 def version_of(payload: bytes) -> int:
-    """Return the RDB version of a payload."""
+    """Return the RDB version in the footer of a DUMP payload."""
     return int.from_bytes(payload[-_FOOTER_BYTES:-8], "little")
 
 
 def is_known(version: int, level: int = NEWEST) -> bool:
-    """Tell whether payloads of an RDB version are accepted at a feature level."""
+    """Tell whether DUMP payloads of an RDB version are accepted at a feature level."""
     if level < ROBUST:
         return version <= _VERSION_MAX_BEFORE_ROBUST
     return version <= VERSION_MAX or version == VALKEY_VERSION
 
 
 def unseal(payload: bytes, level: int = NEWEST, meter: WorkMeter | None = None) -> bytes:
-    """Strip a payload's footer. Raises CommandFailed for a wrong checksum or an unknown RDB version."""
+    """Strip a DUMP payload's footer. Raises CommandFailed for a wrong checksum or an unknown RDB version."""
     if len(payload) < _FOOTER_BYTES or not is_known(version_of(payload), level):
         raise CommandFailed(_BAD_PAYLOAD)
     if checksum(memoryview(payload)[:-8], 0, meter) != int.from_bytes(payload[-8:], "little"):

@@ -45,7 +45,8 @@ def fold(effects: list[object]) -> list[object]:
     folded: list[object] = [extend(0, effects)]
     for effect in reversed(effects):
         if isinstance(effect, tuple) and isinstance(effect[-1], Collection):
-            # Keep the stream in the list, since the running command may still change its metadata.
+            # The running command may still change this stream's metadata, so keep the stream in the list of
+            # changes to be checksummed again later.
             folded.append(effect)
             break
     return folded

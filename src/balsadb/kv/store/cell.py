@@ -54,7 +54,7 @@ class Cell:
         return self.stored()
 
     def stored(self) -> Record:
-        """Like `record`, but a string may be an `EditedString`."""
+        """Return an immutable copy of the cell's fields. Unlike `record`, keep an `EditedString` as is."""
         if self.deadline_ms:
             return self.value, self.index, self.position, self.deadline_ms
         return self.value, self.index, self.position

@@ -174,7 +174,7 @@ class ReadCache:
         return bool(self._discarded.groups or self._draining.cells) or self._over_budget or self._mostly_stale
 
     def _start_draining(self) -> bool:
-        """Start to compact or evict the oldest group; return False if neither is needed."""
+        """Start to compact or evict the oldest group of cached records; return False if neither is needed."""
         compact = self._mostly_stale
         if not compact and not self._over_budget:
             return False

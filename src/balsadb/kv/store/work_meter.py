@@ -43,7 +43,7 @@ class WorkMeter:
             self.end_interval()
 
     def end_interval(self) -> None:
-        """Start the next interval. Call this when `left` has become negative."""
+        """Start the next interval of work and call `on_interval`. Call when the units `left` fall below 0."""
         self.units += self.interval - self.left
         self.left = self.interval
         if self.on_interval is not None:

@@ -110,7 +110,7 @@ def keys_of(pairs: list[tuple[bytes, Any]]) -> list[bytes]:
 
 
 def looks_at(size: int) -> int:
-    """Return how many item reads a key or value of this size counts as towards a script's step limit."""
+    """Return the cost of reading a key or value of `size` bytes, in item reads, for a script's step limit."""
     return 1 if size < _LARGE_BYTES else 1 + size // _LARGE_BYTES * _LARGE_LOOKS
 
 
@@ -413,7 +413,9 @@ class Tree:
             self._lower(root)
 
     def extend(self, keys: list[bytes], values: list[Any]) -> None:
-        """Append items, whose keys must be sorted and greater than all others. One list may be empty.
+        """Append items, whose keys must be sorted and greater than all keys in the tree.
+
+        `keys` is empty for a list, and `values` is empty for a set.
 
         The pages and the step count are the same as if the items were inserted one by one, but this takes
         only one descent for each leaf.
@@ -462,7 +464,7 @@ class Tree:
             space.meter.add(size // UNIT_BYTES)
 
     def _estimate(self, count: int) -> int:
-        """Estimate the size of `count` items from the collection's size; 0 if that is not tracked."""
+        """Estimate the bytes of `count` items from the collection's total size; 0 if the total is unknown."""
         size = self._collection.item_bytes
         return 0 if size == UNKNOWN else size * count // len(self)
 
@@ -635,7 +637,7 @@ class Tree:
         raise InvariantError(f"page {name!r} of collection {self._collection.collection_id} is missing")
 
     def _own(self, name: bytes) -> Node:
-        """Return the node with a storage key, for in-place modification."""
+        """Return the node stored under `name`, or the root if `name` is empty, for in-place modification."""
         if not name:
             return self._collection.roots[self._which]
         node = self.space.own_page(name)

@@ -73,7 +73,7 @@ def skip(meter: WorkMeter, items: list[Any], count: int) -> None:
 
 
 def total_length(meter: WorkMeter, items: list[Any], part: int = -1) -> int:
-    """Return the total length of byte strings; with `part`, of those at that index of each tuple."""
+    """Return the total length of the byte strings in `items`. For tuples, `part` is the string's index."""
     size = count = 0
     for item in items:
         text: bytes = item if part < 0 else item[part]
@@ -87,7 +87,7 @@ def total_length(meter: WorkMeter, items: list[Any], part: int = -1) -> int:
 
 def has_duplicates(meter: WorkMeter, items: list[Any], part: int = -1) -> bool:
     """Tell whether a list has duplicates. Items are byte strings, or tuples with one at index `part`."""
-    # Many small sets, because growing one large set rehashes all its items at once.
+    # Use many small sets: one large set would stall the node when it grows and rehashes all its items.
     buckets: list[list[bytes]] = [[] for _ in range(1 + len(items) // _RUN_ITEMS)]
     for item in items:
         text = item if part < 0 else item[part]

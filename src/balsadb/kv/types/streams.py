@@ -128,7 +128,7 @@ class Stream:
 
     @property
     def last(self) -> bytes:
-        """The last id that was generated."""
+        """The id of the last entry added, even if it was deleted since. XSETID can override it."""
         found: bytes = self._collection.extra[_LAST]
         return found
 
@@ -138,7 +138,7 @@ class Stream:
 
     @property
     def deleted(self) -> bytes:
-        """The greatest id that was deleted."""
+        """The greatest id of an entry that XDEL has deleted. XSETID can override it."""
         found: bytes = self._collection.extra[_DELETED]
         return found
 
@@ -166,7 +166,7 @@ class Stream:
         return bool(self.deleted != FIRST and len(self) and self.first <= self.deleted and id <= self.deleted)
 
     def count_up_to(self, id: bytes) -> int:
-        """Return how many entries were ever added up to an id; -1 if that is not known."""
+        """Return how many entries with ids <= `id` were ever added, deleted ones included; -1 if unknown."""
         if not self.added:
             return 0
         if id >= self.last or not len(self):
@@ -224,7 +224,7 @@ class Stream:
         return 0 if count < oldest else count - (count - oldest) % NODE_ENTRIES
 
     def positions(self, first: bytes, last: bytes) -> tuple[int, int]:
-        """Return the position and the number of the entries with ids from `first` to `last`, inclusive."""
+        """Return (start position, count) of the entries with ids from `first` to `last`, inclusive."""
         start, behind = self.entries.rank(first), next_id(last)
         end = len(self) if behind is None else self.entries.rank(behind)
         return start, max(0, end - start)
@@ -349,7 +349,7 @@ class Group:
 
     @property
     def entries_read(self) -> int:
-        """The group's entries-read counter: entries ever added up to the id `delivered`; -1 if unknown."""
+        """How many entries were ever added with ids up to the group's last delivered id; -1 if unknown."""
         found: int = self._stored[_ENTRIES_READ]
         return found
 

@@ -12,14 +12,14 @@ _TICKS_MAX: Final = 256
 
 
 class Pacer:
-    """Counts the compiler's work, only so that the host can suspend it; the count has no limit."""
+    """Counts the compiler's work, so that the host can suspend a long compilation. It enforces no limit."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._ticks = 0
 
     def tick(self, count: int = 1) -> None:
-        """Count tokens, nodes or lines. The host may suspend the compilation here."""
+        """Count tokens, syntax nodes or lines as work done. The host may suspend the compilation here."""
         self._ticks += count
         if self._ticks >= _TICKS_MAX:
             self._host.worked(self._ticks // _TICKS_MAX * PORTION_STEPS)

@@ -22,7 +22,7 @@ _HEXADECIMAL: Final = re.compile(
 
 
 def number_at(place: int) -> Value:
-    """Return a 1-based index as a float key. Small indexes are preallocated, which speeds up dict lookups."""
+    """Return a 1-based index as a Lua table key (a float). Small ones are preallocated for faster lookups."""
     return COUNTED[place - 1] if place <= len(COUNTED) else float(place)
 
 

@@ -11,7 +11,7 @@ _PARTS_MAX: Final = 4_096
 
 
 class TextBuilder:
-    """Collects the parts of a string. The caller charges steps for them."""
+    """Builds a string piece by piece. The caller must charge the script's steps for that work."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -20,7 +20,7 @@ class TextBuilder:
         self._size = 0
 
     def add(self, part: bytes) -> None:
-        """Append a part."""
+        """Append bytes to the string being built."""
         self._parts.append(part)
         self._size += len(part)
         if len(self._parts) >= _PARTS_MAX:

@@ -23,7 +23,7 @@ class ApplyBatching:
         self._costly = False
 
     def applied(self, spent_bytes: int) -> None:
-        """Record the cost of the entries applied in one turn."""
+        """Record how costly one turn's applied entries were, measured in bytes of writes and replies."""
         self._costly = spent_bytes >= COSTLY_BYTES
 
     def handed(self, may_wait: bool) -> None:

@@ -198,7 +198,7 @@ class BackupSchedule:
         return now_ms - self._busy_since_ms < max(self._every_ms, STALL_SECONDS_MAX * 1000)
 
     async def _check(self, cluster: str, node: NodeId) -> None:
-        """Check that the directory is usable, and find the newest valid backup in it."""
+        """Check that the backup directory is usable, and find the newest valid backup in it."""
         numbers = self.newest_bytes, node, self._known_ms
         found = await self._process("check", self._directory, cluster, *map(str, numbers))
         # A timestamp in the future means that a clock was set back, so the file's age is unknown.

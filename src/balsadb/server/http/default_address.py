@@ -24,7 +24,7 @@ SPARE_PORTS: Final = 3
 
 
 def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
-    """Yield the addresses to try, the best first."""
+    """Yield the addresses on which to try to open the HTTP port, the preferred one first."""
     host = _host(config)
     if host is None:
         return

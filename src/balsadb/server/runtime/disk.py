@@ -47,7 +47,7 @@ class Log(Protocol):
         ...
 
     def prepare(self) -> None:
-        """Make the next segment's file."""
+        """Create the next WAL segment's file in advance."""
         ...
 
     @property
@@ -73,7 +73,7 @@ class Log(Protocol):
         ...
 
     def execute(self, write: WalWrite, before_sync: Callable[[], object] | None = None) -> None:
-        """Write and sync; raises on any failure."""
+        """Perform a planned WAL write and sync it to disk. Raises on any failure."""
         ...
 
 
@@ -97,7 +97,7 @@ class LogDisk:
         self._worker.start()
 
     def submit(self, write: WalWrite) -> None:
-        """Queue a write. Only one may be in flight."""
+        """Hand a WAL write to the sync thread. The previous write must have completed."""
         if not self._begun.empty():
             self._begun.get()
         self._waited = False

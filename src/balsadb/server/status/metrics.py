@@ -65,7 +65,7 @@ class NodeCollector(Collector):
         self._introspection = introspection
 
     def describe(self) -> Iterable[Metric]:
-        """Return nothing, so that the registry does not run a full collection just to learn the names."""
+        """Return nothing, so that the Prometheus registry does not call `collect` to learn metric names."""
         return ()
 
     def collect(self) -> Iterator[Metric]:

@@ -91,7 +91,7 @@ class TlsListener:
                 await asyncio.sleep(ACCEPT_PAUSE_SECONDS)
 
     def _begin(self, connection: socket.socket) -> None:
-        """Start a connection's handshake, evicting the oldest ones beyond the limit."""
+        """Start a connection's TLS handshake, and cancel the oldest handshakes if too many are running."""
         task = asyncio.get_running_loop().create_task(self._let_in(connection), name="tls")
         self._arriving[task] = connection
         self._ours.add(connection)
@@ -121,6 +121,6 @@ class TlsListener:
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         connection = self._arriving.pop(task, None) or self._leaving.pop(task)
-        if connection in self._ours:  # the task was cancelled before it started
+        if connection in self._ours:  # the handshake task was cancelled before it took over the socket
             self._ours.remove(connection)
             connection.close()

@@ -46,7 +46,7 @@ class Reloaded(Generic[T]):
         return self._thing
 
     def reload(self) -> None:
-        """Read the files again, changed or not."""
+        """Reload the value from its files, even if they have not changed."""
         self._stamp = self._look()
         self._take()
 

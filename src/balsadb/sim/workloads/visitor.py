@@ -92,7 +92,7 @@ class Visitor:
         """Note that a request will never be answered."""
 
     def rest(self) -> None:
-        """Act in place of the next request once the workload has been stopped. The default does nothing."""
+        """Do nothing by default. This hook runs instead of the next request once the workload is stopped."""
 
     def finish(self) -> None:
         """Run the final checks at the end of a run."""

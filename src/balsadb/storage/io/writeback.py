@@ -66,7 +66,7 @@ class Writeback:
 
     def _run(self) -> None:
         while self._asked.acquire() and not self._closing and self._call is not None:
-            # Errors are harmless: without early writeback, RocksDB's own sync writes the whole file.
+            # Ignore errors: if early writeback fails, RocksDB's own sync still writes the whole file.
             with contextlib.suppress(OSError):
                 self._follow(self._call)
 

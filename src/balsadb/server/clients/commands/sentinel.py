@@ -51,7 +51,10 @@ def _address(status: NodeStatus, name: bytes) -> Reply:
 
 
 def _serves(status: NodeStatus, site: Site) -> bool:
-    """Tell whether `site` is the leader, or this node has loaded its log and reaches a majority."""
+    """Tell whether SENTINEL may name `site` as the master.
+
+    It may if `site` is the leader, or if this node has loaded its log and is connected to a majority.
+    """
     return site.id == status.leader or (not status.loading and _usable(status) >= _majority(status))
 
 

@@ -112,7 +112,7 @@ def _overlap(prefix: bytes, what: bytes, other: bytes) -> ErrorReply:
 
 
 def tracking(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """CLIENT TRACKING ON | OFF ..."""
+    """Run CLIENT TRACKING, which turns invalidation messages for client-side caching on or off."""
     try:
         options = _Options(argv[3:], view)
         switch = word(argv[2])
@@ -152,12 +152,12 @@ def caching(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def get_redirection(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """CLIENT GETREDIR."""
+    """Run CLIENT GETREDIR: return the client id that invalidations are redirected to; -1 if not tracking."""
     return -1 if client.tracking is None else client.tracking.redirect
 
 
 def tracking_info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """CLIENT TRACKINGINFO."""
+    """Run CLIENT TRACKINGINFO: return the connection's tracking flags, redirection and prefixes."""
     tracker = client.tracking
     flags: list[Reply] = [b"off"]
     if tracker is not None:

@@ -27,7 +27,7 @@ _POLICIES: Final = (
 )
 
 WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
-    # How values are laid out in Redis' memory.
+    # Settings that tune how Redis lays out values in memory.
     b"hash-max-listpack-entries": Number(512),
     b"hash-max-listpack-value": Number(64, memory=True),
     b"hll-sparse-max-bytes": Number(3000, memory=True),
@@ -40,7 +40,7 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"stream-node-max-entries": Number(100),
     b"zset-max-listpack-entries": Number(128),
     b"zset-max-listpack-value": Number(64, memory=True),
-    # Redis' background work.
+    # Settings that tune Redis' background work, such as active expiry and defragmentation.
     b"active-expire-effort": Number(1, least=1, most=10),
     b"activedefrag": Choice(b"no"),
     b"activerehashing": Choice(b"yes"),
@@ -57,7 +57,7 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"lfu-log-factor": Number(10, most=_INT_MAX),
     b"maxmemory-policy": Choice(b"noeviction", _POLICIES),
     b"maxmemory-samples": Number(5, least=1, most=64),
-    # Redis' per-command timing for LATENCY HISTOGRAM.
+    # In Redis, this setting enables the per-command timing that LATENCY HISTOGRAM reports.
     b"latency-tracking": Choice(b"no"),
     # The time after which Redis lets other clients kill a script. BalsaDB limits scripts by steps instead.
     b"busy-reply-threshold": Number(5000),

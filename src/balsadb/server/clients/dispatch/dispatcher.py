@@ -212,7 +212,7 @@ class Dispatcher:
         return group
 
     def _change(self, group: CommandGroup, argv: list[bytes], waits: bool = False) -> None:
-        """Add a membership change or leadership transfer; with `waits`, a WAIT or WAITAOF, which blocks."""
+        """Add a membership change or leadership transfer to `group`, or a WAIT or WAITAOF if `waits`."""
         if group.stands_alone():
             group.waits, group.then = waits, _unchanged if waits else None
             group.special = ClusterCommand(argv)
@@ -242,7 +242,7 @@ class Dispatcher:
         if group.answers == 0:
             group.readonly, group.resp3, group.database = state.readonly, state.resp3, state.database
         elif (group.readonly, group.resp3, group.database) != (state.readonly, state.resp3, state.database):
-            # READONLY, HELLO, SELECT or RESET has changed an option that is fixed per group.
+            # End the group: all its commands must share one READONLY mode, RESP version and database.
             group.ended = True
         about_keys = command.name == b"CLIENT" and word(argv[1]) in _TRACKING_OPTIONS
         if command.name in SUBSCRIBING or command.name == b"MONITOR" or about_keys:
@@ -318,7 +318,7 @@ class Dispatcher:
     def _track(
         self, group: CommandGroup, tracker: TrackingState, commands: list[list[bytes]]
     ) -> list[list[bytes]]:
-        """Set whether the keys that a group reads are tracked; return the commands the group may take.
+        """Set whether CLIENT TRACKING covers a group's reads; return the commands the group may take.
 
         CLIENT CACHING applies to the next command, or to the whole of the next transaction.
         """

@@ -176,7 +176,7 @@ class Transactions:
             or b"no_multi" in command.flags
             or (command is _MEMORY and word(argv[1]) in memory.OF_NODE)
         ):
-            # These commands have node-specific results, and so must not get into the log (rule S4).
+            # Reject commands with node-specific results: a transaction may go into the log (rule S4).
             self.refuse(group, _NOT_IN_MULTI, argv)
             return
         elif command.subcommands:
@@ -230,7 +230,7 @@ class Transactions:
         group.size += transaction.size + sum(map(len, argv))
 
     def _await(self, group: CommandGroup, transaction: Transaction) -> None:
-        """Expect the replica's reply to an EXEC."""
+        """Record in `group` that the replica will reply to this transaction's EXEC."""
         group.answers += 1
         # `group.scripts` makes the replica check the request for slow scripts. Set it for every transaction,
         # because searching the transaction for scripts here would cost as much as the replica's check.
@@ -285,7 +285,8 @@ class Transactions:
         new = [key for key in keys if key not in self._watched]
         self._watched_bytes = sum(map(len, new)) + (self._watched_bytes if self._watched else 0)
         if len(self._watched) + len(new) > WATCHED_KEYS_MAX or self._watched_bytes > WATCHED_BYTES_MAX:
-            # Fail the next EXEC, so that a client that ignores this error can't lose an update.
+            # Over the WATCH limit. Fail the next EXEC too, or a client that ignores the error could lose an
+            # update.
             self._changed = True
             group.say(self._state, self._counts, _TOO_MANY_WATCHED)
             return

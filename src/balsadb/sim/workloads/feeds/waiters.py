@@ -42,7 +42,7 @@ class Deliveries:
         self._delivered.add(element)
 
     def lost(self, origin: tuple[NodeId, int]) -> None:
-        """Record a command that will never get a definite reply."""
+        """Record that a blocking command's reply was lost, so that one popped element may be missing."""
         self._lost[origin] += 1
 
     def check(self) -> None:
