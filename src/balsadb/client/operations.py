@@ -84,7 +84,7 @@ def _find_wait(kind: Kind, words: list[object]) -> Wait | None:
 
 
 class Operation(Generic[T]):
-    """One operation, ready to be sent."""
+    """A command that is ready to be sent, with the parser for its reply."""
 
     __slots__ = ("command", "patience", "read", "reply_optional", "wait")
 
@@ -124,7 +124,7 @@ def _is_something(reply: Any) -> bool:
 def put(
     key: object, value: object, ttl: object = None, keepttl: bool = False, nx: bool = False, xx: bool = False
 ) -> Operation[bool | None]:
-    """Set a key to a value; with a condition, tell whether it was set."""
+    """Build a SET operation. With `nx` or `xx`, its result tells whether the key was set."""
     if ttl is None and not (keepttl or nx or xx):
         return Operation(command(Kind.ONCE, b"SET", key, value), _nothing, reply_optional=True)
     if ttl is not None and keepttl:
@@ -147,27 +147,27 @@ def _expiry(ttl: object) -> tuple[bytes, ...]:
 
 
 def append(key: object, value: object) -> Operation[int]:
-    """Append to a value."""
+    """Build an APPEND operation."""
     return Operation(command(Kind.ONCE, b"APPEND", key, value), _as_int)
 
 
 def get(key: object) -> Operation[Any]:
-    """Read a value."""
+    """Build a GET operation."""
     return Operation(command(Kind.READ, b"GET", key), as_it_is)
 
 
 def delete(*keys: object) -> Operation[int]:
-    """Delete keys."""
+    """Build a DEL operation."""
     return Operation(command(Kind.ONCE, b"DEL", *keys), _as_int)
 
 
 def exists(*keys: object) -> Operation[int]:
-    """Count the keys that exist."""
+    """Build an EXISTS operation, which counts how many of `keys` exist."""
     return Operation(command(Kind.READ, b"EXISTS", *keys), _as_int)
 
 
 def increment(key: object, by: object = 1) -> Operation[int]:
-    """Add to a number."""
+    """Build an INCRBY operation, which adds `by` to the integer at `key`."""
     return Operation(command(Kind.ONCE, b"INCRBY", key, by), _as_int)
 
 
@@ -178,12 +178,12 @@ def compare_and_set(key: object, old: object, new: object, ttl: object = None) -
 
 
 def mget(*keys: object) -> Operation[list[Any]]:
-    """Read several values."""
+    """Build an MGET operation."""
     return Operation(command(Kind.READ, b"MGET", *keys), list)
 
 
 def mput(items: Mapping[Any, object]) -> Operation[None]:
-    """Set several keys."""
+    """Build an MSET operation."""
     words = [word for item in items.items() for word in item]
     return Operation(command(Kind.ONCE, b"MSET", *words), _nothing, reply_optional=True)
 

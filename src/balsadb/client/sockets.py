@@ -87,7 +87,7 @@ class Sockets:
         return threading.get_ident() in self._inside
 
     def call(self, commands: Sequence[Command], deadline: float) -> list[Call]:
-        """Run commands, and return their finished calls."""
+        """Send commands and wait until all are done; return a `Call` with the outcome of each."""
         me = threading.get_ident()
         calls: list[Call] = []
         try:

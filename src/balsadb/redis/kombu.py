@@ -68,12 +68,12 @@ class QoS(theirs.Channel.QoS):
         self._write(["ZADD", self.unacked_index_key, *times], ["HSET", self.unacked_key, *notes])
 
     def ack(self, delivery_tag: Any) -> None:
-        """Acknowledge a message by removing its record."""
+        """Acknowledge a message by removing it from the unacknowledged messages in the database."""
         self._write(["ZREM", self.unacked_index_key, delivery_tag], ["HDEL", self.unacked_key, delivery_tag])
         virtual.QoS.ack(self, delivery_tag)
 
     def reject(self, delivery_tag: Any, requeue: bool = False) -> None:
-        """Remove the record of a rejected message, and put the message back if `requeue` is set."""
+        """Remove a message from the unacknowledged ones, and return it to its queue if `requeue` is set."""
         self.settle()
         super().reject(delivery_tag, requeue)
 
@@ -114,7 +114,7 @@ class QoS(theirs.Channel.QoS):
                         raise result
 
     def leave(self) -> None:
-        """Close the connection."""
+        """Close the connection that is used to record unacknowledged messages."""
         with self._lock:
             if self._connection is not None:
                 self._connection.disconnect()
@@ -132,7 +132,7 @@ class BatchedPop:
 
     def send_command(self, *words: Any, **options: Any) -> None:
         """Send a command, replacing BRPOP with BLMPOP if `at_a_time` is above 1."""
-        if not self._is_busy:  # ignore the handshake commands of a reconnect
+        if not self._is_busy:  # the handshake commands of a reconnect must not reset `_took`
             self._took = words[0] == "BRPOP" and self.at_a_time > 1
         if self._took and words[0] == "BRPOP":
             *queues, seconds = words[1:]
@@ -262,13 +262,13 @@ class Channel(theirs.Channel):
 
 
 class Poller(theirs.MultiChannelPoller):
-    """kombu's poller, which also delivers batched messages and awaits pipelined writes when idle."""
+    """kombu's poller, extended to deliver a batched pop's extra messages and to read pending ack replies."""
 
     loop: Any = None
     """The worker's event loop, if it has one."""
 
     def on_poll_start(self) -> None:
-        """Deliver batched messages and request more. If there were none, wait for the pipelined writes."""
+        """Deliver already popped messages and request more. If there were none, call `QoS.settle`."""
         delivered = [channel.deliver_next() for channel in list(self._channels)]
         super().on_poll_start()
         if any(delivered):

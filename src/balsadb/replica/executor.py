@@ -193,8 +193,8 @@ class Executor:
         return not (self.broken or self._gate.replaying or self._gate.diverged)
 
     def apply(self) -> None:
-        """Apply the entries in `handed`, until one must wait for `ApplyGate`, a checkpoint or a prefetch."""
-        if self.broken or self.incidents:  # incidents are logged before any further entry runs
+        """Apply the committed entries, until one must wait for `ApplyGate`, a checkpoint or a prefetch."""
+        if self.broken or self.incidents:  # command failures and repairs go to the event log first
             self._effects.again |= not self.broken
         elif not self.is_busy:
             self.slices.run(self._apply_handed)
@@ -263,7 +263,7 @@ class Executor:
                     self._membership.take(decode_configuration(payload_of(entry)))
             self._tell_changes()  # an entry of any kind may have expired keys
             if index <= self._loaded_index:
-                # Drop Pub/Sub messages that predate this process and its subscribers.
+                # The entry was committed before this process started, so don't deliver its Pub/Sub messages.
                 observed.messages.clear()
             if skips:
                 self.incidents.append(Skipped(index, skips))
@@ -316,7 +316,7 @@ class Executor:
         self._checksums.begin(self._machine.applied_index, self._machine.checksum)
 
     def _note_scripts(self, is_own: bool) -> None:
-        """Add the steps of recent scripts to this turn's cost, and keep their log lines if `is_own`."""
+        """Charge the Lua steps of recent scripts to `spent_bytes`, and keep their log lines if `is_own`."""
         steps = self._machine.take_steps()
         if steps:
             self.spent_bytes += _STEP_BYTES * steps
@@ -353,7 +353,7 @@ class Executor:
             else self._proposals.ran(sequence, outcome.replies, now_ms)
         ):
             request.order.written = index
-            # The request has not seen the whole entry: later commands in it may change keys that it read.
+            # For CLIENT TRACKING: later commands of this same entry may change keys that the request read.
             request.seen_index = index - 1
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)
@@ -395,7 +395,7 @@ class Executor:
             stopwatch.begin()
         while due:
             if self.answered_bytes >= self._apply_bytes_max:
-                self._effects.again = True  # end the turn, so that output buffer limits see these replies
+                self._effects.again = True  # end the turn, so that output buffer limits are checked
                 return
             if not store.table.complete and not self.prefetcher.serve_reads(due):
                 return
@@ -515,7 +515,7 @@ class Executor:
         return replies
 
     def _interrupt(self, request: Request, replies: list[Reply], size: int) -> bool:
-        """Store a request's replies so far; return False if it was refused while it was suspended."""
+        """Save a partly run read request's replies; return False if it got an error while suspended."""
         if request.replies is not None:
             return False
         progress = request.interrupt()
@@ -582,7 +582,7 @@ class Executor:
         self.blocked.wake_all()
         if self._observed.tracking:
             self.touched.append(Touched(None, state.index, None))
-        self.missed = True  # the entries that the snapshot covers may have published messages
+        self.missed = True  # subscribers miss any Pub/Sub messages of the entries that the snapshot covers
         self._checkpoints.durable_index = state.index
         self._membership.take(configuration)
         # Rule P4: this node's payloads that the snapshot covers have run, but their replies are unknown here.

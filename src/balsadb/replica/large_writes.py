@@ -40,7 +40,7 @@ class LargeWrites:
         """True once the first request itself is proposed, after which `Proposals` answers it."""
 
     def is_large(self, request: Request) -> bool:
-        """Tell whether a request must go in parts. A blocking command can't, since it may be retried."""
+        """Tell whether a request must be logged in parts. A blocking command never is: it may be retried."""
         options = self._options
         is_large = request.size > options.large_bytes or len(request.commands) > options.large_commands
         return is_large and not request.waits

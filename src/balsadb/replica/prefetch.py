@@ -162,7 +162,7 @@ class Prefetcher:
                 break
             self._index = entry.index
         if due := self._machine.cold_due_keys(time_ms, count):
-            # Expired keys go first, since applying an entry starts by deleting them.
+            # Prefetch expired keys first, since applying an entry starts by deleting them.
             wanted, keys = len(keys), dict.fromkeys(due, Need.HEADER) | keys
             self._ends = [end + len(keys) - wanted for end in self._ends]
         self._rounds += 1

@@ -63,11 +63,11 @@ class WaitCommands:
                 yield request, reply
 
     def forget(self, request: Request) -> Reply:
-        """Remove a request and return its timeout reply, or None if it is not blocked here."""
+        """Remove a blocked WAIT or WAITAOF and return its timeout reply; None if `request` is not blocked."""
         if self._waiting.pop(request, None) is None:
             return None
         return self.count(request.commands[0], request.order.written)
 
     def everything(self) -> list[tuple[Request, Reply]]:
-        """Remove and return all requests, each with the current count as its reply."""
+        """Remove and return all blocked WAIT and WAITAOF requests, each with the reply it would get now."""
         return [(request, self.forget(request)) for request in list(self._waiting)]

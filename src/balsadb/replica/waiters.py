@@ -112,7 +112,7 @@ class Waiters:
             self.by_name.setdefault(name, {})[waiter.number] = waiter
 
     def following(self, changes: Sequence[Change]) -> list[bytes]:
-        """Return the `by_name` keys of the CHANGES commands whose prefix matches one of `changes`."""
+        """Find the blocked CHANGES commands whose prefix matches a change; return their `by_name` keys."""
         return [
             followed(change.generation, change.key[:length])
             for length, counts in self._prefixes.items()
@@ -123,7 +123,7 @@ class Waiters:
     def rename(self, names_of: Callable[[BlockedOn], list[bytes]]) -> None:
         """Rebuild `by_name` after the mapping from keys to storage keys has changed, as by FLUSHDB."""
         self.by_name.clear()
-        for waiter in self._by_request.values():  # in arrival order
+        for waiter in self._by_request.values():  # the dict holds the waiters in arrival order
             self._enter(waiter, names_of(waiter.awaited))
 
     def _keep_time(self, waiter: Waiter) -> None:
@@ -150,7 +150,7 @@ class Waiters:
         return found
 
     def overdue(self, now_ms: int) -> list[tuple[Request, Blocked]]:
-        """Remove the timed-out commands that are not being retried; return each with its last result."""
+        """Remove and return the timed-out commands with their `Blocked` results, except those in a retry."""
         found: list[tuple[Request, Blocked]] = []
         later: list[Waiter] = []
         while self._until and self._until[0][0] <= now_ms:
@@ -167,7 +167,7 @@ class Waiters:
         return found
 
     def forget(self, request: Request) -> Blocked | None:
-        """Remove a command. Return its last result if it was blocked and not being retried, else None."""
+        """Remove a blocked command and return its `Blocked` result; None if it is unknown or in a retry."""
         waiter = self._by_request.pop(request, None)
         if waiter is None:
             return None

@@ -47,7 +47,7 @@ def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]
             )
             raise
         except (UsageError, AuthenticationError, DataError, BrokenPipeError):
-            raise  # a retry would not fix these errors, so don't suggest one
+            raise  # don't add advice to run the command again: that would not fix these errors
         except (BalsaError, OSError) as error:
             if done.is_set():
                 raise

@@ -174,7 +174,7 @@ def of_content(content: Content) -> Value:
 
 
 def commands(key: bytes, value: Value) -> Iterator[Command]:
-    """Yield the commands that build a value under a key that does not exist."""
+    """Yield the commands that create `key` with `value`. The key must not exist yet."""
     if value.stream is not None:
         yield from stream_groups.commands(key, value.stream, value.items)
         return

@@ -59,7 +59,7 @@ def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
     if not argv:
         return ()
     if argv[0] == EXEC:
-        return argv[2::2]  # the WATCHed keys in a transaction's header
+        return argv[2::2]  # the WATCHed keys, which the logged EXEC lists with their versions
     if argv[0] == ONCE_EXEC:
         return argv[5::2]
     command = _LOOKING.get(argv[0])
@@ -103,7 +103,7 @@ def cold_names(
         except LocalFault:
             raise
         except Exception:
-            continue  # don't prefetch; if the command raises again when it runs, rule S9 applies
+            continue  # skip prefetching; a command that also raises when applied is handled then (rule S9)
         found += missing
         if needs is not None:
             for name in missing:

@@ -246,8 +246,8 @@ def pttl(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _left(space: Keyspace, key: bytes) -> int:
     deadline = _deadline(space, key)
-    # The leader's clock may be past an expiry time that log time has not reached. The key then still exists,
-    # with a TTL of 0.
+    # For a read, `now_ms` may be ahead of log time, by which keys expire. A key whose expiry time lies
+    # between the two still exists, with a TTL of 0.
     return deadline if deadline < 0 else max(0, deadline - space.now_ms)
 
 

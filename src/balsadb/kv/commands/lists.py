@@ -62,7 +62,7 @@ def pop(space: Keyspace, key: bytes, count: int, left: bool) -> list[Any]:
     space.spend(len(key))
     found: list[bytes] = []
     if count > 1 and (seen := find(space, key)) is not None and len(seen) > 1:
-        # Reading may exceed the reply limit and raise, so it comes before any change.
+        # Read the elements before changing the list, since reading raises if the reply gets too large.
         found = seen.value_range(0 if left else max(0, len(seen) - count), count)
     collection = space.own(key, LIST)
     tree = Tree(space, collection)
@@ -493,7 +493,7 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _remove_places(tree: Tree, places: list[int]) -> None:
-    """Remove the elements at ascending indexes, and empty `places`."""
+    """Remove the elements at the indexes `places`, which must be ascending. Leaves `places` empty."""
     longest = SLICE_ITEMS if tree.space.level >= ROBUST else 1
     while places:
         place, count = places.pop(), 1

@@ -27,7 +27,7 @@ def hash_state(header: tuple[object, ...], items: Iterable[tuple[bytes, object]]
         _ENCODER.encode_into(item, chunk, len(chunk))
         if len(chunk) >= _CHUNK_BYTES:
             with memoryview(chunk) as view:
-                for start in range(0, len(view), 2 * _CHUNK_BYTES):  # a long value takes many steps
+                for start in range(0, len(view), 2 * _CHUNK_BYTES):  # hash a long value piece by piece
                     meter.add(2 * _CHUNK_BYTES // _UNIT_BYTES)
                     digest.update(view[start : start + 2 * _CHUNK_BYTES])
             chunk.clear()
@@ -56,7 +56,7 @@ class Digests:
         self._waiting: list[list[Reply]] = []
 
     def load(self, kept: Iterable[tuple[int, bytes]]) -> None:
-        """Replace the digests, and drop any waiting replies."""
+        """Replace the stored digests with `kept`, and drop the RAFT DIGEST replies that await a digest."""
         self.kept, self._waiting, self.in_background = dict(kept), [], []
 
     def request(self, index: int, in_background: bool) -> Reply:

@@ -28,7 +28,7 @@ class Share(msgspec.Struct):
 
 
 def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -> list[Share]:
-    """Count all records, which must come in storage key order."""
+    """Count keys, elements and bytes by database and type. `records` must be in storage key order."""
     found: dict[tuple[int, str], Share] = {}
     # Maps a collection id to the counts to which that collection's pages are added. A page sorts after its
     # collection's key, so the id is in here by the time the scan reaches the page.

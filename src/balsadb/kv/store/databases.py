@@ -55,7 +55,7 @@ class Databases:
         """The last id allocated to a generation or to a collection with pages."""
 
     def take(self, other: Databases) -> None:
-        """Adopt the counts of another instance."""
+        """Replace the generations, key and page counts and all other fields with those of `other`."""
         self.generations, self.keys = other.generations, other.keys
         self.pages, self.kinds, self.last_id = other.pages, other.kinds, other.last_id
 
@@ -75,7 +75,7 @@ class Databases:
         self.kinds = _with(self.kinds, database, tuple(counts) if any(counts) else ())
 
     def is_plain(self, database: int) -> bool:
-        """Tell whether SET can skip reading the old value in a database, as no count depends on it."""
+        """Tell whether SET can skip reading old values: the database has no key count and only strings."""
         return not (self.generations[database] or self.pages[database] or self.kinds[database])
 
     def by_type(self, records: int) -> dict[str, int]:
@@ -100,7 +100,7 @@ class Databases:
         return self.generations.index(generation) if generation in self.generations else None
 
     def is_alone(self, database: int) -> bool:
-        """Tell whether all other databases are certainly empty, judging only by the counts in memory."""
+        """Tell whether the key and page counts in memory prove that all other databases are empty."""
         if self.generations[database]:
             return False
         return sum(self.keys) == 0 and sum(self.pages) == self.pages[database]
@@ -127,11 +127,11 @@ class Databases:
         self.last_id = last_id
 
     def plain(self) -> Plain:
-        """Return generations and counts in the form that `load` takes."""
+        """Return (generation, key count, page count) for each database, as `load` takes them."""
         return tuple(zip(self.generations, self.keys, self.pages, strict=True))
 
     def load(self, plain: Plain, last_id: int, kinds: Kinds) -> None:
-        """Restore from stored metadata. An empty `plain` means that only database 0 was ever used."""
+        """Load each database's generation and counts. If `plain` is empty, only database 0 was ever used."""
         self.take(Databases())
         if plain:
             self.generations = [row[0] for row in plain]

@@ -38,7 +38,7 @@ class LazyFree:
         self.keys += keys
 
     def free(self, left: int) -> int:
-        """Free up to `left` records, a page counting as `PAGE_WORK`; return how much of `left` is unused."""
+        """Free records within the budget `left`, and return the rest. A page costs `PAGE_WORK`, others 1."""
         while self.groups and left > 0:
             group = self.groups[-1]
             count = len(group)

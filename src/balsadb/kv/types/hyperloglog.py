@@ -258,7 +258,7 @@ def _raise_register(value: bytes, target: i64, rank: int) -> bytes | None:
     place: i64 = 0
     used: i64 = 0
     previous: i64 = 0xFF
-    # The bytes `start:end` encode the registers `first:behind`, which include the target.
+    # The bytes `start:end` encode the registers `first:behind`, which include the register to be raised.
     start: i64 = at
     end: i64 = size
     first: i64 = 0

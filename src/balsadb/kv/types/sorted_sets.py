@@ -101,7 +101,7 @@ class SortedSet:
             self.members.pop(member)
 
     def remove_range(self, start: int, count: int, by_name: bool) -> None:
-        """Remove `count` members from position `start` on, in the order of their ranks or of their names."""
+        """Remove `count` members from index `start` on, in rank order, or lexicographic if `by_name`."""
         ordered = self.members if by_name else self.ranks
         for keys, scores in ordered.chunks(start, count):
             for at, key in enumerate(keys):

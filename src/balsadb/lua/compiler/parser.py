@@ -450,7 +450,7 @@ class Parser:
             self._bounded(node)
 
     def _count_item(self, node: Node, count: int) -> None:
-        """Count an access with a constant index, such as `KEYS[1]`, which needs no Lua table."""
+        """Add `count` to `self.items` if `node` indexes a global with a small constant, as in `KEYS[1]`."""
         if (
             not isinstance(node, Field)
             or not isinstance(node.table, Name)

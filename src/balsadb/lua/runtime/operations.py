@@ -150,7 +150,7 @@ def store(run: Run, target: Value, key: Value, value: Value, name: Name = NAMELE
 
 
 def put(run: Run, table: Table, key: Value, value: Value) -> None:
-    """Set an element without metamethods."""
+    """Do `table[key] = value` without metamethods."""
     if key is None or key != key:
         raise runtime_error(b"table index is nil" if key is None else b"table index is NaN")
     if value is not None or key in table:

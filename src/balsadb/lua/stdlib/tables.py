@@ -67,7 +67,7 @@ def concat(
 
 
 def _joined(run: Run, between: bytes, parts: list[bytes], size: int, total: int) -> bytes:
-    """Charge steps for a group of parts with `size` bytes, and join it. `total` includes earlier groups."""
+    """Join `parts` (`size` bytes) for `table.concat` and charge steps. `total` is the size so far."""
     run.check_string(total)
     run.spend(len(parts))
     run.spend_bytes(size)
@@ -124,8 +124,8 @@ def insert(run: Run, value: Value = ABSENT, *given: Value) -> Value:
     if len(given) != 2:
         raise error(b"wrong number of arguments to 'insert'")
     place = arguments.integer(2, given[0])
-    # Inserting at an index below 1 shifts a nil for each index up to 0. That takes time, and storing nil
-    # costs no steps, so charge for those indexes here.
+    # If `place` is below 1, the loop below also runs over the indexes from `place` to 0. It moves only nils
+    # there, which costs time but no Lua steps, so charge one step per index here.
     run.spend(max(0, 1 - place))
     for upper in range(max(end, place), place, -1):
         run.surcharge(1)

@@ -142,7 +142,7 @@ class Console:
     def judge_download(
         self, request: web.Request, argv: Sequence[bytes]
     ) -> web.Response | Callable[[], ErrorReply | None]:
-        """Return a repeatable permission check for `argv`, or the response that rejects the download.
+        """Return the response that rejects a download, or a function that rechecks the ACLs for `argv`.
 
         A download starts from a link, which can't send the CSRF header `OWN_HEADER`. Instead the browser must
         send the session cookie or, if the node has no password, the Sec-Fetch-Site header.

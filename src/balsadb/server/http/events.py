@@ -68,7 +68,7 @@ class _Stream:
 
 
 class Events:
-    """All streams of one node."""
+    """The open `/events` streams of one node, which send its status to dashboards."""
 
     def __init__(self, introspection: Introspection) -> None:
         self._introspection = introspection

@@ -44,7 +44,7 @@ class Files:
 
     @property
     def paths(self) -> list[str]:
-        """All files."""
+        """The paths of the certificate, the key and, if given, the CA file."""
         return [path for path in (self.cert, self.key, self.ca) if path is not None]
 
     def show(self, context: ssl.SSLContext) -> None:
@@ -102,7 +102,7 @@ class Certificates:
         return self._contexts.now.expires_s
 
     def reload(self) -> None:
-        """Read the files again."""
+        """Reload the port's certificate, key and CA files."""
         self._contexts.reload()
 
     def _describe(self, contexts: _Contexts) -> str:

@@ -147,7 +147,7 @@ class SimulatedState:
         self._damaged = self._damaged or self._current in self.unsynced
 
     def process_ended(self) -> None:
-        """Decide at random whether the interrupted checkpoint reached the disk."""
+        """If the process ended while writing a checkpoint, decide at random whether it reached the disk."""
         checkpoint, self._in_progress = self._in_progress, None
         if checkpoint is not None and self.rng.random() < 0.5:
             base, batch = checkpoint

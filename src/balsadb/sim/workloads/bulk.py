@@ -45,7 +45,7 @@ class BulkClient(Visitor):
         """Follow-up requests, queued by the previous request or its reply."""
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Stay with the server as long as it runs."""
+        """Return the server that this client used last if it is still running, else pick another."""
         return next((server for server in servers if server.id == self.server), None) or super().choose(
             servers
         )

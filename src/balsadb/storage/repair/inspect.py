@@ -120,7 +120,7 @@ class StateReport(msgspec.Struct):
 
 
 class Start(msgspec.Struct):
-    """The position from which a node would start, given both log and state."""
+    """The last entry, commit index and configuration with which a node would start from this directory."""
 
     last_index: Index
     last_term: Term
@@ -153,7 +153,7 @@ class Report(msgspec.Struct):
 
     @property
     def sound(self) -> bool:
-        """Tell whether nothing here keeps a node from starting."""
+        """Tell whether the inspection found no damage that would keep a node from starting."""
         return not any(finding.damage for finding in self.findings)
 
 

@@ -37,7 +37,7 @@ class Outgoing:
 
     @classmethod
     def make(cls, store: StateStore, directory: str) -> Outgoing:
-        """Snapshot all checkpoints written so far into a new directory. Raises LocalFault."""
+        """Snapshot the state as of the last written checkpoint into `directory`. Raises LocalFault."""
         shutil.rmtree(directory, ignore_errors=True)
         os.makedirs(os.path.dirname(directory), mode=0o700, exist_ok=True)
         copy = store.copy_to(directory)
@@ -82,7 +82,7 @@ class Incoming:
         self.resume = self._find()
 
     def _find(self) -> Resume:
-        """Return the position at which to resume. Existing bytes are verified only at the end."""
+        """Return the file and offset at which the transfer resumes, judging only by the files' lengths."""
         for position, file in enumerate(self.offer.files):
             length = self._length(file.name)
             if length > file.length:

@@ -124,7 +124,7 @@ class LogIndex:
             return Extent(run.path, first, offsets[low:fits].tolist(), lengths[low:fits].tolist())
 
     def tail_first(self, bytes_max: int) -> Index:
-        """Return the first index of the longest suffix that takes at most `bytes_max` bytes in its files."""
+        """Return the first index of the longest suffix of the log that takes at most `bytes_max` on disk."""
         with self._lock:
             for run in reversed(self._runs):
                 if not run.offsets:

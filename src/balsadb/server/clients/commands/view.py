@@ -151,7 +151,7 @@ class NodeView(Protocol):
     """The node as commands see it. No method blocks."""
 
     def status(self) -> NodeStatus:
-        """Return the node's present state."""
+        """Return the node's current status."""
         ...
 
     def figures(self) -> Mapping[str, Any]:

@@ -114,7 +114,7 @@ class Tracking:
     # ------------------------------------------------------------------ reads
 
     def remember(self, requests: Sequence[Request]) -> None:
-        """Track the keys that requests have read. Within a turn, this must run before `tell`."""
+        """Track the keys that requests have read. Call this before `tell` sends the turn's invalidations."""
         for request in requests:
             tracker: TrackingState | None = request.tracker
             if tracker is None or tracker.ended:

@@ -61,7 +61,7 @@ class Watcher(Sleeper):
         """When the simulator first noticed a change that this client has not received; 0 if there is none."""
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Prefer the last server. After a COMPACTED error always reuse it, to test the reported revision."""
+        """Pick a server, usually the previous one; always after its COMPACTED error, to test that error."""
         own = next((s for s in servers if s.id == self.server and s.starts == self._start), None)
         if own is not None and (self._refused or self._rng.random() < STAYING):
             return own
@@ -87,7 +87,7 @@ class Watcher(Sleeper):
         super().submit(server, request)
 
     def judge(self, request: Request) -> None:
-        """Apply and check the changes, or start over if they have been compacted."""
+        """Apply a CHANGES reply to the client's copy of the keys and check it, or handle COMPACTED."""
         assert request.replies is not None
         [reply] = request.replies
         if isinstance(reply, ErrorReply):
@@ -135,7 +135,7 @@ class Watcher(Sleeper):
         return {key: held for key, held in self._book.at(index).items() if key.startswith(self._prefix)}
 
     def _start_over(self, oldest: Index) -> None:
-        """Check a COMPACTED error. Resume at `oldest`, or one revision earlier to get the error again."""
+        """Check the revision `oldest` of a COMPACTED error. Resume there, or just before to fail again."""
         replica = self._world.servers[self.server].replica
         assert replica is not None
         machine = replica.machine
