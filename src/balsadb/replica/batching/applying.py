@@ -23,7 +23,7 @@ class ApplyBatching:
         self._costly = False
 
     def applied(self, spent_bytes: int) -> None:
-        """Record how costly one turn's applied entries were, measured in bytes of writes and replies."""
+        """Record the cost of one turn's applied entries: their writes, replies and Lua steps, as bytes."""
         self._costly = spent_bytes >= COSTLY_BYTES
 
     def handed(self, may_wait: bool) -> None:
