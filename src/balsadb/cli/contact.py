@@ -1,4 +1,4 @@
-"""How a command reaches the servers: their addresses and its credentials.
+"""How a CLI command reaches the servers: their addresses and its credentials.
 
 A command has one parameter `contact`, which `with_contact` expands into `--servers`, `--user` and related
 flags. The password comes from a file or an environment variable, because every user of the machine can read
@@ -74,7 +74,7 @@ def reason(error: BaseException | str) -> str:
 
 @dataclass(frozen=True)
 class Contact:
-    """The server addresses and credentials of a command."""
+    """The server addresses and credentials of a CLI command."""
 
     servers: str | None = None
     """The value of `--servers` or BALSADB_SERVERS; None means the addresses of `balsadb demo`."""
@@ -82,7 +82,7 @@ class Contact:
 
     @property
     def addresses(self) -> list[Address]:
-        """Return where the servers are. Raises UsageError."""
+        """Return the servers' addresses. Raises UsageError."""
         return find_target(self.servers).addresses
 
     @property

@@ -82,11 +82,11 @@ class Front(Generic[Text]):
         self._begin()
 
     def _begin(self) -> None:
-        """Initialize the per-process state."""
+        """Initialize what a Clerk must not share with a forked child, such as its `ClerkCore`."""
         raise NotImplementedError
 
     def _make_core(self, known: list[Address] | None = None) -> ClerkCore:
-        """Create a core that starts with the `known` servers, or else with the configured ones."""
+        """Create a `ClerkCore` that starts with the `known` servers, or else with the configured ones."""
         addresses = known or self._addresses
         chance, secure = random.SystemRandom(), self._tls is not None
         return ClerkCore(addresses, self._options, chance, self._credentials, secure, self._database)

@@ -48,7 +48,7 @@ def tick(core: Core, leader: Leader) -> None:
 
 
 def begin_race(core: Core, leader: Leader) -> None:
-    """Send to all followers until a quorum acknowledges an entry or round that all of them were sent."""
+    """Send to all followers without delay, to see which acknowledge the next entry or read round first."""
     for peer in leader.peers:
         peer.spared = False
     leader.race_index, leader.race_round = core.log.last_index + 1, leader.round + 1
@@ -63,10 +63,10 @@ def end_race(core: Core, leader: Leader) -> None:
 
 
 def end_race_of_reads(core: Core, leader: Leader) -> None:
-    """Go back to serving slow followers only once per tick, when all other voters have confirmed a read.
+    """After a quorum has confirmed a read, choose the followers that get appends only once per tick.
 
-    If no follower is marked slow and all entries are committed, the followers that have not confirmed the
-    read yet are served once per tick instead.
+    These are the followers marked slow, provided that all other voters have confirmed the read. If none is
+    marked slow and all entries are committed, they are the followers that have not confirmed it yet.
     """
     slow = [peer for peer in leader.peers if peer.slow]
     late = [peer for peer in leader.peers if leader.rounds.get(peer.id, 0) < leader.race_round]

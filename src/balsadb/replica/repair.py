@@ -83,7 +83,7 @@ class Repair:
         """When the current checksum mismatch began; -1 if there is none."""
 
     def tick(self) -> None:
-        """Schedule a review if an `ApplyReport` is due to be sent."""
+        """Schedule a call of `review` if an `ApplyReport` is due to be sent."""
         if not self._gate.is_open and self._node.core.now % URGENT_TICKS == 0:
             self.reports.wanted = True
         if self.reports.due:
@@ -91,7 +91,7 @@ class Repair:
 
     @property
     def has_work(self) -> bool:
-        """Tell whether `review` should run."""
+        """Tell whether something has changed that may require a verdict, a repair or an `ApplyReport`."""
         is_new = self._leader != self._node.leader or self._level != self._machine.level
         return self.due or self._gate.changed or is_new
 
@@ -157,7 +157,8 @@ class Repair:
         least = max(gate.reached, 0 if gate.fault is None else gate.fault.index)
         able = [one for one, report in others.items() if not report.diverged and report.applied >= least]
         if gate.diverged:
-            # Prefer a node of the majority that outvoted this one; otherwise any whose checksum differs.
+            # Take the snapshot from a node with the majority's checksum, or else from any node whose checksum
+            # differs from this node's.
             able = [one for one in able if one in self._agreeing] or [one for one in able if one in differing]
             if self._checkpoints.durable_index < self._machine.applied_index:
                 able = []
@@ -166,8 +167,8 @@ class Repair:
         else:
             able = [one for one in able if one not in differing]
             if self.donor not in able:
-                # Rule out nodes with a higher commit index: they may have skipped the command by a verdict
-                # that this node has not seen yet.
+                # Request no snapshot from a node with a higher commit index: it may have skipped the command
+                # that raised here, by a verdict that this node has not seen yet.
                 able = [one for one in able if others[one].commit <= node.commit_index]
         donor = self.donor if self.donor in able else min(able) if able else NO_NODE
         if donor != self.donor:
@@ -210,7 +211,7 @@ class Repair:
             self._checkpoints.wanted = True  # no checkpoint is new enough; Raft will ask again
 
     def _donate(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
-        """Send the snapshots that were withheld, and those that peers request from this node for repair."""
+        """Send the snapshots deferred while this state was disputed, and those that peers need for repair."""
         may_send = self.may_send_snapshots
         if self._node.role is not Role.LEADER:
             self.held_snapshots.clear()
@@ -228,14 +229,17 @@ class Repair:
                     self._checkpoints.wanted = effects.again = True
 
     def _release_verdict(self, others: dict[NodeId, ApplyReport], now_ms: int) -> None:
-        """Give up the permission to apply entries if a verdict is due on an entry not yet reached here."""
+        """Stop being an admitted process if an entry that this node has not reached raised on a majority.
+
+        The leader can't append a verdict while an admitted process might still apply that entry.
+        """
         failed = majority_failed(others, self._node.core.halves)
         if failed != self._awaited[0]:
             self._awaited = failed, now_ms
         if failed > self._gate.reached and now_ms - self._awaited[1] >= STAND_BACK_MS:
             self._awaited = failed, now_ms
-            # Give up every permission granted up to the peers' highest commit index, since the `Appliers`
-            # entry that admitted this process may not have arrived here yet.
+            # The `Appliers` entry that admitted this process may not have arrived here yet, so give up any
+            # admission that was logged up to the peers' highest commit index.
             self._gate.give_up_admission(max([report.commit for report in others.values()]))
 
     def _revise_appliers(self, reports: dict[NodeId, ApplyReport]) -> None:

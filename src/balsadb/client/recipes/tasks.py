@@ -20,7 +20,7 @@ class AsyncSteps:
     _run: Callable[[Operation[Any]], Coroutine[Any, Any, Any]]
 
     async def _follow(self, steps: Steps[T]) -> T:
-        """Run `steps` to the end, and return their result."""
+        """Run a recipe's generator to its end, and return its result."""
         go_on: Callable[[Any], Operation[Any] | float] = steps.send
         result: Any = None
         while True:
@@ -36,7 +36,7 @@ class AsyncSteps:
                 go_on, result = steps.throw, error
 
     def _follow_aside(self, steps: Steps[None]) -> Callable[[], object]:
-        """Run `steps` in a background task, and return a function that cancels it."""
+        """Run a recipe's generator in a background task, and return a function that cancels it."""
         return asyncio.get_running_loop().create_task(self._follow(steps)).cancel
 
     @staticmethod

@@ -45,7 +45,7 @@ def memory(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def unlogged_memory(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run MEMORY as a read outside the log, where no other member has to agree."""
+    """Run MEMORY as a read outside the log, where the reply may differ between members."""
     return _answer(space, argv, False)
 
 

@@ -241,7 +241,7 @@ class Keyspace(RecordSpace):
 
     @property
     def inner_position(self) -> int:
-        """Position in the batch of the command that ran last inside a transaction."""
+        """The position in its log entry of the last command that ran inside a transaction."""
         return 0 if self._inner is None else self._inner.position
 
     @property
@@ -418,7 +418,8 @@ class Keyspace(RecordSpace):
 
     def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
         if 0 < former_ms < deadline_ms and self.level >= TYPES:
-            # Extending a TTL is common, so leave the old expiry index entry; active expiry moves it later.
+            # Extending a TTL is common, so save a write: the old expiry index entry stays, and is moved to
+            # the new expiry time when it comes due.
             return
         if former_ms != deadline_ms:
             if former_ms:
@@ -528,7 +529,7 @@ class Keyspace(RecordSpace):
         return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
 
     def check_removal(self, count: int, command: bytes, instead: bytes) -> None:
-        """Below feature level 4, raise CommandFailed for a removal of too many items."""
+        """Below feature level 4, raise CommandFailed if removing `count` items exceeds `limits.items`."""
         if self.level < ROBUST:
             self.check_items(count, command, instead)
 
@@ -590,7 +591,7 @@ class Keyspace(RecordSpace):
         return page
 
     def _note_owned(self, key: bytes, collection: Collection) -> None:
-        """Add a collection's key to the entry's checksum input, ahead of the changes to its items."""
+        """Add a collection's key to the running checksum's input, ahead of the changes to its items."""
         if len(self.effects) >= EFFECTS_MAX:
             # Hash `effects` before the collection is appended, not after: a newly created stream has no
             # metadata yet, so it can't be encoded.
@@ -632,7 +633,7 @@ class Keyspace(RecordSpace):
         return Blocked(timeout_ms, otherwise, (self.index, self.position), argv)
 
     def rng(self) -> Rng:
-        """Return a random generator for the running command. In the log, all replicas seed it alike."""
+        """Return a random generator for the running command; a logged one gets the same on all replicas."""
         return Rng(self.index, self.position, self.read_seed)
 
     # ---------------------------------------------------------------- databases

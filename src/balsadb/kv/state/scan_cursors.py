@@ -58,7 +58,8 @@ class Cursors:
             cursor = _MARK | prefix << _HASH_BITS | hashed % (1 << _HASH_BITS)
             if positions.get(cursor, position) == position:
                 break
-            # The cursor is taken by another key; sharing it would skip keys or make a scan loop forever.
+            # Hash collision: this cursor already stands for another key. Using it for both would skip keys
+            # or make a scan loop forever.
             hashed += 1
         if cursor not in positions:
             positions[cursor] = position

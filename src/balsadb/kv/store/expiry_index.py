@@ -165,7 +165,7 @@ class ExpiryIndex:
         return self._near.before(_DEADLINE.pack(now_ms + 1), limit)
 
     def refill(self) -> None:
-        """Move the next entries into memory, from the disk and from the unwritten changes."""
+        """Cache the earliest expiry entries that are not cached yet, from disk and unwritten changes."""
         start = self._horizon
         layers, hidden = self._layers()
         found = [] if hidden else self._base.expiry_entries(start, REFILL_ENTRIES)

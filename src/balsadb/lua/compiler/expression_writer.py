@@ -220,7 +220,7 @@ class ExpressionWriter:
         return self.spill(part) if part.fails and part.line != node.line else part
 
     def read(self, node: Name) -> Expression:
-        """Return the value of a variable."""
+        """Return the expression that reads a Lua variable."""
         local, known, module = node.local, self.known, self.module
         if local is not None:
             kind = b"local" if local.function is self.function else b"upvalue"
@@ -460,7 +460,7 @@ def _is_and(node: Node) -> bool:
 
 
 def is_constant(value: Expression, keeps_locals: bool = False) -> bool:
-    """Return whether no function call can change the value."""
+    """Return whether an expression keeps its value across any Lua function call."""
     if isinstance(value, Variable):
         in_box = value.text.endswith("]") and not isinstance(value, ClientArgument)
         return not in_box or (keeps_locals and value.name[0] == b"local")

@@ -34,14 +34,14 @@ _LOOP_STEPS: Final = 6
 
 
 def again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> Value:
-    """Evaluate an expression on the slow path, with Lua's full semantics."""
+    """Evaluate an expression whose generated fast path has raised, with Lua's full semantics."""
     expression, names = slow
     run.spend(_SLOW_PATH_STEPS)
     return expression.value(run, dict(zip(names, variables, strict=True)))
 
 
 def test_again(run: Run, slow: tuple[Expression, list[str]], *variables: Value) -> bool:
-    """Evaluate a condition on the slow path."""
+    """Evaluate a condition whose generated fast path has raised, with Lua's full semantics."""
     return is_true(again(run, slow, *variables))
 
 

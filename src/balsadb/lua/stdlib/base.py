@@ -285,7 +285,8 @@ def plain_text(run: Run, value: Value) -> bytes:
         return value.text
     if value is None:
         return b"nil"
-    # Addresses would differ between nodes, so objects are numbered in the order of their first conversion.
+    # Lua's `tostring` shows an object's address, which would differ between nodes. So show a serial number,
+    # assigned when the object is first converted to a string.
     names = run.notes.names
     return b"%b: 0x%012x" % (TYPE_NAMES[type(value)], names.setdefault(value, len(names) + 1))
 

@@ -167,7 +167,7 @@ class _Decoder:
         return _BAD_TOKEN
 
     def number(self, start: int, is_negative: bool) -> int:
-        """Read a number. Short decimal ones need no regular expression."""
+        """Read a JSON number token. Short decimal numbers are parsed without a regular expression."""
         if self.settings.decodes_invalid is not _TRUE and _STRICT.match(self.text, start) is None:
             return _BAD_NUMBER
         first = place = start + 1 if is_negative else start

@@ -386,7 +386,7 @@ class Inbox:
         self._task = asyncio.get_running_loop().create_task(self._run(), name="state-inbox")
 
     def feed(self, frame: Transfer) -> None:
-        """Take a frame from the connection."""
+        """Queue a received frame, and pause reading if too many are queued."""
         self._frames.put_nowait(frame)
         if self._frames.qsize() > self.FRAMES_MAX:
             self._transport.pause_reading()
@@ -396,7 +396,7 @@ class Inbox:
         self._transport.abort()
 
     def lost(self) -> None:
-        """Note that the connection is gone; an install that has begun continues."""
+        """Note that the connection is gone; a snapshot installation that has begun continues."""
         self._frames.put_nowait(Installed(0))
 
     async def _run(self) -> None:

@@ -33,7 +33,7 @@ class Periodic:
             self._run()
 
     def stop(self) -> None:
-        """Make no further call."""
+        """Stop calling the periodic function."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -23,7 +23,7 @@ def is_short(prefetch: Prefetch) -> bool:
 
 
 def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
-    """Read the next few records into `records`; return True once all are read or the byte budget is spent."""
+    """Append a few more records of `prefetch` to `records`; return True if done or at its byte limit."""
     keys = prefetch.keys[len(records) : len(records) + KEYS_AT_ONCE]
     if prefetch.room <= 0 and keys and prefetch.needs[keys[0]] is _VALUE:
         return True
@@ -39,7 +39,7 @@ def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
 
 
 def read_rest(prefetch: Prefetch, records: list[Record | None]) -> list[Record | None]:
-    """Read the remaining records and return all of them; also warm RocksDB's cache for range reads.
+    """Finish a prefetch and return all its records; also warm RocksDB's cache for range reads.
 
     The results of range reads (the expiry index and key ranges) are discarded here. The state machine repeats
     those reads, because it must merge in the delta, and then hits the block cache.

@@ -103,7 +103,7 @@ class Disk:
         self._operations_left = None
 
     def power_loss(self) -> None:
-        """Lose a random part of what was not synced."""
+        """Simulate a power loss: discard a random part of the unsynced writes and directory changes."""
         rng = self._rng
         for change in self._journal[: rng.randint(0, len(self._journal))]:
             self._settle(change)
@@ -122,7 +122,7 @@ class Disk:
         if not files:
             return None
         path, inode = self._rng.choice(files)
-        # Prefer the written part, because most of a log segment is preallocated zeros.
+        # Usually flip a bit before the file's trailing zeros: most of a log segment is preallocated zeros.
         written = len(inode.data.rstrip(b"\0")) or 1
         place = self._rng.randrange(written if self._rng.random() < 0.9 else len(inode.data))
         for content in (inode.data, inode.durable):
@@ -265,7 +265,7 @@ class DiskFile:
         return bytes(self._inode.data[offset : offset + length])
 
     def sync(self) -> None:
-        """Make durable; see `File`."""
+        """Make the file's writes durable; see `File`."""
         inode = self._inode
         try:
             self._disk.step("sync", self._path)

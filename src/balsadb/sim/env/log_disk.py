@@ -12,7 +12,7 @@ from balsadb.storage.wal.log import WalWrite
 
 
 class SimulatedLogDisk:
-    """Does one write at a time; see `server.runtime.driver.Disk`."""
+    """A simulated WAL writer with one write in flight at a time; see `server.runtime.driver.Disk`."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class SimulatedLogDisk:
         """Do nothing: unlike the real sync thread, a simulated one does not need the GIL to begin a sync."""
 
     async def stop(self) -> None:
-        """Do nothing: simulated processes are killed."""
+        """Do nothing: a simulated process is always killed, never shut down cleanly."""
 
     def _ended(self, _: object, error: Exception | None) -> None:
         try:

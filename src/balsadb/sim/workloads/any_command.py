@@ -42,7 +42,7 @@ class AnyCommandClient(Visitor):
         self._world.scheduler.after(self._rng.randrange(1, PAUSE_US_MAX), self._go)
 
     def draw(self) -> Request:
-        """Return a command alone or in a script, or a transaction."""
+        """Return a random request: one command, a script that calls one, or a transaction."""
         generator, dice = self._generator, self._rng.random()
         generator.values.now_ms = self._world.reference.log_time_ms
         if remedies := generator.remedies():

@@ -30,7 +30,7 @@ class Prober(Visitor):
         self.undone: list[bytes] = []
 
     def draw(self) -> Request:
-        """Return a few APPENDs."""
+        """Return a request of one or three APPENDs, which may trigger injected bugs."""
         commands = [self._draw_one() for _ in range(self._rng.choice((1, 1, 3)))]
         return Request(ConnectionOrder(self), RequestKind.WRITE, commands, [], len(commands), 1)
 

@@ -55,7 +55,7 @@ class Place(Protocol):
         """
 
     def names(self) -> list[str]:
-        """Return the names of all files."""
+        """Return the names of the files in the backup directory or bucket."""
 
     def path(self, name: str) -> str:
         """Return the path or URL of a file, for `open_backup`."""
@@ -126,7 +126,7 @@ class BucketPlace:
         raise StorageError(f"{self._bucket.url}: {_DIFFERS}")
 
     def _withdraw(self, name: str, cause: BaseException) -> None:
-        """Delete an object that has not been verified."""
+        """Delete a backup from the bucket after its upload or verification has failed."""
         try:
             self._bucket.remove(name, hasty=True)
         except StorageError as error:
@@ -156,8 +156,8 @@ class Directory:
     def names(self) -> list[str]:
         try:
             with os.scandir(self._path) as entries:
-                # Keep dangling symlinks with the backup suffix: one may point to the newest backup, on a disk
-                # that is not mounted.
+                # List dangling symlinks with the backup suffix too: one may point to the newest backup, on a
+                # disk that is not mounted.
                 return [
                     entry.name
                     for entry in entries

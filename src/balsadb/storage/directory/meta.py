@@ -62,7 +62,7 @@ class Meta(msgspec.Struct, frozen=True):
     def unknown(self) -> bool:
         """Tell whether this node is joining and has never reached a member.
 
-        No member knows its node id then, so it may be restarted with another one.
+        No member knows its node id then, so it may be restarted with a different node id.
         """
         return self.joined and not (self.met or self.admitted)
 

@@ -35,7 +35,7 @@ _T = TypeVar("_T")
 
 
 def is_record(key: bytes) -> bool:
-    """Tell whether a key on disk is that of a record."""
+    """Tell whether a RocksDB key holds a record, as opposed to a session or metadata, for example."""
     return key.startswith((RECORD, NAMED_RECORD))
 
 

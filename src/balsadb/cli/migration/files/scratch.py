@@ -126,7 +126,7 @@ class Scratch:
             pass
 
     def use_real_time(self) -> None:
-        """Use the import's real time until the next `step`, for stream commands, which store timestamps."""
+        """Set log time to the time of the import until the next `step`: stream commands store timestamps."""
         self.space.pass_time(self._now_ms + AHEAD_MS, False)
 
     def _write_checkpoint(self) -> None:

@@ -112,11 +112,11 @@ class LoginConnection(asyncio.BufferedProtocol):
         self._timer = asyncio.get_running_loop().call_later(LOGIN_SECONDS_MAX, self.drop)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the client."""
+        """Unregister the closed connection, and cancel its password check and login timeout."""
         self._release()
 
     def drop(self) -> None:
-        """Close at once."""
+        """Close the connection at once, discarding unsent replies."""
         transport = self._transport or self._closing
         if transport is not None:
             transport.abort()

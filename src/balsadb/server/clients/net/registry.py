@@ -133,7 +133,7 @@ class ClientRegistry:
         return user == DEFAULT or connection in self._of_users or len(self._of_users) < self._users_max
 
     def user_changed(self, connection: Client) -> None:
-        """Count a connection against the limit that applies to its current user."""
+        """Update the count of connections of users other than `default`, after a change of user."""
         if connection.state.user in (DEFAULT, NO_USER):
             self._of_users.discard(connection)
         else:
@@ -169,7 +169,7 @@ class ClientRegistry:
         return True
 
     def closed(self, connection: Client) -> None:
-        """Forget a client."""
+        """Unregister a client whose connection has closed."""
         self.buffers.forget(connection)
         self._of_users.discard(connection)
         if self._connections.pop(connection.state.id, None) is not None and self._clients_per_address_max:
@@ -312,7 +312,7 @@ class ClientRegistry:
                 to_flush.append(owner)
 
     def flush(self) -> None:
-        """Send all ready replies, in one write per connection; then serve clients with deferred work."""
+        """Send all ready replies, in one write per connection; then serve clients still queued for a turn."""
         self._time_due = True
         if self.slow_log.stopwatch.slow:
             # `finished` has logged the slow commands of the answered requests. The remaining slow commands,

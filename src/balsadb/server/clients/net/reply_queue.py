@@ -55,7 +55,10 @@ class ReplyQueue:
         return self._pieces is not None
 
     def add_leading(self, literals: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
-        """Queue the local replies that precede a group's first replica reply; return the remaining ones."""
+        """Queue a command group's `literals` that precede its first reply from the replica; return the rest.
+
+        `literals` are the encoded replies to the commands that the server answered without the replica.
+        """
         first = 0
         while first < len(literals) and not literals[first][0]:
             self.items.append(literals[first][1])
