@@ -115,7 +115,7 @@ class CallQueue:
         return finished
 
     def give_up(self, why: str = "", endless: bool = True) -> None:
-        """Fail all queued calls. If `endless` is False, spare those without a deadline."""
+        """Fail the queued calls: all of them if `endless` is True, otherwise only those with a deadline."""
         for call in self._queued():
             if not call.done and (endless or call.deadline < inf):
                 self._fail(call, self._gave_up(call, why))

@@ -44,7 +44,7 @@ class ScanAt:
         """The revision just after the current SCAN page was read. The change feed is read up to it."""
 
     def __call__(self, _: int) -> Operation[Part]:
-        """Return the next operation."""
+        """Return the scan's next operation: SCAN for a page of keys, or CHANGES to find which changed."""
         if self._keys is None:
             part = operations.scan(self._cursor, self._match, self._count)
             return Operation(part.command, lambda reply: self._take_keys(*part.read(reply)))

@@ -106,7 +106,7 @@ class Durability:
     def _next_start(self, term: Term, vote: NodeId, start: LogStart) -> WriteBatch:
         """Return a write that only moves the start of the log. Unwritten entries follow in a later write.
 
-        While there are such entries, held messages stay held, since they may depend on them.
+        While entries are unwritten, this write releases no held messages, which may depend on those entries.
         """
         if self._log.last_index == self._log.written_index:
             self._inflight_held, self._held = self._held, []
@@ -132,7 +132,7 @@ class Durability:
         return max(self._hard_state.commit, min(self._log.applied_index, last))
 
     def truncated(self) -> None:
-        """Record a truncation, so that the write in flight no longer counts for the lost suffix (rule W1)."""
+        """Record a log truncation, so that the write in flight marks no removed index durable (rule W1)."""
         self._inflight_last = min(self._inflight_last, self._log.last_index)
 
     def persisted(self, number: int) -> list[Message]:

@@ -109,7 +109,7 @@ def tick(core: Core, leader: Leader) -> None:
         return voter == core.id or (voter in progress and progress[voter].heard > recent)
 
     if not is_quorum(core.halves, live):
-        # Another node may be leader by now, so step down.
+        # No quorum has answered for an election timeout. Another node may be leader by now, so step down.
         become_follower(core, core.term, NO_NODE)
         return
     leader.clock.steer(_true_offset(core, leader), core.steady_ms)
@@ -170,7 +170,8 @@ def flush(core: Core, leader: Leader) -> None:
         if peer.next <= last or (peer.pace is Pace.PROBE and not peer.probe_sent):
             _send_appends(core, leader, peer, shared)
         if peer.round_sent < round_ and peer.votes and leader.reads_pending:
-            # Rule R4: no append carried the ReadIndex round, as when the window is full, so a heartbeat does.
+            # Rule R4: if no append has carried the ReadIndex round to this follower (for example, because its
+            # window is full), send the round in a heartbeat.
             _send_heartbeat(core, leader, peer)
         if peer.commit_sent < commit and (peer.waits or peer.id in leader.notify):
             core.outbox.append(CommitAdvance(core.id, peer.id, core.term, commit))
@@ -345,8 +346,9 @@ def handle_round_ack(core: Core, message: RoundAck) -> None:
 
 
 def _notice_loss(leader: Leader, peer: Progress, verified: Index, sent: Index) -> None:
-    """Detect lost appends: compare the last index `sent` before a heartbeat with the follower's `verified`.
+    """Detect lost appends from a follower's reply to a heartbeat.
 
+    `sent` is the last index sent before the heartbeat; the follower's log matches up to `verified`.
     Reordering can look like a loss. Some entries are then sent twice, which is harmless.
     """
     if peer.pace is Pace.SNAPSHOT:
@@ -355,7 +357,7 @@ def _notice_loss(leader: Leader, peer: Progress, verified: Index, sent: Index) -
         if not peer.probe_sent:
             return
         if verified >= peer.next - 1:
-            peer.become_replicate(verified + 1)  # the probe matched, but is not yet durable
+            peer.become_replicate(verified + 1)  # the logs match; the probe's acknowledgement awaits a sync
         elif sent == peer.sent:
             peer.become_probe(peer.next)  # the probe or its rejection was lost
         leader.dirty = True
@@ -370,7 +372,7 @@ def _notice_loss(leader: Leader, peer: Progress, verified: Index, sent: Index) -
 
 
 def maybe_commit(core: Core, leader: Leader) -> None:
-    """Commit what a quorum has on disk, but count only entries of this term (Raft paper, 5.4.2)."""
+    """Commit up to the last entry that a quorum has on disk, if it is of this term (Raft paper, 5.4.2)."""
     log = core.log
     agreed = agreed_number(core.halves, leader.matches)
     if agreed <= log.commit_index or log.term_at(agreed) != core.term:

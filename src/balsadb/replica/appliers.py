@@ -109,8 +109,8 @@ def revise(
     it.
     """
     floor, admitted = current.floor, []
-    # While an entry has failed, processes that have stopped reporting stay admitted: they may yet report that
-    # the entry failed for them too.
+    # While a node reports that an entry has raised, silent processes stay admitted: they may yet report that
+    # the entry raised for them too.
     patient = any(report.failed > floor for report in reports.values())
     for one in current.admitted:
         report = reports.get(one.node)

@@ -45,7 +45,7 @@ class Checkpoints:
         """
 
     def logged(self, write: WriteBatch) -> None:
-        """Count the bytes of a log write."""
+        """Add a WAL write's size to the total of logged bytes, whose growth triggers checkpoints."""
         self._logged_bytes += WRITE_BYTES + sum([len(e.encoded) for e in write.entries])
 
     @property
@@ -118,7 +118,8 @@ class Checkpoints:
         kept = [
             index
             for index, logged, size in self._sending.values()
-            # Rule C5: a transfer that is too slow no longer holds back compaction.
+            # Rule C5: keep the entries after a snapshot in transfer, unless the log has grown too much since
+            # the transfer began.
             if self._logged_bytes - logged <= max(bound, size)
         ]
         self._node.compact(min([checkpoint.index, tail_first - 1, *kept]))

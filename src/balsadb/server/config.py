@@ -161,7 +161,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def _cache(self) -> tuple[int, int]:
-        """The first 256 MiB of `cache_bytes`, and the rest. Each part has its own split among the caches."""
+        """`cache_bytes` as (the first 256 MiB, the rest); the caches get different shares of the two."""
         few = min(self.cache_bytes, 256 * MIB)
         return few, self.cache_bytes - few
 
@@ -417,7 +417,8 @@ def _flag(name: str) -> str:
 
 
 def _text(value: object, name: str) -> str:
-    # A variable that was set from a file written on Windows may include a line ending or a byte-order mark.
+    # An environment variable that was set from a file written on Windows may include a line ending or a
+    # byte-order mark.
     text = value.strip("\ufeff\r\n") if isinstance(value, str) else ""
     if not text:
         raise UsageError(f"{_flag(name)} must be a text")
@@ -472,7 +473,7 @@ def _duration_ms(value: object, name: str) -> int:
 
 
 def _names(value: object, name: str) -> tuple[str, ...]:
-    """Parse master names from a comma-separated string or a TOML list."""
+    """Parse the Sentinel master names of `--master-names` from a comma-separated string or a TOML list."""
     text = ",".join(map(str, value)) if isinstance(value, list | tuple) else _text(value, name)
     names = tuple(dict.fromkeys(part for part in re.split(r"[,\s]+", text) if part))
     if not 1 <= len(names) <= MASTER_NAMES_MAX or not all(re.fullmatch(r"[!-~]{1,128}", n) for n in names):

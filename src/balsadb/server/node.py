@@ -502,7 +502,7 @@ class Node:
 
     @property
     def waited_keys(self) -> tuple[int, int]:
-        """The number of keys that commands are blocked on, and of keys whose deletion unblocks a command."""
+        """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
         return self.replica.waited_keys
 
     @property

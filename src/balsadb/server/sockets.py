@@ -47,11 +47,11 @@ class Socket(Protocol):
     """A socket, or the socket wrapper that asyncio or uvloop returns."""
 
     def setsockopt(self, level: int, option: int, value: int, /) -> None:
-        """Set an option."""
+        """Set a socket option."""
         ...
 
     def getsockopt(self, level: int, option: int, size: int, /) -> bytes:
-        """Return an option of up to `size` bytes."""
+        """Return a socket option's value, as at most `size` bytes."""
         ...
 
 
@@ -68,7 +68,7 @@ def keep_alive(
         ("TCP_KEEPINTVL", interval_s),
         ("TCP_KEEPCNT", KEEPALIVE_PROBES),
     ):
-        if hasattr(socket, name):  # otherwise the system defaults apply
+        if hasattr(socket, name):  # a platform without this TCP option keeps its default
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 

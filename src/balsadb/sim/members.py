@@ -33,7 +33,7 @@ class MemberCounts(msgspec.Struct, frozen=True):
 
     @property
     def completed(self) -> int:
-        """The total of all completed operations."""
+        """The number of completed membership changes and leadership transfers."""
         return self.added + self.removed + self.replaced + self.handed_over
 
     def __add__(self, other: MemberCounts) -> MemberCounts:
@@ -64,7 +64,7 @@ class MemberWatch:
 
     @property
     def counts(self) -> MemberCounts:
-        """What was counted so far."""
+        """The counts of membership changes and leadership transfers so far in this run."""
         return MemberCounts(
             self.asked, self._begun, self._added, self._removed, self._replaced, self._handed_over
         )

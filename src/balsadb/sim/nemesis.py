@@ -53,7 +53,7 @@ class Nemesis:
         """The number of faults injected so far."""
 
     def begin(self) -> None:
-        """Start all faults that the plan has."""
+        """Start injecting each kind of fault that the run's fault plan enables."""
         plan = self._world.plan
         for rate, strike in (
             (plan.partitions, self._partition),

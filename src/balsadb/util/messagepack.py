@@ -46,7 +46,7 @@ _LENGTH_BYTES: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xC7: 1, 0xC8: 2, 0xC9: 4, 0x
 def nests_deeply(data: bytes) -> bool:
     """Tell whether `data` nests arrays and maps deeper than `NESTING_MAX`."""
     if len(data.translate(None, _NO_CONTAINERS)) <= NESTING_MAX:
-        # The common case: at most `NESTING_MAX` bytes of `data` could start an array or map.
+        # Fast path: `data` has too few bytes that could start an array or map to exceed `NESTING_MAX`.
         return False
     missing: list[int] = []  # for each open array or map, the number of items still to be read
     position, end = 0, len(data)

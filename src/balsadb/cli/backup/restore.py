@@ -61,7 +61,8 @@ def restore(
         try:
             summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, members, seconds)
         except DataError as error:
-            # With `of_node`, the corrupt file is a temporary backup that we just wrote, so blame the disk.
+            # When restoring from a node's data directory, the corrupt file is a temporary backup that was
+            # just written, so report a disk fault.
             if of_node:
                 raise StorageError(
                     f"{file}: what was written is not what is there; check the disk"

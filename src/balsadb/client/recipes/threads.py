@@ -1,4 +1,4 @@
-"""Runs the steps of recipes for `BlockingClerk`."""
+"""Runs recipes, such as locks, for `BlockingClerk`. A recipe's generator yields operations and pauses."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class BlockingSteps:
     _run: Callable[[Operation[Any]], Any]
 
     def _follow(self, steps: Steps[T], ended: threading.Event | None = None) -> T:
-        """Run `steps` to the end, or until `ended` is set."""
+        """Run the operations and pauses that `steps` yields, until it returns or `ended` is set."""
         pause = time.sleep if ended is None else ended.wait
         go_on: Callable[[Any], Operation[Any] | float] = steps.send
         result: Any = None
@@ -41,7 +41,7 @@ class BlockingSteps:
                 return None  # type: ignore[return-value]
 
     def _follow_aside(self, steps: Steps[None]) -> Callable[[], object]:
-        """Run `steps` in a background thread, and return a function that stops it."""
+        """Run a recipe's generator in a background thread, and return a function that stops the thread."""
         ended = threading.Event()
         threading.Thread(target=self._follow, args=(steps, ended), name="balsadb-recipe", daemon=True).start()
         return ended.set

@@ -148,7 +148,7 @@ def _may_grow(own: int, all: int, limit: int) -> bool:
 
 
 def round_up(ttl_ms: int) -> int:
-    """Round a TTL up by at most one sixteenth, to one of a few values."""
+    """Round a session's TTL up by at most one sixteenth, so that few distinct TTLs need an expiry queue."""
     step = 1 << max(0, ttl_ms.bit_length() - TTL_STEPS.bit_length())
     return -(-ttl_ms // step) * step
 
@@ -196,7 +196,7 @@ class Sessions:
             self.term_ms = now_ms
 
     def _end_ms(self, session: Session) -> int:
-        # The TTL restarts at each new term (rule S6).
+        # A session's TTL restarts at the first entry of each Raft term (rule S6).
         return max(session.heard_ms, self.term_ms) + session.ttl_ms
 
     def next_deadline_ms(self) -> int | None:
@@ -327,7 +327,8 @@ class Sessions:
             return None, SEQUENCE_BEYOND
         noted = session.done.get(sequence)
         if noted is not None:
-            # Compute the checksum only once, since a large command may be retried thousands of times.
+            # Replace the recorded command by its checksum, so that it is hashed only once, even if it is
+            # retried thousands of times.
             noted.release_payload()
             if noted.checksum != note.checksum:
                 return None, SEQUENCE_REUSED

@@ -62,7 +62,7 @@ class Batch(Protocol):
         """Add an entry to the expiry index if `present`, or else delete it if it exists."""
 
     def clear(self) -> None:
-        """Delete all keys and expiry entries without reading them. Must be called first."""
+        """Delete all keys and expiry entries without reading them. Call it only while the batch is empty."""
 
     def put_session(self, id: bytes, data: bytes) -> None:
         """Store an encoded session under its id."""
@@ -77,7 +77,7 @@ class Batch(Protocol):
         """Replace the encoded `StateMetadata`."""
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Delete ranges of storage keys after everything else is written. Must be called last."""
+        """Delete ranges of storage keys after the batch's other writes. Make this the batch's last change."""
 
 
 class Backend(Protocol):
@@ -188,7 +188,8 @@ class Checkpoint:
     def build(self, batch: Batch) -> Iterator[None]:
         """Fill a write batch, yielding after each short step.
 
-        Call this once, after `KeyCount.count` has checked all keys in `blind` on disk.
+        Call this once, after `KeyCount.count` has looked up on disk the keys that were written without a read
+        (`blind`): the key count in the metadata is exact only then.
         """
         if self.cleared:
             batch.clear()
@@ -240,7 +241,7 @@ class Checkpoint:
 
 
 def _encoded(name: bytes, cell: Cell) -> tuple[bytes, bytes]:
-    """Return a record's storage key and encoding; for a page that can be patched, those of its patch."""
+    """Return the storage key and bytes to write for a record, or for its patch if only that is written."""
     value = cell.joined()
     if not isinstance(value, Page):
         return name, encode_record(cell.record())

@@ -1,8 +1,8 @@
 """How many bytes a collection takes with all its items, for MEMORY USAGE.
 
-Almost all collections track their size (`Collection.item_bytes`). For a collection that has had pages since
-before feature level `features.ROBUST`, or has lost a long range whose leaves were not read, the size is
-estimated from a sample of leaves that is the same on all replicas.
+Almost all collections track their size (`Collection.item_bytes`). The size is unknown if the collection has
+had pages since before feature level `features.ROBUST`, or if a long range of items was deleted without being
+read. It is then estimated from a sample of B+-tree leaves that is the same on all replicas.
 """
 
 from __future__ import annotations

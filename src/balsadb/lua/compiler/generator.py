@@ -53,7 +53,7 @@ no statement of its own to charge them."""
 
 
 def write_module(module: Module, main: Function, outermost: Globals, name: bytes) -> None:
-    """Emit a script into `module` as the function `main`. `outermost` has its top-level code's globals."""
+    """Emit a script into `module` as the function `main`. Its top-level code uses the globals `outermost`."""
     try:
         for is_twin in (False,) if module.are_fixed else (False, True):
             writer = FunctionWriter(module, main, "main", is_twin)
@@ -250,8 +250,8 @@ class FunctionWriter(ExpressionWriter):
         if isinstance(target, Name):
             place = [self.environment(), Constant(target.line, target.name)]
             if self.module.are_fixed:
-                # Assigning to a global must fail, so redirect the store to the read-only `string` table,
-                # which raises the right error.
+                # The globals are read-only here. Assign to the `string` table instead, which is read-only too
+                # and so raises the expected error.
                 place[0] = Constant(target.line, self.known.strings)
         table, key = place
         self.steps += ELEMENT_STEPS

@@ -54,11 +54,11 @@ class Host:
         return False
 
     def argument_bytes_max(self) -> int:
-        """Return the maximum size of a command's argument, which is at least `ARGUMENT_BYTES_MAX`."""
+        """Return the size limit for a command's argument. The limit is never below `ARGUMENT_BYTES_MAX`."""
         return ARGUMENT_BYTES_MAX
 
     def reply_bytes_max(self) -> int:
-        """Return the maximum size of the strings in a reply, which is at least `REPLY_BYTES_MAX`."""
+        """Return the limit on the total bytes of a reply's strings. It is never below `REPLY_BYTES_MAX`."""
         return REPLY_BYTES_MAX
 
     def looked(self) -> int:

@@ -48,6 +48,6 @@ class WriteBatching:
     def answered(
         self, batch: int, newest: int, requests: list[Request], commands: int, waiting: int, now_ms: int
     ) -> None:
-        """Record that a batch has run; see `ClientBatching.answered`."""
+        """Record that a batch of writes was answered; `ClientBatching.answered` explains the arguments."""
         took_ms = now_ms - self._left_ms
         self._clients.answered(batch, newest, requests, commands, waiting, took_ms, now_ms)

@@ -22,7 +22,7 @@ class AddressBook:
     """
 
     def __init__(self, me: NodeId, dial: Mapping[NodeId, str]) -> None:
-        """`dial` overrides the advertised addresses of members."""
+        """`dial` maps node ids to the addresses to connect to instead of those that the nodes advertise."""
         self._me = me
         self._dial = dial
         self.known: dict[NodeId, tuple[str, int]] = {}

@@ -115,7 +115,7 @@ class CheckpointWriter:
 
     @property
     def waiting(self) -> int:
-        """Checkpoints that are not written yet."""
+        """The number of checkpoints that are not written to disk yet."""
         return len(self._queue)
 
     async def stop(self) -> None:

@@ -74,7 +74,7 @@ class Introspection:
     """Collects the status and metrics of one node."""
 
     def __init__(self, parts: Parts) -> None:
-        """Attach the measurements to the driver's callbacks."""
+        """Create the metric collectors, and have the driver report each turn and each log sync to them."""
         self.parts = parts
         core = parts.replica.node.core
         self._log = parts.replica.node.log
@@ -95,11 +95,11 @@ class Introspection:
         parts.driver.on_synced = self._synced
 
     def start(self) -> None:
-        """Begin to take samples."""
+        """Start sampling throughput and latency periodically, for the metrics history."""
         self._sampling.start()
 
     def stop(self) -> None:
-        """Take no more samples."""
+        """Stop the periodic sampling of throughput and latency."""
         self._sampling.stop()
 
     def _connected(self) -> frozenset[int]:

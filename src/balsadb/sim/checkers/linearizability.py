@@ -230,7 +230,7 @@ class _Search:
         return self._filler * len(value)
 
     def _limit(self, oldest: int) -> float:
-        """Return the earliest reply time of any unapplied operation. Operations called later must wait."""
+        """Return the earliest reply time of any unapplied operation; none called later can come next."""
         return self._returned(self._by_return[oldest]) if oldest < len(self._by_return) else float("inf")
 
     def _advance(

@@ -51,7 +51,7 @@ class LogChecker:
         self._matching.written(node, entries)
 
     def synced(self, node: NodeId, entries: Sequence[tuple[Index, Term, int]]) -> None:
-        """Check entries whose sync has just completed."""
+        """Record the entries that `node` has just synced to disk, and check them for log matching."""
         self._durability.synced(node, entries)
         self._matching.written(node, entries)
 

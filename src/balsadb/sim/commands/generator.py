@@ -118,7 +118,7 @@ class CommandGenerator:
     # --------------------------------------------------------------------- calls
 
     def call(self) -> list[bytes]:
-        """Return a call of any command."""
+        """Return a randomly chosen command with random arguments."""
         rng = self._rng
         if rng.random() < _DEALT:
             self._deck = self._deck or rng.sample(self._forms, len(self._forms))
@@ -197,7 +197,7 @@ class CommandGenerator:
         return changed or argv
 
     def wide(self, group: bytes, keys: Sequence[bytes]) -> list[bytes]:
-        """Return a multi-key call on all of `keys`, which hold the data type of `group`."""
+        """Return a multi-key command on all of `keys`, whose data type is `group`, such as `string`."""
         many = [form for form in self._forms if b"key ...]" in form.syntax]
         groups = (group, b"generic", *((b"bitmap",) if group == b"string" else ()))
         form = self._rng.choice([form for form in many if form.command.group in groups])

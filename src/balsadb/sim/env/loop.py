@@ -109,7 +109,7 @@ class ProcessLoop:
             self._scheduler.after(self._draw_work_us(), self._work, number)
 
     def compute(self, duration_us: int) -> None:
-        """Let the current loop iteration take this much longer."""
+        """Simulate CPU work: add `duration_us` to the duration of the current loop iteration."""
         self._computing_us += duration_us
 
     def kill(self) -> list[Callable[[], Any]]:
@@ -202,7 +202,7 @@ class ProcessLoop:
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Call back after `delay` seconds, or a little later."""
+        """Schedule `callback` to run after `delay` simulated seconds, plus a small random delay."""
         handle = Handle(callback, args)
         self._scheduler.after(int(delay * 1e6) + draw_below(self._rng, LATE_US_MAX), self._fire, handle)
         return handle
@@ -210,7 +210,7 @@ class ProcessLoop:
     def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        """Call back at a time, or a little later."""
+        """Schedule `callback` for the simulated time `when`, plus a small random delay."""
         return self.call_later(when - self.time(), callback, *args, context=context)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:

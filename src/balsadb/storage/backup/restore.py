@@ -164,8 +164,8 @@ def _make(
     checksum = _fill(path, backup, summary, metadata, seconds)
     make_durable(files, path)
     states.switch(os.path.basename(path), info.index)
-    # Open the log as after an installed snapshot: it starts after the state's index, in the state's term,
-    # with no vote.
+    # Create an empty WAL, as after a snapshot install: the log starts after the restored state's index, in
+    # that state's term, with no vote.
     wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), metadata, info.index)
     wal.close()
     file = files.open(f"{work}/META", create=True)

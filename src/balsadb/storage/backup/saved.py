@@ -55,7 +55,7 @@ def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: i
     place.check(least_bytes, f"{cluster}-{node}")
     now_ms = time.time_ns() // 1_000_000
     for name, label in reversed(_of_cluster(place, cluster)):
-        # A timestamp in the future means that a clock was set back, so the file's age is unknown.
+        # Ignore a backup dated in the future: a clock was set back, so its age is unknown.
         if known_ms < label.created_ms <= now_ms:
             # Skip a corrupt or unreadable backup: counting it as the newest would delay the next backup.
             with suppress(DataError, StorageError), place.open(name) as file:

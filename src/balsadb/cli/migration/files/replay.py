@@ -78,7 +78,7 @@ class Replay:
         self._scratch.space.select(self._scratch_dbs.get(0, 0))
 
     def run(self, argv: list[bytes]) -> None:
-        """Run a command whose name is in upper case."""
+        """Replay one AOF command in the scratch keyspace. `argv[0]` must already be in upper case."""
         if argv[0] != b"SELECT" and self._database not in self._scratch_dbs:
             self._select(self._database)
         try:

@@ -51,11 +51,11 @@ class Sweeper:
         OS."""
 
     def start(self) -> None:
-        """Start sweeping."""
+        """Start the periodic check for stuck and idle clients."""
         self._sweeping.start()
 
     def stop(self) -> None:
-        """Stop sweeping."""
+        """Stop the periodic check for stuck and idle clients."""
         self._sweeping.stop()
 
     def close_idle(self, idle_ms_max: int) -> None:
@@ -103,8 +103,8 @@ class Sweeper:
         elif self.idle_ms_max and self._is_idle(connection, now_ms):
             connection.transport.abort()
         elif connection.buffered_bytes or connection.transport.get_write_buffer_size():
-            # The client's recorded memory use may be stale: a flush updates it only while the client is
-            # write-blocked.
+            # Recompute the client's memory use. The recorded value may be stale, because sending replies
+            # updates it only while the client is write-blocked.
             connection.update_memory()
             self.active.add(connection)
 

@@ -36,12 +36,12 @@ _MARK: Final = b"el:"
 
 
 def name_element(number: int) -> bytes:
-    """Return the unique element or message with this number."""
+    """Return the value `el:<number>`, which identifies one written element or published message."""
     return b"%b%d" % (_MARK, number)
 
 
 def elements_in(reply: Reply) -> Iterator[bytes]:
-    """Yield the generated elements that a reply contains."""
+    """Yield the values in a reply that were made by `name_element`."""
     if isinstance(reply, bytes):
         if reply.startswith(_MARK):
             yield reply

@@ -77,7 +77,7 @@ class Writer(Visitor):
         return self._elements[-1]
 
     def choose(self, servers: list[ServerView]) -> ServerView:
-        """Prefer the same server if its last reply was fast."""
+        """Pick the server for the next write: usually the previous one if it replied fast, else at random."""
         own = next((server for server in servers if server.id == self.server), None)
         self._sent_us = self._world.scheduler.now_us
         if own is not None and self._quick and self._rng.random() > LEAVING:
@@ -125,7 +125,7 @@ class Writer(Visitor):
         return self._request(commands, answers=1)
 
     def _run(self) -> Request:
-        """Return a script that fails at its first, second or third key, or not at all."""
+        """Return an EVAL request whose script sets three keys, and may fail on purpose before one of them."""
         last = self._rng.choice((b"1", b"2", b"3", b"9", b"9"))
         failing = self._rng.choice((b"LPUSH", b"NONSENSE", b"SUBSCRIBE"))
         return self._request([[b"EVAL", SCRIPT, b"3", *FAMILY, self._element(), last, failing]])
@@ -175,7 +175,7 @@ class Writer(Visitor):
             self._served.write_in_doubt()
 
     def finish(self) -> None:
-        """Check that no element of a failed request has become visible."""
+        """Check that no client has seen a value or message from a write that failed."""
         for element in self._undone:
             if element in self._book.seen:
                 raise SafetyViolation("feeds", f"{element!r} was refused, and clients could see it")
