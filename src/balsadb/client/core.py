@@ -243,7 +243,7 @@ class ClerkCore:
         return self._links[number].sent[0]
 
     def answered(self, number: int, reply: Any, now: float) -> None:
-        """Report the next reply, for a frontend that has its own parser."""
+        """Report a connection's next reply, for a frontend that parses the replies itself."""
         self._now = now
         link = self._links[number]
         self._heard(link)

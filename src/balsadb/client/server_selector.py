@@ -31,7 +31,7 @@ class Failure:
 
 
 class ServerSelector:
-    """The servers in the order in which they are tried."""
+    """A Clerk's list of servers, which decides the next one to connect to and the backoff."""
 
     def __init__(self, given: Sequence[Address], options: ClerkOptions, random: Random) -> None:
         if not given:

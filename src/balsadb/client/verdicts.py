@@ -52,7 +52,7 @@ _BY_CODE: Final = {
 }
 
 _BY_BEGINNING: Final = (
-    # These prefixes take precedence over the classification by error code in `_BY_CODE`.
+    # An error reply with one of these prefixes is classified here, not by its error code (`_BY_CODE`).
     (b"ERR max number of clients reached", Verdict.NOT_APPLIED),
     (b"ERR AUTH <password> called without any password", Verdict.NOT_LOGGED_IN),
     (b"EXECABORT Transaction discarded because of", Verdict.REFUSED),

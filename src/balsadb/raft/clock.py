@@ -26,9 +26,9 @@ WORTH_MS: Final = 1_000
 
 
 def lead_to_record(said_ms: int, ahead_ms: int) -> int:
-    """Return the value of log time minus true time that the log should record.
+    """Return the offset of log time from the voters' median wall clock, as the log should record it.
 
-    `said_ms` is the value last recorded, and `ahead_ms` the current one. Small changes are ignored.
+    `said_ms` is the offset last recorded, and `ahead_ms` the current one. Small changes are ignored.
     """
     if abs(ahead_ms - said_ms) < WORTH_MS:
         return said_ms

@@ -25,7 +25,7 @@ RoleState: TypeAlias = Follower | PreCandidate | Candidate | Leader
 
 
 class Core:
-    """One node's consensus state. Its methods only keep the fields consistent with each other."""
+    """One node's Raft state. Its methods keep the fields consistent; the protocol is in other modules."""
 
     def __init__(
         self,

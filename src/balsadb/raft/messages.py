@@ -151,7 +151,7 @@ class ReadIndexRequest(_Base, frozen=True, tag=9):
 
 
 class ReadIndexResponse(_Base, frozen=True, tag=10):
-    """Answers a `ReadIndexRequest` once leadership was confirmed."""
+    """Answers a `ReadIndexRequest` once a majority has confirmed that the sender is still the leader."""
 
     boot: Number
     counter: Number

@@ -148,7 +148,7 @@ class Changes:
 
     @property
     def idle(self) -> bool:
-        """Tell whether no request waits."""
+        """Tell whether no membership change or leadership transfer is pending."""
         return not self._pending
 
     def add(self, request: Request) -> ErrorReply | None:
@@ -213,7 +213,7 @@ class Changes:
         return None
 
     def everything(self, removed: NodeId = NO_NODE) -> list[tuple[Request, Reply]]:
-        """Remove all pending requests, and return each with a reply that says what is known of it.
+        """Remove all pending requests, and return each with a reply that says how far its change got.
 
         Called when this node stops or is removed. In the latter case `removed` is its node id.
         """

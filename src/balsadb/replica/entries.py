@@ -1,4 +1,4 @@
-"""Applies an entry for which no client waits."""
+"""Applies a log entry to a state machine without producing replies for clients."""
 
 from __future__ import annotations
 

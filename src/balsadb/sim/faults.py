@@ -105,7 +105,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     def some(strengths: tuple[float, ...]) -> float:
         return rng.choice(strengths) if rng.random() < 0.5 else 0.0
 
-    # Options drawn from this copy of `rng` don't change the values that a seed gives the other options.
+    # Draw some options from a copy of `rng`, so that existing seeds keep their values for all other options.
     aside = random.Random()
     aside.setstate(rng.getstate())
     changes = aside.choice((20.0, 60.0)) if aside.random() < 0.25 else 0.0

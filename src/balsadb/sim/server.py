@@ -374,7 +374,7 @@ class Server:
         )
 
     def _unreleased_bytes(self) -> int:
-        """Return the log's size beyond the bytes kept for slow followers; 0 if the plan has no log limit."""
+        """Return the WAL's size minus the tail kept for slow followers; 0 if this run has no WAL limit."""
         assert self._wal is not None
         return max(0, self._wal.bytes - self._tail_bytes) if self._world.plan.log_bytes_max else 0
 

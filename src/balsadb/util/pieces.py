@@ -1,7 +1,7 @@
 """A buffer for large values that arrive in pieces.
 
 A growing `bytearray` is reallocated and copied repeatedly. With sixty clients sending large values at once,
-that puts the p99 of an append above 3 ms, which stalls all clients. This buffer copies only once, at the end.
+the p99 time to extend one exceeds 3 ms, which stalls all clients. This buffer copies only once, at the end.
 """
 
 from __future__ import annotations

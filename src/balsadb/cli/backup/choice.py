@@ -1,4 +1,4 @@
-"""Chooses which backup in a directory or bucket `restore` uses.
+"""Chooses the backup that `balsadb restore` uses when it is given a directory or bucket.
 
 The newest backup is chosen. If it is unusable, or the backups come from several clusters, `restore` stops and
 lists files for the user to choose from, because an automatic fallback could lose data.

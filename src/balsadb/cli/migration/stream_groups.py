@@ -27,7 +27,10 @@ def parse_id(text: bytes) -> bytes:
 
 
 def after(text: bytes) -> bytes | None:
-    """Return the stream id after `text`, or None if there is none. Redis before 6.2 lacks `(id` ranges."""
+    """Return the smallest stream id greater than `text`, or None if there is none.
+
+    This stands in for the exclusive range `(id`, which Redis before 6.2 lacks.
+    """
     id = next_id(parse_id(text))
     return None if id is None else show_id(id)
 
@@ -104,7 +107,7 @@ def commands(key: bytes, stream: Entries, entries: Iterable[tuple[bytes, ...]]) 
             is_empty = False
             yield from found
             continue
-        # The entry is pending but trimmed or deleted. XCLAIM needs it to exist, so add a placeholder.
+        # A group's pending stream entry was trimmed or deleted. XCLAIM needs it, so add a placeholder.
         yield "XADD", key, show_id(id), b"", b""
         yield from found
         yield ("XTRIM", key, "MAXLEN", 0) if is_empty else ("XDEL", key, show_id(id))

@@ -119,7 +119,7 @@ def _move(space: Keyspace, key: bytes, to: bytes) -> ErrorReply | None:
         return None
     refusal = space.rename(key, to, record)
     if refusal is None:
-        # As in Redis, `new` is published even if the destination existed.
+        # As in Redis, the keyspace event `new` is published even if the destination existed.
         space.notify(events.NEW, b"new", to)
         space.notify(events.GENERIC, b"rename_from", key)
         space.notify(events.GENERIC, b"rename_to", to)

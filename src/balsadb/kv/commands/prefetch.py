@@ -84,7 +84,7 @@ class Items(Prefetch):
         self._removes = removes
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Return the first uncached page on the B+-tree path to each field or member; None for a dry run."""
+        """Return the first uncached page on the path to each field or member; None to request a dry run."""
         if collection.kind != self._kind or has_deadlines(collection):
             return None
         tree = Tree(space, collection)
@@ -109,7 +109,7 @@ class Members(Prefetch):
         self._step = 2 if scored else 1
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Return the first uncached page on the paths to each member and its scores; None for a dry run."""
+        """Return the first uncached page on the paths to each member and score; None to request a dry run."""
         if collection.kind != SORTED_SET:
             return None
         members, ranks = Tree(space, collection, 0), Tree(space, collection, 1)
@@ -170,7 +170,7 @@ class Positions(Prefetch):
         self._tree = tree
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
-        """Return the first uncached page of the index range; None for a dry run."""
+        """Return the first uncached page of the index range; None to request a dry run."""
         if collection.kind != self._kind or len(argv) != self._length:
             return None
         first, last = integer(argv[2]), integer(argv[-1])

@@ -231,8 +231,8 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         found += members
         size += sum(len(member) for member in members)
         space.check_reply(size)
-        # Count only up to the last match, since a script's step count must not depend on where a B+-tree leaf
-        # ends.
+        # At the limit, charge only for the members up to the last one returned: a script's step count must
+        # not depend on where a B+-tree leaf ends.
         if len(found) >= most:
             needed = chunk[: chunk.index(found[most - 1]) + 1]
             passed += sum(looks_at(len(member)) for member in needed) + min(smallest.count, _PASSED_BEYOND)

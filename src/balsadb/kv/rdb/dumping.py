@@ -31,7 +31,7 @@ _STREAM_NODE_ENTRIES: Final = 100
 
 
 class _Output:
-    """A growing payload, which is never copied as a whole."""
+    """A DUMP payload under construction, which is never copied as a whole."""
 
     __slots__ = ("buffer", "meter")
 

@@ -56,7 +56,7 @@ class AccountView(Protocol):
 
 
 class UsersView(Protocol):
-    """All users but `default`. `kv.apply.acl.Users` says what each method does."""
+    """All ACL users except `default`. `kv.apply.acl.Users` says what each method does."""
 
     def __iter__(self) -> Iterator[User]: ...
 

@@ -93,7 +93,7 @@ class RecordSpace:
         self.meter = WorkMeter()
 
     def set_level(self, level: int) -> None:
-        """Set the feature level, and with it the limits."""
+        """Set the feature level, and select the limits on commands that apply at that level."""
         self.level, self.limits = level, self.newest_limits if level >= ROBUST else LEGACY
 
     def check_items(self, count: int, command: bytes, instead: bytes) -> None:
@@ -113,7 +113,10 @@ class RecordSpace:
             raise CommandFailed(reply_too_long(self.limits.reply_bytes))
 
     def fold_effects(self) -> None:
-        """Shrink `effects` to bound its memory. All replicas must call this at the same points."""
+        """Shrink `effects`, the list of the current log entry's changes, to bound its memory.
+
+        All replicas must call this at the same points, because the running checksum depends on it.
+        """
         self.effects.clear()
 
     def look(self, items: int) -> None:
@@ -136,7 +139,7 @@ class RecordSpace:
         self._see_counts()
 
     def _see_counts(self) -> None:
-        # SET may overwrite without reading if no per-type or per-database count depends on the old value.
+        # SET need not read the old value unless its database's counts of keys, types or pages depend on it.
         self._plain = self._direct is not None and self.databases.is_plain(self.database)
 
     @property
@@ -194,7 +197,7 @@ class RecordSpace:
         self.records.write(name, page, self.index, self.position, 0)
 
     def count_whole(self, page: Page) -> None:
-        """Add a page's size to the write buffer's, when the page must be written in full, not as a patch."""
+        """Add a page's size to the delta's changed bytes, because it will be written in full, not patched."""
         if self._direct is not None:
             self._direct.buffer.changed_bytes += page.size
 

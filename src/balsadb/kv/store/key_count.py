@@ -56,7 +56,7 @@ class KeyCount:
         return bool(checkpoint.blind)
 
     def uncounted(self, checkpoint: Checkpoint) -> list[bytes]:
-        """Return some keys of `checkpoint.blind`, to be looked up on disk and passed to `counted`."""
+        """Return some keys that were written without a disk read, to be looked up and passed to `counted`."""
         return sorted(islice(checkpoint.blind, COUNTED_KEYS))
 
     def counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
@@ -67,7 +67,7 @@ class KeyCount:
         later = False
         for other in self._buffer.checkpoints:
             if later and other.cleared:
-                return  # from a later FLUSHALL on, the key counts don't include `keys`
+                return  # a later FLUSHALL deleted `keys`, so newer key counts need no correction
             later = later or other is checkpoint
             if later:
                 left = other.metadata.keys - present

@@ -28,7 +28,7 @@ class SortedBytes:
         return self._chunks[0][0]
 
     def add(self, item: bytes) -> bool:
-        """Add an item; tell whether it is new. Optimized for items near the end."""
+        """Add an item; tell whether it is new. Fastest for items that sort last or nearly last."""
         if not self._chunks:
             self._chunks.append([])
         bounds = self._bounds

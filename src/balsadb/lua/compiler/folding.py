@@ -59,7 +59,7 @@ class Folder:
         return Unary(line, operator, self.used(operand))
 
     def infix(self, operator: bytes, left: Node) -> None:
-        """Mark the left operand as used before the right one is parsed, in the cases where Lua does.
+        """Register the left operand's constant before the right operand is parsed, where Lua 5.1 does so.
 
         The order matters because a function's first zero constant sets the sign of all its zeros.
         """

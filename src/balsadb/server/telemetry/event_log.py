@@ -55,7 +55,7 @@ _BARE = re.compile(r"[A-Za-z0-9_.:/,+@%\[\]-]+\Z")
 
 
 class EventLog:
-    """Writes events as lines."""
+    """Writes a node's event log: one rate-limited line of text or JSON for each event."""
 
     def __init__(
         self,
@@ -192,7 +192,7 @@ class Forwarded(logging.Handler):
     """Forwards library log records without their messages, which may contain untrusted input."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Log the record's source, level and exception type."""
+        """Log a `logging` record's logger name, level and exception type."""
         kind = record.exc_info[0].__name__ if record.exc_info and record.exc_info[0] else None
         event_log.say("library", "warning", source=record.name, log_level=record.levelname, error=kind)
 

@@ -16,7 +16,7 @@ _EDGE_BYTES: Final = b"\x00\x01\x3f\x40\x7f\x80\x81\xc0\xc3\xf0\xfe\xff"
 
 
 def corrupt(data: bytes, rng: random.Random) -> bytes:
-    """Return a string in which some bytes are changed, added or missing."""
+    """Return a copy of `data` with a few random bytes changed, added or removed."""
     changed = bytearray(data)
     for _ in range(rng.choice((1, 1, 2, 4))):
         at = rng.randrange(min(len(changed), rng.choice((20, len(changed)))) + 1)

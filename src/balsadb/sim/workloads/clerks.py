@@ -171,7 +171,8 @@ class ClerkClient:
         if isinstance(error, OutcomeUnknown) or (isinstance(error, ReplyLost) and action is Action.APPEND):
             returned = None
         elif error is not None and not isinstance(error, ReplyLost):
-            # A refused call is left out of the history. If an append ran anyway, `check_ledger` reports it.
+            # Leave a rejected call out of the linearizability history. If a rejected APPEND ran anyway,
+            # `check_ledger` reports it.
             return
         elif isinstance(reply, _RESULTS.get(action, ())):
             result = reply

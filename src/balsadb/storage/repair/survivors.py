@@ -5,7 +5,7 @@ those the longest one. If the readable logs include at least one from every quor
 acknowledged entry, and the recovery loses nothing. If the unreadable nodes form a quorum, they may have
 acknowledged entries that no other node has.
 
-A log counts only if it certainly holds everything that its node acknowledged. That excludes a corrupt log,
+A log is trusted only if it surely holds everything that its node acknowledged. That excludes a corrupt log,
 one that is shorter than its `END` file says, and that of a node which was never allowed to vote.
 """
 
@@ -27,7 +27,7 @@ NEVER_ADMITTED: Final = (
 
 
 class Survivor(msgspec.Struct, frozen=True):
-    """The log position and configuration of one node that is left of the cluster."""
+    """The log position and configuration of a surviving node of a cluster that lost its majority."""
 
     place: str
     """The node's data directory, or the address of its server."""
@@ -109,7 +109,7 @@ class Judgement(msgspec.Struct, frozen=True):
 
     @property
     def longer(self) -> list[Survivor]:
-        """Survivors whose log is more up to date than the chosen one, but which are unfit for a recovery."""
+        """Survivors that `balsadb recover` can't use, though their log is ahead of the chosen one."""
         chosen = self.chosen
         return [] if chosen is None else [s for s in self.survivors if s.end > chosen.end]
 
@@ -161,7 +161,7 @@ def _rank(survivor: Survivor) -> tuple[Term, Index, bool, Index, NodeId]:
 
 
 def _without_former(survivors: Iterable[Survivor]) -> list[Survivor]:
-    """Mark the survivors that missed an earlier recovery as unfit (rule M4)."""
+    """Mark as unusable the nodes of an old cluster that an earlier `balsadb recover` replaced (rule M4)."""
     survivors = list(survivors)
     former = {id for s in survivors if s.configuration is not None for id in s.configuration.former}
     reason = "it belongs to the cluster as it was before a recovery, and counts no more"

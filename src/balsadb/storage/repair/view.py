@@ -113,10 +113,10 @@ def committed_machine(
 
 
 def first_members(meta: Meta, recovered: Recovered) -> tuple[NodeId, ...]:
-    """Return the ids of the nodes whose proposals count before the first configuration entry (rule P5).
+    """Return the ids of the cluster's initial members, for a state machine that replays the log.
 
-    These are the initial members. A node that joined later does not know them, and uses all current and
-    removed members instead.
+    The state machine needs them because it skips the commands that non-members proposed (rule P5). A node
+    that joined later does not know the initial members, and uses all current and removed members instead.
     """
     if not meta.joined:
         return tuple(int(part.partition("=")[0]) for part in meta.cluster_text.split(","))
@@ -127,7 +127,7 @@ def first_members(meta: Meta, recovered: Recovered) -> tuple[NodeId, ...]:
 
 
 def replay_log(directory: str, store_id: bytes, index: LogIndex) -> Recovered:
-    """Read the log in `directory`, and note in `index` where its entries are."""
+    """Read the WAL in `directory`, and record each entry's place on disk in `index`."""
     replay = Replay(store_id, index)
     end = read_end(directory, store_id)
     names = segment_names(OsFiles(), directory)

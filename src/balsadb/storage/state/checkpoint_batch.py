@@ -78,7 +78,10 @@ class CheckpointBatch:
             self._begin_part()
 
     def clear(self) -> None:
-        """Delete all records and the expiry index with two range deletions. Must be called first."""
+        """Delete all records and the expiry index.
+
+        Call this before adding other changes to the checkpoint, or it would delete those too.
+        """
         self._into.delete_range(RECORD, RECORDS_END)
         self._into.delete_range(EXPIRY, EXPIRY_END)
 
@@ -98,7 +101,7 @@ class CheckpointBatch:
         self._count(len(data))
 
     def set_part(self, id: bytes, part: bytes | None) -> None:
-        """Set a part of a large request; None deletes it, whether or not it exists."""
+        """Store a part of a large request, or delete it if `part` is None."""
         if part is None:
             del self._into[REQUEST_PART + id]
         else:
@@ -106,7 +109,7 @@ class CheckpointBatch:
         self._count(len(part or b""))
 
     def put_session(self, id: bytes, data: bytes) -> None:
-        """Set a session."""
+        """Store an encoded client session under its id."""
         self._into[SESSION + id] = data
         self._count(len(data))
 
@@ -124,6 +127,9 @@ class CheckpointBatch:
         self._count(0)
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Delete ranges of storage keys, overriding other changes to them. Must be called last."""
+        """Delete ranges of storage keys.
+
+        Call this after adding the checkpoint's other changes, so that it overrides those in the ranges.
+        """
         for first, end in ranges:
             self._into.delete_range(stored_key(first), stored_key(end))

@@ -323,7 +323,10 @@ class StateStore(StateReader):
 
 
 def _keep_alive(database: Rdict, *, no_longer: bool = False) -> None:
-    """Leak a reference, so that even interpreter exit does not close the database; `no_longer` undoes it."""
+    """Leak a reference to `database`, or release that reference with `no_longer`.
+
+    The leak keeps interpreter exit from closing RocksDB, which would flush a partly written checkpoint.
+    """
     change = ctypes.pythonapi.Py_DecRef if no_longer else ctypes.pythonapi.Py_IncRef
     change(ctypes.py_object(database))
 

@@ -84,7 +84,7 @@ class _Scanned:
 
 
 class Replay:
-    """Replays the log's segments in order, to recover its entries' positions, hard state and start.
+    """Replays the log's segments in order, to recover entry offsets, hard state and compaction mark.
 
     Call `feed` with each segment, then `finish`. Both raise DataError for corruption, and neither writes to
     disk.
@@ -258,7 +258,7 @@ class Replay:
         index = self.index
         contradicts = mark.index < self.mark.index
         if keep and not contradicts:
-            # If the marked entry's segment is deleted, the mark's term can't be checked and is trusted.
+            # Trust the compaction mark's term if the segment with the entry at its index is deleted.
             known = self._term_at(mark.index) if mark.index >= index.first_index else mark.term
             contradicts = index.last_index < mark.index or known != mark.term
         if contradicts:
@@ -267,8 +267,8 @@ class Replay:
             self._terms, self._standing = [], []
             index.reset(mark.index + 1)
             self._floating = False
-        # `_terms` lists (first index, term) for each run of entries of one term. If the marked entry's
-        # segment is deleted, a run with the mark's term may start right after the mark; merge the two.
+        # `_terms` lists (first index, term) for each run of entries of one term. If the last compacted
+        # entry's segment is deleted, a run of the same term may start right after that entry; merge them.
         behind = [run for run in self._terms if run[0] > mark.index]
         self._terms = [(mark.index, mark.term), *behind[behind[:1] == [(mark.index + 1, mark.term)] :]]
         self._standing = [entry for entry in self._standing if entry.index > mark.index]
@@ -282,7 +282,7 @@ class Replay:
     # --------------------------------------------------------------------------- the sum
 
     def finish(self) -> Recovered:
-        """Check the invariants of the whole log, and return the result. The caller fills in its `tail`."""
+        """Check the invariants of the whole log, and return the result; the caller sets its `tail` field."""
         index, state, base = self.index, self.hard_state, self.mark.index
         last = index.last_index
         if index.first_index > base + 1:

@@ -118,7 +118,7 @@ class FlowControl:
         return client.state.user == NO_USER and self._input.parser.error is None
 
     def may_parse(self, client: Client) -> bool:
-        """Return whether more deferred input may be parsed; False if earlier commands must finish first."""
+        """Return whether more buffered input may be parsed; False if earlier commands must finish first."""
         incoming = self._input
         if self.closing or self.logged_out(client) or self.output_full(client):
             return False
@@ -131,7 +131,11 @@ class FlowControl:
         )
 
     def pause_reading(self, client: Client) -> None:
-        """Pause reading, unless the client is in a blocking command or must finish writing its pipeline."""
+        """Pause reading from the client, unless it is in a blocking command or write-blocked.
+
+        A write-blocked client may have to finish sending its pipeline before it reads any reply. Both
+        exceptions hold only within limits on the buffered input.
+        """
         transport = client.transport
         if self.reading_paused or transport is None:
             return

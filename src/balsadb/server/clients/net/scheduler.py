@@ -56,7 +56,10 @@ class Scheduler:
 
     @property
     def has_room_for_small(self) -> bool:
-        """Whether this turn still accepts small inputs, for which the limit is twice `TURN_COMMANDS_MAX`."""
+        """Whether short client input may still be parsed in this turn.
+
+        Short input may exceed the turn's budget of commands by `TURN_COMMANDS_MAX`.
+        """
         return self.commands_processed < self.commands_processed_max + TURN_COMMANDS_MAX
 
     def schedule(self, connection: Client) -> None:
@@ -72,7 +75,7 @@ class Scheduler:
         self._writing[connection] = None
 
     def has_time(self) -> bool:
-        """Return whether this turn's budget allows more large input."""
+        """Return whether this turn's budgets of time and commands allow parsing more buffered input."""
         now = perf_counter()
         if not self._until:
             self._until = now + TURN_INPUT_SECONDS_MAX
@@ -129,7 +132,7 @@ class Scheduler:
             self._driver.wake()
 
     def _give_slices(self) -> bool:
-        """Give each queued client slices for parsing; return whether time is left."""
+        """Let the queued clients parse their buffered input in slices; return whether time is left."""
         before = -1
         # Round-robin: every client gets one slice before any gets two, so a few can't use up the budget.
         while self._waiting and self.commands_processed != before:

@@ -27,7 +27,7 @@ def disclose(argv: list[bytes]) -> list[bytes] | None:
     name = words[0]
     if name in (EXEC, ONCE_EXEC):
         return [b"EXEC"]
-    if b"." in name:  # an internal command: show only the name of the client's command
+    if b"." in name:  # an internal command such as ACL.SETUSER: show only the public name, ACL
         return [ASKED_AS.get(name, name.partition(b".")[0])]
     command = lookup(name)
     if command is None or not command.check_arity(len(words)):
