@@ -69,7 +69,7 @@ def _beside(given: Mapping[str, object]) -> dict[str, object]:
         node = _next_id(given)
     else:
         node = meta.node_id
-        # The result of `claim` is ignored: if a port is taken, the server reports that when it starts.
+        # Reserve the node's ports. Ignore a failure: the server reports a taken port when it starts.
         claim(HOST, _ports(node).values())
     return {"id": node, **{name: f"{HOST}:{port}" for name, port in _ports(node).items()}, **given}
 

@@ -66,7 +66,7 @@ class Checksums:
         return struct.pack(f"<{len(values)}I", *values)
 
     def take(self, node: NodeId, last: Index, packed: bytes) -> None:
-        """Store the output of `pack` from `node`, which has applied up to `last`."""
+        """Store the encoded checksums that the peer `node` has reported; the newest is of entry `last`."""
         values = list(struct.unpack_from(f"<{len(packed) // _BYTES}I", packed))
         first, known = last - len(values) + 1, self._others.get(node)
         if not values:
@@ -78,7 +78,7 @@ class Checksums:
             self._others[node] = Window(first, values)
 
     def forget(self, node: NodeId) -> None:
-        """Stop comparing with `node` until its next report."""
+        """Drop the checksums of the peer `node`, so that it is not compared until it reports new ones."""
         self._others.pop(node, None)
 
     def differing(self) -> dict[NodeId, Index]:

@@ -60,7 +60,7 @@ class _Job:
         """The requests that can't be answered until this job has filled in their RAFT DIGEST reply."""
 
     def start(self, is_over: Callable[[], bool]) -> None:
-        """Run the first time slice."""
+        """Start the job on its read view, and run it for one time slice."""
         assert self.view is not None
         self.slices = TimeSlices()
         self.slices.is_over, self.view.meter.on_interval = is_over, self._offer_yield
@@ -130,14 +130,14 @@ class LongReads:
         return unopened + self._machine.store.base.open_views < self._views_max
 
     def add_read(self, request: Request, argv: Command) -> None:
-        """Take over a request's next command. Its connection's later reads wait for it."""
+        """Run a request's next command as a background job. The connection's later reads wait for the job."""
         request.order.parked = []
         self.jobs.append(_Job(self._machine.applied_index, request, argv))
         stopwatch = self._machine.observed.stopwatch
         self.jobs[-1].began_ns = 0 if stopwatch is None else stopwatch.last
 
     def await_digest(self, request: Request) -> None:
-        """Run a request's next command again when a digest has been computed."""
+        """Park a request that asks for an unfinished digest; its command runs again when a digest is done."""
         request.order.parked = []
         self._asking.append(request)
 
@@ -147,7 +147,8 @@ class LongReads:
         job.unfilled, digests.in_background = digests.in_background, []
         digests.local[job.index] = b""
         self.jobs.append(job)
-        # Request a checkpoint. The next entry waits for it, so its read view has exactly the digest's index.
+        # Request a checkpoint. It is taken before the next entry is applied, so the job's read view is at
+        # exactly the digest's index.
         self._checkpoints.wanted = True
         if len(digests.local) > DIGESTS_KEPT:
             oldest = next(iter(digests.local))
@@ -156,7 +157,7 @@ class LongReads:
             digests.local.pop(oldest, None)
 
     def finish(self, request: Request, replies: list[Reply]) -> None:
-        """Answer a write request, as soon as any digest among its replies is computed."""
+        """Answer a write request now, or, if it includes a RAFT DIGEST that is still running, after that."""
         every = replies if request.progress is None else request.progress.replies + replies
         for job in self.jobs:
             if any(reply is unfilled for unfilled in job.unfilled for reply in every):
@@ -171,7 +172,7 @@ class LongReads:
                 job.view = self._machine.open_view(job.request is None)
 
     def advance(self, is_over: Callable[[], bool], deadline_ms: int) -> None:
-        """Ask for the checkpoint that jobs wait for, and give one job a time slice."""
+        """Request a checkpoint if a job still needs one for its read view, and give one job a time slice."""
         # Request a checkpoint only while none is pending: applying stalls when too many wait for the disk.
         if not self._machine.store.checkpoints:
             self.open_views()
@@ -230,11 +231,11 @@ class LongReads:
             self._unpark(request)
 
     def _unpark(self, request: Request) -> None:
-        """Make a request runnable again, ahead of its connection's later reads."""
+        """Requeue a request that waited for a background job, ahead of its connection's later reads."""
         later, request.order.parked = request.order.parked or [], None
         self._due.extendleft(reversed([request, *later]))
 
     def give_back(self, with_digests: bool) -> None:
-        """Abort all reads and make them runnable again. `with_digests` aborts the digests too."""
+        """Abort all background reads and requeue their requests. `with_digests` aborts digest jobs too."""
         for job in [job for job in self.jobs if with_digests or job.request is not None]:
             self._end(job)

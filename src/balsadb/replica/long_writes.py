@@ -30,7 +30,7 @@ class LongWrites:
         return self._running is None or self._running.replies is not None
 
     def go(self) -> Iterator[Request]:
-        """Yield the requests that may be proposed now: one slow write, and any now known to be quick."""
+        """Yield the queued writes to propose now: one with a slow script, and any that proved quick."""
         while self.waiting:
             request = self.waiting[0]
             takes_long = self._takes_long(request)

@@ -44,7 +44,7 @@ class TimeSlices:
         self._worker.switch()
 
     def must_yield(self, ends_early: bool = False) -> bool:
-        """Tell whether the caller is a job that must suspend: its slice is over or `ends_early` is True."""
+        """Tell whether the caller runs in a job whose time slice is over; `ends_early` ends the slice now."""
         return self._worker is getcurrent() and (ends_early or self.is_over())
 
     def suspend(self) -> None:
@@ -52,7 +52,7 @@ class TimeSlices:
         getcurrent().parent.switch()
 
     def abandon(self) -> None:
-        """Unwind a suspended job, which the garbage collector can't free."""
+        """Abort a suspended job by unwinding its greenlet, which the garbage collector can't free."""
         worker, self._worker = self._worker, None
         if worker is not None and worker is not getcurrent():
             worker.throw()

@@ -166,7 +166,7 @@ class Schedule:
         return due_ns
 
     def overdue(self, now_ns: int) -> int:
-        """Return how many operations are due but not taken yet."""
+        """Return how many scheduled operations are due but have not been started yet."""
         if now_ns < self.next_ns():
             return 0
         return int((now_ns - self._begin_ns) / self._interval_ns) + 1 - self.taken

@@ -137,7 +137,7 @@ class Copier:
         self._delete(gone, outcome)
 
     def _sync_slices(self, key: bytes, outcome: Outcome) -> None:
-        """Compare and write a key in slices."""
+        """Compare a key with the source's, and copy it if it differs, in batches of elements."""
         there, here = self._source.asker(self._database, key), self._target.clerk(self._into).execute
         try:
             kind, (expiry,) = there("TYPE", key).decode(), self._expiry_times([key])
@@ -161,7 +161,7 @@ class Copier:
             outcome.failed[key] = str(error)
 
     def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
-        """Delete `keys`, which the source lacks, from the target, after verifying the source servers."""
+        """Delete from the target `keys` that the source lacks, once sure that the source kept its data."""
         for server in {self._source.server_of(key) for key in keys}:
             # Keys may also be missing because the source has lost all its data, which a replica or a proxy
             # can do while our connection stays open. Then the import must stop and keep its copies.

@@ -147,7 +147,7 @@ class Server:
                 return
 
     def reset(self, setting: str, value: str) -> None:
-        """Restore a setting with CONFIG SET in one short attempt, unless the server has restarted."""
+        """Restore a setting that the import changed, with one CONFIG SET; skip it if the server restarted."""
         login, seconds = self._login, min(self.seconds, _RESET_SECONDS)
         try:
             with SyncConnection(login.address, seconds, login.credentials, login.tls or False) as connection:

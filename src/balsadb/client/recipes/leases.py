@@ -238,7 +238,7 @@ class LeasedSlots(Managed[AnyClerk]):
         return ask(lambda reply: reply[0] >= 0, b"HPEXPIRE", *words)
 
     def _find(self) -> Hold | None:
-        """Return the `Hold` that this task or thread acquired, or else the latest one of this process."""
+        """Return this task's or thread's acquisition of the lease, or else the latest in this process."""
         here = [hold for hold in self._holds if hold.process == os.getpid()]
         own = [hold for hold in here if hold.caller == self._clerk._caller()]
         found = own or here

@@ -53,7 +53,7 @@ class Finite:
 
     @property
     def fraction_bits(self) -> int:
-        """The bits of the numerator plus those of the denominator, in lowest terms."""
+        """The size of the number as a reduced fraction: the bit lengths of numerator plus denominator."""
         if not self.mantissa:
             return 1
         zeros = (self.mantissa & -self.mantissa).bit_length() - 1

@@ -21,8 +21,8 @@ def array(items: list[Reply]) -> list[Reply]:
 def check_range(space: RecordSpace, count: int, command: bytes, instead: bytes) -> None:
     """Raise CommandFailed if a reply of `count` items is too long to be built in memory."""
     if count > space.limits.items and not space.streams:
-        # Count the work before checking the item limit. A read outside the log then counts as long, and is
-        # restarted on a read view, where that limit does not apply.
+        # Charge the work before checking the item limit. A read that is charged this much is restarted on a
+        # read view if possible, where the item limit does not apply.
         space.meter.add(count)
         space.check_items(count, command.upper(), instead)
 

@@ -72,7 +72,7 @@ class Attempt:
 
     @property
     def admitted(self) -> bool:
-        """Tell whether the command must run now, rather than be rejected or get a stored reply."""
+        """Tell whether the command in the ONCE must run now, not be rejected or get a stored reply."""
         return self._session is not None
 
     def end(self, space: Keyspace, reply: Reply) -> Reply:
@@ -104,7 +104,10 @@ def once(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def last_attempt(argv: list[bytes]) -> list[bytes] | None:
-    """Return the final attempt to send when a blocking ONCE times out (see `LAST`); None if not a ONCE."""
+    """Return a timed-out blocking ONCE marked as its final attempt; None if `argv` is not a ONCE.
+
+    The session stores the final attempt's reply, so that an earlier attempt can no longer pop an element.
+    """
     if not is_once(argv[0]):
         return None
     return [*argv[:3], argv[3].removesuffix(LAST) + LAST, *unwrap_once(argv)]

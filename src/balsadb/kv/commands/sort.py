@@ -123,7 +123,7 @@ class _Order:
             pairs[at] = weigh(pairs[at]), element
             meter.add(1)
         release(meter, elements)
-        # Reversing before and after a stable sort keeps ties in their order.
+        # For DESC, reverse both before and after the stable sort, so that ties keep their order.
         if self.backwards:
             pairs.reverse()
         # A numeric sort breaks ties by comparing the elements themselves; an ALPHA sort does not.

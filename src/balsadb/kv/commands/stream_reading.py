@@ -92,7 +92,8 @@ class _Reading:
         return entries
 
     def _check(self, space: Keyspace, name: bytes, grouped: bool) -> None:
-        # This check is not in `__init__`, because there mypyc would infer that `self.group` is always None.
+        # Check for a missing GROUP option here: in `__init__`, mypyc would infer that `self.group` is always
+        # None.
         if grouped and self.group is None:
             raise CommandFailed(_NO_GROUP)
         if self.block_ms >= 0 and space.scripting:

@@ -89,12 +89,12 @@ def _back_bytes(size: int, is_tight: bool) -> int:
 
 
 def has_disputed_size(text: bytes) -> bool:
-    """Tell whether a string, encoded as a listpack element, has one of the `DISPUTED_SIZES`."""
+    """Tell whether a string has a size at which Redis and Valkey versions encode listpacks differently."""
     return len(text) + 5 in DISPUTED_SIZES
 
 
 def write_listpack(elements: list[bytes | int], is_tight: bool, meter: WorkMeter) -> bytes:
-    """Encode a listpack; with `is_tight`, in the variant of Redis 8.8 and Valkey 9.1 (`DISPUTED_SIZES`)."""
+    """Encode a listpack; with `is_tight`, write back-lengths as Redis 8.8 and Valkey 9.1 do."""
     body = bytearray()
     for element in elements:
         meter.add(1)

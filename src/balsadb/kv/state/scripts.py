@@ -106,7 +106,7 @@ class Scripts:
 
     def _compile(self, source: bytes, host: Host) -> Script:
         if self.is_trial and len(source) > _TRIAL_BYTES_MAX:
-            raise CommandFailed(NOT_IN_SCRIPT)  # any error will do: it only ends the dry run
+            raise CommandFailed(NOT_IN_SCRIPT)  # too long to compile in a dry run; any error ends that run
         return Script(source, host)
 
     def add(self, source: bytes, loaded: bool, host: Host) -> Script:
@@ -141,11 +141,11 @@ class Scripts:
         self._sources, self._compiled, self._size = {}, {}, 0
 
     def plain(self) -> tuple[tuple[bytes, bool], ...]:
-        """Return the scripts in the form that `load` takes."""
+        """Return each cached script's source and whether SCRIPT LOAD added it, as input for `load`."""
         return tuple(self._sources.values())
 
     def load(self, plain: tuple[tuple[bytes, bool], ...]) -> None:
-        """Replace all scripts with stored ones."""
+        """Replace the script cache with scripts that were saved earlier with the method `plain`."""
         self.clear()
         for source, loaded in plain:
             self._sources[sha1(source, usedforsecurity=False).hexdigest().encode()] = source, loaded

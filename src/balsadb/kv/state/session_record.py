@@ -73,7 +73,7 @@ class CommandRecord:
     """A session's record of one executed command: the checksum of its arguments, and its reply.
 
     Until the checksum is computed, the record points to the command in its log entry's payload instead.
-    Apart from that and `wanted`, the record does not change after the command has run.
+    After the command has run, only that pointer, the checksum and the flag `wanted` change.
     """
 
     __slots__ = ("_checksum", "_position", "_source", "reply", "size", "wanted")
@@ -98,11 +98,11 @@ class CommandRecord:
 
     @property
     def has_source(self) -> bool:
-        """Tell whether the checksum is not computed yet, so the record still points into a payload."""
+        """Whether the record still points into its log entry, as its checksum is not computed yet."""
         return self._source is not None
 
     def release_payload(self) -> None:
-        """Compute the checksum and release the payload."""
+        """Compute the command's checksum, and drop the reference to its log entry's payload."""
         if self._source is not None:
             self._checksum = self.checksum
             self._source = None
@@ -158,7 +158,10 @@ class RecentRecords:
         return CommandRecord(b"", self._source, position)
 
     def ran(self, note: CommandRecord) -> None:
-        """Track the record of a command that has run, once its `reply` and `size` are set."""
+        """Register the record of a command that has run, to compute its checksum later if needed.
+
+        That is done before its entry's payload is evicted. The record's `reply` and `size` must be set.
+        """
         if (
             note.size > HELD_REPLY_BYTES_MAX
             or len(self._notes) >= ENTRY_NOTES_MAX

@@ -43,7 +43,7 @@ class Stopwatch:
         """The slow commands, each with its duration in nanoseconds."""
 
     def begin(self) -> None:
-        """Start the clock for the first command of a batch."""
+        """Start timing the first command of a batch, for the slow log."""
         self.last = self.clock()
 
     def lap(self, argv: list[bytes]) -> None:
@@ -113,14 +113,14 @@ class SideEffects:
         self.want(outer.tracking, outer.following)
 
     def discard(self) -> None:
-        """Forget the side effects of a transaction."""
+        """Clear the key changes, reads and messages that a transaction has recorded."""
         self.changes.clear()
         self.database_replaced = False
         if self.reads or self.messages:
             self.reads, self.messages = [], []
 
     def want(self, tracking: bool, following: bool) -> None:
-        """Enable or disable recording for client tracking and for the change feed."""
+        """Set whether key changes are recorded for CLIENT TRACKING and for the change feed."""
         self.tracking, self.following, self.every = tracking, following, tracking or following
 
     def note(self, name: bytes, position: int) -> None:
@@ -144,7 +144,7 @@ class SideEffects:
             self.changes[name] = UNOWNED, UNOWNED
 
     def take(self, inner: SideEffects) -> None:
-        """Merge the side effects of a committed transaction."""
+        """Add the side effects that a committed transaction has collected to this instance's."""
         if len(inner.changes) > 0:
             for name, (first, last) in inner.changes.items():
                 self.changes[name] = self.changes.get(name, (first, last))[0], last

@@ -60,7 +60,8 @@ class RecordTable:
         if self.count >= len(self.shards) == len(self._spare):
             discarded.add_all(self.shards, self.count)
             self.shards, self._spare = self._spare, []
-        # Replace only the non-empty shards, since one log entry may hold thousands of FLUSHALLs.
+        # Replace only the non-empty shards: replacing all would be slow for an entry with thousands of
+        # FLUSHALLs.
         elif self.count:
             for place, shard in enumerate(self.shards):
                 if shard:
@@ -69,7 +70,7 @@ class RecordTable:
         self.count = 0
 
     def refill_spare(self) -> None:
-        """Allocate a few spare shards, if `discard_all` has used them up."""
+        """Allocate a few more of the empty shards that `discard_all` swaps in to empty the table quickly."""
         if len(self._spare) < len(self.shards):
             self._spare += [_new_shard() for _ in range(SHARDS_MIN)]
 

@@ -61,7 +61,10 @@ class WriteBuffer:
         self._start_epoch()
 
     def pin(self, size: int) -> None:
-        """Count `size` bytes of a changed page towards the cache's budget, not the checkpoint's size."""
+        """Move `size` bytes of a changed page from the next checkpoint's size to the cache's memory use.
+
+        The whole page stays in memory, but the checkpoint may write only a patch.
+        """
         self.changed_bytes -= size
         self._epoch_pinned_bytes += size
         self.pinned_bytes += size
@@ -99,7 +102,10 @@ class WriteBuffer:
         self.pending_clears -= checkpoint.cleared
 
     def layers(self) -> list[Layer]:
-        """Return the unwritten changes since the last `clear`, oldest first."""
+        """Return the changes not yet on disk, one layer per checkpoint, oldest first.
+
+        Changes from before the last `clear`, which deletes all keys, are left out.
+        """
         layers: list[Layer] = []
         for checkpoint in self.checkpoints:
             if checkpoint.cleared:

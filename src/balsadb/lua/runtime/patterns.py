@@ -58,7 +58,7 @@ class Match:
         while at <= len(text):
             steps = _ATTEMPT_STEPS
             if not anchored and at < len(text) and pattern.is_skipped[text[at]]:
-                # Skip the bytes with which no match can start, but charge for an attempt at each.
+                # Skip the bytes that can't start a match, but charge the Lua steps of a failed try for each.
                 reach = _scan(text, at, pattern.skipped)
                 steps += (reach - at) * pattern.skip_steps
                 at = reach
@@ -115,7 +115,7 @@ class Pattern:
     # ----------------------------------------------------------------------- parsing
 
     def _add(self, item: _Item) -> None:
-        """Append an item. The single characters before it are merged into one item, to save calls."""
+        """Append a pattern item, after merging the single-character items before it into one, for speed."""
         if self._row:
             is_text = all(len(members) == 1 for members in self._row)
             self._items.append(_Text(b"".join(self._row)) if is_text else _Classes(self._row))
@@ -186,7 +186,7 @@ class Pattern:
         return end + 1
 
     def _count(self) -> None:
-        """Count an item towards CHOICES_MAX: each one adds a Python stack frame to a match."""
+        """Count a pattern item that adds a Python stack frame to a match; raise above CHOICES_MAX of them."""
         self._choices += 1
         if self._choices > CHOICES_MAX:
             raise PatternError(b"pattern has more than %d repetitions" % CHOICES_MAX)
@@ -273,7 +273,7 @@ def _class(letter: int) -> bytes:
 
 
 def _table(members: bytes) -> bytes:
-    """Return a lookup table of 256 bytes, in which exactly the members have a 1."""
+    """Return a 256-byte lookup table with 1 for each byte value in `members`, and 0 for the others."""
     others = _without(members)
     return bytes.maketrans(members + others, b"\1" * len(members) + bytes(len(others)))
 
@@ -304,7 +304,7 @@ class _Item:
         return at
 
     def starters(self) -> tuple[bytes, int]:
-        """Return the bytes that can start a match of this item, and the step cost of failing at others."""
+        """Return the bytes that can start a match of this item, and the Lua steps for rejecting any other."""
         return _ALL, 0
 
 
@@ -335,7 +335,7 @@ class _Text(_Item):
 
 
 class _Classes(_Item):
-    """Consecutive characters, one from each set."""
+    """A sequence of character classes, such as `%d%a`, each of which matches one character."""
 
     def __init__(self, row: list[bytes]) -> None:
         self._row = row
@@ -378,8 +378,8 @@ class _Greedy(_Item):
                 return end
             reach -= 1
             if reach > at and (reach - at) % _SCAN_BYTES_MAX == 0:
-                # Backtracking can take long and was charged in advance, so offer the host a chance to suspend
-                # the script.
+                # Backtracking can take long, and charges no steps here because they were charged in advance.
+                # So explicitly let the node suspend the script.
                 match.run.pause()
         return _FAILED
 
@@ -388,7 +388,7 @@ class _Greedy(_Item):
 
 
 class _Optional(_Item):
-    """`?`."""
+    """The quantifier `?`, which matches a character class once or not at all."""
 
     def __init__(self, members: bytes) -> None:
         self._members = members
@@ -448,14 +448,14 @@ class _CaptureEnd(_Item):
 
 
 class _End(_Item):
-    """`$`."""
+    """The anchor `$`, which matches at the end of the string."""
 
     def match(self, match: Match, at: int) -> int:
         return self.after.match(match, at) if at == len(match.text) else _FAILED
 
 
 class _Balanced(_Item):
-    """`%b`."""
+    """The pattern item `%bxy`, which matches from an `x` to the `y` that balances it."""
 
     def __init__(self, opening: int, closing: int) -> None:
         self._opening = opening
@@ -483,7 +483,7 @@ class _Balanced(_Item):
 
 
 class _Frontier(_Item):
-    """`%f`."""
+    """The frontier pattern `%f[set]`, which matches between a byte outside the set and one in it."""
 
     def __init__(self, members: bytes) -> None:
         self._members = members
@@ -498,7 +498,7 @@ class _Frontier(_Item):
 
 
 class _BackReference(_Item):
-    """`%1` to `%9`."""
+    """A back-reference, `%1` to `%9`, which matches the text of an earlier capture."""
 
     def __init__(self, number: int) -> None:
         self._number = number

@@ -174,7 +174,7 @@ class Logins:
         return hashes is ANY or self._known.get(key) in hashes
 
     def _confirmed(self, check: _Check, refusal: ErrorReply | None) -> None:
-        """Continue the check of a replicated user, now that this node's copy of the users is current."""
+        """Continue a password check after the read barrier has brought this node's ACL users up to date."""
         self._asking -= 1
         if refusal is None and not self._is_known(check.key, check.user):
             self._waiting.append(check)
@@ -220,7 +220,7 @@ class Logins:
             done(make_loggable(argv, self.accounts))
 
     def _refuse(self, party: str, user: bytes) -> ErrorReply | None:
-        """Return the error if a rate limit forbids a check from this address now, else None."""
+        """Return the error if a rate limit forbids a password check for this address now, else None."""
         failures, until = self._failures.get(party, (0, 0.0))
         if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until:
             return _TOO_OFTEN

@@ -263,7 +263,8 @@ async def _send(
             piece = await anext(stream)
         except Unavailable as error:
             return web.Response(text=str(error), status=503)
-        # Check the permission again, because the backup's checkpoint may have taken a minute.
+        # Check the caller's permission again: it may have been revoked while the backup's checkpoint was
+        # written, which can take a minute.
         if (refusal := refuse()) is not None:
             return refuse_caller(refusal)
         response = web.StreamResponse(headers={"Content-Type": "application/octet-stream", **headers})

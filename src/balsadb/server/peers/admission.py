@@ -80,8 +80,8 @@ class Admission:
     def answer(self, hello: Hello) -> Welcome | Refused:
         """Accept or refuse the `Hello` of a node that has connected to this one."""
         if hello.cluster_id in self._replica.configuration.former:
-            # The sender still has the cluster id from before a disaster recovery (rule M4). This check comes
-            # first because no other refusal would tell this sender that it is removed. Two such nodes left
+            # The sender still has the cluster id from before `balsadb recover` (rule M4). Check this first,
+            # because only this refusal tells the sender that it is removed. Nodes with the old id that keep
             # running could form a majority of the old cluster and serve obsolete data.
             return Refused(self._outdated(hello.node_id, hello.cluster_id), hello.cluster_id)
         reason = self._objection(hello)
@@ -236,7 +236,8 @@ class Admission:
         meta = self._directory.meta
         met = meta.met.get(node)
         if met is None:
-            # Record the store id durably before telling the node that we never saw another one for its id.
+            # Save the peer's store id before welcoming the peer, so that a replaced disk is noticed even
+            # after this node restarts.
             self._write_meta(msgspec.structs.replace(meta, met={**meta.met, node: store_id}))
         elif met != store_id:
             return (
@@ -273,7 +274,7 @@ class Admission:
         return meta.joined and member is not None and member.store_id == meta.store_id
 
     def _confirmed_by_all(self) -> bool:
-        """Tell whether every other initial member has seen no other store id for this node's id."""
+        """Tell whether all other initial members confirmed that they saw no other store id for this node."""
         node, meta = self._replica.node, self._directory.meta
         others = {member for member in node.configuration.voters if member != node.id}
         return not meta.joined and others <= self._confirmed

@@ -275,7 +275,7 @@ class Peers:
         node = hello.node_id
         if self._book.called(node, hello.peer_address):
             self.follow(alone=self._alone)
-        # Create the event if necessary, so that a dial task that has not started yet still sees it.
+        # Wake the task that dials this peer. Create its wake-up event if that task has not started yet.
         self._nudges.setdefault(node, asyncio.Event()).set()
 
     def _let_go(self, node: NodeId) -> None:
@@ -331,7 +331,7 @@ class Peers:
         link.write(encode_messages(messages, GROUP))
 
     def lost(self, node: NodeId) -> None:
-        """Note that the last connection from `node` closed (rule M3)."""
+        """Tell the replica that the last connection from `node` closed, for fast failover (rule M3)."""
         if not self._stopping:
             self.driver.replica.peer_lost(node)
             self.driver.wake()

@@ -91,7 +91,7 @@ class NodeData:
         event_log.say("state-lost", "warning", message=f"{problem}; fetching the state from the other nodes")
 
     def find_members(self) -> tuple[Configuration, tuple[NodeId, ...]] | None:
-        """Return the configuration that precedes the log, and the ids of all possible origins of its entries.
+        """Return the membership in effect before the log's first entry, and the ids of all possible origins.
 
         A node that joined later does not know the initial members. As a placeholder it uses the current
         members without itself, until the log or a snapshot brings the real configuration. Until then any

@@ -206,7 +206,7 @@ class Driver:
         self.wake_to_end()
 
     def wake_to_end(self) -> None:
-        """Schedule a turn that need not run the replica, only `on_turn_end`, such as to flush replies."""
+        """Schedule only the last phase of a turn (`on_turn_end`), which sends replies to clients."""
         if not self._awake:
             self._awake = True
             if not self._turning:
@@ -382,7 +382,7 @@ class Driver:
         self.on_synced(took)
 
     def _note_end(self) -> None:
-        """Durably record the end of the WAL in a worker thread, concurrently with its writes (rule W5)."""
+        """Save the WAL's end position in a worker thread, so that a lost tail can be detected (rule W5)."""
         if self._wal.end_due and not self._noting:
             self._noting = True
             self._loop.run_in_executor(None, self._wal.note_end).add_done_callback(self._noted)
@@ -431,7 +431,8 @@ class Driver:
         if self._stopped:
             return
         if not self.replica.awaits(prefetch):
-            # Ignore the result or error: the state was replaced, and perhaps closed, during the read.
+            # Ignore the prefetch's result or error: the state that it read from has since been replaced, and
+            # perhaps closed.
             done.exception()
             return
         try:

@@ -15,7 +15,7 @@ SYNC: Final = b"aof-fsync-always"
 
 
 class Latency:
-    """The samples of one node."""
+    """The latency spikes that one node has recorded, by event name, for the LATENCY command."""
 
     def __init__(self, wall_ms: Callable[[], int]) -> None:
         self._wall_ms = wall_ms
@@ -25,7 +25,7 @@ class Latency:
         self._longest: dict[bytes, int] = {}
 
     def add(self, event: bytes, seconds: float) -> None:
-        """Record a duration if it reaches the threshold. Only the maximum of each second is kept."""
+        """Record a duration if it reaches `latency-monitor-threshold`; keep only each second's maximum."""
         took_ms = int(seconds * 1000)
         if not self.threshold_ms or took_ms < self.threshold_ms:
             return

@@ -16,8 +16,8 @@ def check_restart(node: Node, durable: HardState) -> None:
     if node.term < durable.term:
         what = f"server {node.id} restarted in term {node.term} after {durable.term}"
         raise SafetyViolation("promises", what, servers=(node.id,))
-    # An interrupted write may have persisted a later term or a first vote, so only check that a synced vote
-    # is kept within its term.
+    # A write that the crash interrupted may have persisted a later term, or a vote where there was none. So
+    # check only that a synced vote is unchanged if the term is unchanged.
     if node.term == durable.term and durable.vote not in (NO_NODE, node.core.vote):
         what = f"server {node.id} voted for {durable.vote} in term {node.term} and knows {node.core.vote}"
         raise SafetyViolation("promises", what, servers=(node.id,))

@@ -40,7 +40,7 @@ def reduce(operations: Sequence[Operation]) -> list[Operation]:
     """Return a reduced history of one key, sorted by call time, that is still not linearizable."""
     kept: list[Operation | None] = list(shortest_prefix(operations))
     size = len(kept)
-    while size:  # most operations are irrelevant, so try large chunks first
+    while size:  # most operations are irrelevant to the violation, so try dropping large chunks first
         for start in range(0, len(kept), size):
             weaker = [*kept[:start], *map(_weaker, kept[start : start + size]), *kept[start + size :]]
             if weaker != kept and _is_wrong(_present(weaker)):

@@ -37,7 +37,7 @@ class OsFile:
             raise failure("write", self._path, error) from error
         if written != expected:
             try:
-                # A short write reports no errno; write one more byte to get it, usually ENOSPC.
+                # A short write reports no errno. Write one more byte to get the error, usually ENOSPC.
                 os.pwrite(self._descriptor, b"\0", offset + written)
             except OSError as error:
                 raise failure("write", self._path, error) from error

@@ -80,7 +80,10 @@ class SpaceKeeper:
     """
 
     def __init__(self, directory: str, suffix: str, files_max: int) -> None:
-        """Start watching. Files beyond `files_max` are not tracked, and are freed at once when deleted."""
+        """Start a thread that holds open the files in `directory` whose names end in `suffix`.
+
+        It holds at most `files_max`; the space of any others is freed at once when they are deleted.
+        """
         self._directory = directory
         self._suffix = suffix
         self._files_max = files_max
@@ -90,7 +93,7 @@ class SpaceKeeper:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop watching, and free the remaining space at once."""
+        """Stop the thread and close all held files, which frees the space of the deleted ones at once."""
         self._closing.set()
         self._thread.join()
 
@@ -111,7 +114,7 @@ class SpaceKeeper:
         names = {name for name in os.listdir(self._directory) if name.endswith(self._suffix)}
         gone = self._open.keys() - names
         if gone:
-            # Make the deletions durable before truncating; see `remove_gently`.
+            # Sync the deletions before truncating, or a crash could bring back a truncated file.
             OsFiles().sync_directory(self._directory)
         for name in gone:
             descriptor = self._open.pop(name)

@@ -42,7 +42,10 @@ class Destination(NamedTuple):
         return self.version >= dumping.VERSION
 
     def encode(self, key: str, content: Content) -> Encoded:
-        """Encode a value in the oldest format that preserves it. Raises UsageError if `--for` is needed."""
+        """Encode a value in the oldest RDB format that preserves it.
+
+        Raises UsageError if servers encode the value differently and `--for` does not name one.
+        """
         version, loss = dumping.OLDEST_VERSION, ""
         if isinstance(content, Fields) and content.deadlines:
             if not self.name:
@@ -54,7 +57,7 @@ class Destination(NamedTuple):
                 content, loss = Fields(content.pairs, {}), f"its fields will not expire in {self.name}"
         elif isinstance(content, Entries):
             if content.groups or content.deleted != FIRST or content.added != len(content.entries):
-                # RDB formats before Redis 7.0 lack counters such as `entries-added`.
+                # This stream needs Redis 7.0's format: older ones lack counters such as `entries-added`.
                 version = min(self.version, dumping.VERSION)
             words = (word for _, fields in content.entries for word in fields)
             if not self.name and any(map(has_disputed_size, words)):

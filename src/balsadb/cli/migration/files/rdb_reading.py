@@ -67,7 +67,10 @@ def is_rdb(source: Input) -> bool:
 
 
 class RdbFile:
-    """A single-use RDB reader: `check` or `read` sets the attributes. Raises DataError and UsageError."""
+    """Reads one RDB file, once. Raises DataError and UsageError.
+
+    `check` or `read` fills in the attributes that describe the file, such as its key counts and libraries.
+    """
 
     def __init__(self, source: Input) -> None:
         self.counts: dict[int, int] = {}
@@ -242,9 +245,9 @@ def _skip_stream(source: Input, version: int) -> None:
     for _ in range(source.length()):
         _skip(source, "sll*dddl" if version == 1 else "slll*dddl")  # a consumer group and its pending entries
         for _ in range(source.length()):
-            _skip(source, "sd*dd" if version < 3 else "sdd*dd")  # a consumer
+            _skip(source, "sd*dd" if version < 3 else "sdd*dd")  # skip one consumer of the group
         if version > 4:
-            _skip(source, "*dd")  # entries released by XNACK
+            _skip(source, "*dd")  # skip the group's list of entries that XNACK released
     if version > 3:
         skip_producers(source)
 

@@ -118,7 +118,7 @@ def _key_slot(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _count_failure_reports(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Raft nodes send no failure reports about each other, so the count is 0 for every known node.
+    # CLUSTER COUNT-FAILURE-REPORTS is 0 for every known node: Raft nodes send no such reports.
     known = any(site.redis_id == argv[2] for site in sites(view.status()))
     return 0 if known else _unknown_node(argv[2])
 

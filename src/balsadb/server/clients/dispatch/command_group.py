@@ -120,7 +120,7 @@ class CommandGroup:
     )
 
     def __init__(self, state: ClientState) -> None:
-        # The commands and the local replies.
+        # The group's commands for the replica, and the replies that the node gives without the replica.
         self.writes: list[list[bytes]] = []
         """Commands for the log, with transactions flattened as in `kv.protocol.batch`."""
         self.reads: list[tuple[int, list[bytes]]] = []
@@ -146,7 +146,7 @@ class CommandGroup:
         self.waits = False
         """True for a blocking command, which is alone in its group."""
 
-        # The connection's settings as they apply to the commands that the replica answers.
+        # The connection's settings (READONLY, RESP version, database, ...) for this group's request.
         self.readonly = state.readonly
         self.resp3 = state.resp3
         self.database = state.database
@@ -155,7 +155,7 @@ class CommandGroup:
         self.tracker: TrackingState | None = None
         """The client's tracking state, if the keys that the group reads are to be tracked."""
 
-        # Where the group ends, and what follows it.
+        # Fields that say where the group ends in the client's input, and what happens after it is answered.
         self.taken = 0
         """Number of commands consumed from the input."""
         self.ended = False
@@ -168,11 +168,11 @@ class CommandGroup:
 
     @property
     def literals(self) -> list[tuple[int, bytes]]:
-        """The encoded local replies, as in `LocalReplies.literals`."""
+        """The encoded replies that need no replica, each with the number of replica replies before it."""
         return [] if self.local is None else self.local.literals
 
     def local_replies(self) -> LocalReplies:
-        """Return `local`, creating it on first use."""
+        """Return the store for replies that the node gives without the replica; create it on first use."""
         local = self.local
         if local is None:
             local = LocalReplies()
@@ -200,12 +200,12 @@ class CommandGroup:
         self.size = size
 
     def add_read(self, argv: list[bytes]) -> None:
-        """Add an internal read that stands in for the client's latest command."""
+        """Add a read to run in place of the client's latest command, such as RAFT.VERSIONS for WATCH."""
         self.reads.append((len(self.writes), argv))
         self.answers += 1
 
     def add_write(self, argv: list[bytes]) -> None:
-        """Add an internal write that stands in for the client's latest command."""
+        """Add a write to log in place of the client's latest command, such as RAFT.DIGEST for RAFT DIGEST."""
         self.writes.append(argv)
         self.answers += 1
 
@@ -234,7 +234,7 @@ class CommandGroup:
             self.ended = True
 
     def log_transaction(self) -> None:
-        """Move the group's read-only transaction into `writes`, because the group has other commands too."""
+        """Treat the group's read-only transaction as a write, so other commands can share its request."""
         transaction = self.special
         assert isinstance(transaction, ReadTransaction)
         header = [b"EXEC", b"%d" % len(transaction.commands)]
@@ -254,7 +254,7 @@ class CommandGroup:
             special.commands = [sign + argv for argv in special.commands]
 
     def request(self, order: ConnectionOrder, readonly: bool) -> Request:
-        """Make the request for the replica. Only called with `answers` > 0."""
+        """Make the request for the replica. The group must have a command that the replica answers."""
         if self.special is not None:
             return self._special_request(order, readonly)
         if self.writes:

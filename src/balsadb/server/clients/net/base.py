@@ -56,7 +56,7 @@ class Client:
         raise NotImplementedError
 
     def shed_command(self) -> bool:
-        """Discard the unfinished command if it takes half the client's memory or more; return True if so."""
+        """Discard a partly received command if it takes at least half the client's memory; True if so."""
         return False
 
     def flush(self) -> None:
@@ -64,7 +64,7 @@ class Client:
         raise NotImplementedError
 
     def run_slice(self) -> None:
-        """Use the client's time slice from the scheduler to process deferred input or resume reading."""
+        """Process this client's deferred input, or resume reading its socket, for one time slice."""
         raise NotImplementedError
 
     def dispatch_gathered(self) -> None:
@@ -76,7 +76,7 @@ class Client:
         raise NotImplementedError
 
     def answered(self) -> None:
-        """Schedule a flush because a request of this connection has its replies."""
+        """Schedule the sending of replies, because the replica has answered one of this client's requests."""
         raise NotImplementedError
 
     def user_changed(self) -> None:

@@ -73,12 +73,12 @@ class Book:
         self.seen.update(value for _, value in contents.values() if value is not None)
 
     def at(self, index: Index) -> Contents:
-        """Return the contents of the `FOLLOWED` keys after entry `index`."""
+        """Return the contents after entry `index` of the keys whose changes the clients follow."""
         return self._contents[bisect_right(self._revisions, index) - 1]
 
     @property
     def newest_change(self) -> Index:
-        """The index of the latest entry that changed one of the `FOLLOWED` keys."""
+        """The index of the latest entry that changed one of the keys whose changes the clients follow."""
         return self._revisions[-1]
 
     def next_message(self, index: Index) -> int:
