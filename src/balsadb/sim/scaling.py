@@ -24,11 +24,15 @@ def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) ->
 
     Even small requests are then logged in parts (rule P8), and short reads run on read views (rule R6).
     """
+    large_bytes, large_commands = rng.choice((40, 600)), rng.choice((2, 4, 200))
+    part_bytes = 20_000 if is_bulk else rng.choice((100, 500))
     return structs.replace(
         options,
-        large_bytes=rng.choice((40, 600)),
-        large_commands=rng.choice((2, 4, 200)),
-        part_bytes=20_000 if is_bulk else rng.choice((100, 500)),
+        large_bytes=large_bytes,
+        large_commands=large_commands,
+        part_bytes=part_bytes,
+        # As many parts may queue up as in production. A longer queue could outlast the liveness phase.
+        large_bytes_max=part_bytes * (options.large_bytes_max // options.part_bytes),
         long_read_units=rng.choice((0, 8, 40)),
         views_max=rng.choice((1, 64)),
     )
