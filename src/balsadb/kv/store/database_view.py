@@ -139,7 +139,8 @@ class RecordSpace:
         self._see_counts()
 
     def _see_counts(self) -> None:
-        # SET need not read the old value unless its database's counts of keys, types or pages depend on it.
+        # SET must read the old value only if it may replace a collection, or must update a database's own
+        # key count. The total number of keys is corrected later, at a checkpoint.
         self._plain = self._direct is not None and self.databases.is_plain(self.database)
 
     @property

@@ -146,7 +146,8 @@ def _failed_call(trace: TracebackType | None) -> TracebackType | None:
 def _legacy_failed_call(trace: TracebackType | None) -> TracebackType | None:
     """Return the traceback entry of a failed call as release 0.3.0 chose it.
 
-    Unlike `_failed_call`, this stops before the first `__call` wrapper, and does not skip `invoke` frames.
+    That is the innermost frame, or the caller of the first `__call` metamethod if there is one. It decides
+    the text of the error, which must be the same on nodes of both releases.
     """
     while trace and trace.tb_next and trace.tb_next.tb_frame.f_code.co_name != "call_table":
         trace = trace.tb_next

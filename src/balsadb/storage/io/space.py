@@ -26,7 +26,10 @@ LOOK_SECONDS: Final = 1.0
 
 
 def remove_gently(files: Files, path: str) -> None:
-    """Remove a file durably, then free its space. In a worker thread. Raises StorageError."""
+    """Unlink a file durably, then truncate it in steps, so that freeing it delays no other file's sync.
+
+    Runs in a worker thread. Raises StorageError.
+    """
     file = files.open(path)
     try:
         files.remove(path)
