@@ -426,7 +426,7 @@ class Wal:
 
     @property
     def end_due(self) -> bool:
-        """Tell whether the log has grown since `note_end` last recorded its durable end in a separate file."""
+        """Tell whether the log has grown since `note_end` last recorded its end in a separate file."""
         noted = self._end_file.end if self._end_file is not None else None
         return noted is not None and noted.batch < self._batch and self._failure is None
 
