@@ -58,9 +58,11 @@ def _words(run: Run, words: list[Any], taken: int) -> Any:
 
 
 def shebang(source: bytes) -> tuple[list[bytes], bytes] | None:
-    """Return the words of a leading `#!` line and the source after it; None if that line never ends.
+    """Split a script into the words of its leading `#!` line and the Lua code after that line.
 
-    The rest keeps the newline, so that line numbers stay the same. Without a `#!` line there are no words.
+    The code starts with the `#!` line's newline, so that error messages have the script's line numbers.
+    If there is no `#!` line, return an empty list and the whole script. If the `#!` line does not end with a
+    newline, return None.
     """
     if not source.startswith(b"#!"):
         return [], source

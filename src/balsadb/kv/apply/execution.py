@@ -127,7 +127,8 @@ def _run_for(
         space.caller, space.sessions.caller = account, b"" if account is None else asker.user
         while position < end and position < space.stop:
             argv, space.position = commands[position], position
-            # A transaction's header needs no ACL check; its commands are checked one by one as they run.
+            # In a log entry, an EXEC or ONCE.EXEC command precedes a transaction's commands. It needs no ACL
+            # check, because each command of the transaction is checked when it runs.
             checked = (
                 account is not None and not (argv and argv[0] in HEADERS) and not _skips(space, position)
             )

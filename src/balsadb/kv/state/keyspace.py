@@ -70,7 +70,9 @@ def _noted(value: Value) -> object:
     if isinstance(value, bytes):
         return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
     if isinstance(value, EditedString):
-        return value.size  # `Keyspace.edit` adds the changed bytes to the checksum
+        # For a string that was edited in place, the length is enough here: `Keyspace.edit` adds the changed
+        # bytes to the running checksum separately.
+        return value.size
     assert isinstance(value, Collection)
     return value.kind, value.count
 

@@ -96,8 +96,9 @@ class Scripts:
     def find(self, sha: bytes, host: Host) -> Script | None:
         """Return the compiled script for a SHA-1, or None. Raises LuaSyntaxError."""
         if sha not in self._sources:
-            # Check `_sources` before `_compiled`: a dry run may have compiled a script that was never added
-            # to the script cache (`for_trial`).
+            # Only the replicated script cache (`_sources`) decides whether a script exists. This node's cache
+            # of compiled scripts (`_compiled`) may also hold a script that only a dry run added. Finding the
+            # script there would make EVALSHA succeed on this node and fail on the others.
             return None
         script = self._compiled.get(sha)
         if script is None or script.is_legacy != host.is_legacy():

@@ -50,7 +50,11 @@ NOT_KEPT: Final = NotKept()
 
 
 class Source:
-    """An entry's payload, from which the commands wrapped in ONCE can be decoded again."""
+    """A log entry's payload, kept after the entry is applied so that a session can recognize a retry.
+
+    The original command is decoded from the payload when its checksum is needed, for example to compare it
+    with a retried command.
+    """
 
     __slots__ = ("_commands", "payload")
 

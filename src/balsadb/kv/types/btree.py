@@ -655,7 +655,11 @@ class Tree:
         return node
 
     def _edited(self, name: bytes, leaf: Leaf, size: int, patchable: bool) -> None:
-        """Update the sizes after a leaf was edited. `size` and `patchable` are the leaf's old values."""
+        """Update the collection's byte counts after an edit of one of its leaves.
+
+        `size` and `patchable` are `leaf.size` and `leaf.patchable` from before the edit. If the leaf can no
+        longer be written as a patch, its whole size is added to the delta's changed bytes.
+        """
         if self._collection.item_bytes != UNKNOWN:
             self._collection.item_bytes += leaf.size - size
         if not name:

@@ -67,7 +67,11 @@ def concat(
 
 
 def _joined(run: Run, between: bytes, parts: list[bytes], size: int, total: int) -> bytes:
-    """Join `parts` (`size` bytes) for `table.concat` and charge steps. `total` is the size so far."""
+    """Join one group of the strings that `table.concat` concatenates, and charge Lua steps for the work.
+
+    `size` is the bytes of this group, with separators. `total` is the bytes of this and all earlier groups,
+    which must not exceed the limit on a string's length.
+    """
     run.check_string(total)
     run.spend(len(parts))
     run.spend_bytes(size)

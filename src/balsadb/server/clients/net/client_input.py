@@ -37,7 +37,7 @@ class ClientInput:
 
     @property
     def memory_bytes(self) -> int:
-        """Memory of the deferred bytes and the unfinished command."""
+        """Bytes of memory held by the client's unparsed input and by its partly parsed command."""
         return self.parser.memory_bytes + self.deferred.length
 
     def gather(self, size: int) -> int:
