@@ -559,6 +559,15 @@ def test_a_view_is_freed_with_its_streamed_reply_and_closed_with_its_store(tmp_p
     StateStore(str(tmp_path / "state")).close()  # the view no longer holds RocksDB's lock
 
 
+def bytes_read() -> int:
+    """Return how many bytes this thread has read from files."""
+    return int(Path("/proc/thread-self/io").read_text().split()[1])
+
+
+needs_counters = pytest.mark.skipif(not os.path.exists("/proc/thread-self/io"), reason="needs Linux")
+
+
+@needs_counters
 def test_a_long_record_is_noticed_and_does_not_share_the_block_of_a_short_one(tmp_path, monkeypatch):
     monkeypatch.setattr(state_module, "LARGE_FILE_BYTES", 1 << 20)
     with contextlib.closing(StateStore(str(tmp_path))) as store:
@@ -566,7 +575,26 @@ def test_a_long_record_is_noticed_and_does_not_share_the_block_of_a_short_one(tm
         assert not store.has_long_records
         put(store, 2, a=bytes(100), b=bytes(2 << 20), c=bytes(100))
         assert store.has_long_records
+        before = bytes_read()
         assert [store.get(key)[0] for key in (b"a", b"c")] == [bytes(100)] * 2
-        assert 0 < store.properties(["block-cache-usage"])["block-cache-usage"] < 1 << 16
+        assert bytes_read() - before < 1 << 20
     with contextlib.closing(StateStore(str(tmp_path))) as store:
         assert store.has_long_records
+
+
+@needs_counters
+def test_seeks_and_views_read_no_long_record_beside_their_keys(tmp_path, monkeypatch):
+    monkeypatch.setattr(state_module, "LONG_RECORD_BYTES", 1 << 20)
+    with contextlib.closing(StateStore(str(tmp_path))) as store:
+        put(store, 1, c=bytes(2 << 20), w1=bytes(100), x=bytes(2 << 20))
+        put(store, 2, a1=b"1", a2=b"2", c1=b"3", c2=b"4")
+        before = bytes_read()
+        for reader in store, store.view():
+            assert reader.slice(b"a1", 1) == ([(b"a1", 0)], b"a2")
+            assert reader.slice(b"c1", 1) == ([(b"c1", 0)], b"c2")
+            assert [record and record[0] for record in reader.get_many([b"b", b"c2", b"w2"])] == [
+                None,
+                b"4",
+                None,
+            ]
+        assert bytes_read() - before < 1 << 20

@@ -55,7 +55,7 @@ def stored_name(key: bytes) -> bytes:
 class CheckpointBatch:
     """The content of one checkpoint."""
 
-    __slots__ = ("_into", "_left", "parts", "size")
+    __slots__ = ("_into", "_left", "longest", "parts", "size")
 
     def __init__(self) -> None:
         """Start an empty checkpoint."""
@@ -63,6 +63,8 @@ class CheckpointBatch:
         """The write batches, in the order in which they must be written."""
         self.size = 0
         """Approximate total size in bytes."""
+        self.longest = 0
+        """Bytes of the longest change, if that is longer than `PART_BYTES`."""
         self._begin_part()
 
     def _begin_part(self) -> None:
@@ -74,7 +76,8 @@ class CheckpointBatch:
         size += CHANGE_BYTES
         self.size += size
         self._left -= size
-        if self._left <= 0:
+        if self._left <= 0:  # always true after a long change
+            self.longest = max(self.longest, size)
             self._begin_part()
 
     def clear(self) -> None:

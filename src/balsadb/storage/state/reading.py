@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
-from rocksdict import RdictIter
+from rocksdict import RdictIter, Snapshot
 
 from balsadb.errors import LocalFault
 from balsadb.kv.store.patches import read_records, whole_records
@@ -30,6 +30,8 @@ KEYS_AT_ONCE = 8
 """Keys per RocksDB lookup in `count_present`. It is small because each returned value may be large."""
 SLICE_BYTES = 4 * 1024 * 1024
 """A range read ends after this many bytes of keys and values, however few keys it has found."""
+NOT_FOUND = "key not found"
+"""The message of the plain `Exception` that a rocksdict snapshot raises for a missing key."""
 
 _T = TypeVar("_T")
 
@@ -173,29 +175,34 @@ class StateReader:
 class StateView(StateReader):
     """A read view: the state as of one checkpoint, which later checkpoints don't change (rule R6).
 
-    It consists of two RocksDB iterators, each of which sees the database as of its creation. A RocksDB
-    snapshot would not do, because rocksdict's iterators ignore one. Until the view is closed or freed,
-    RocksDB keeps the files that it reads.
+    It consists of a RocksDB snapshot for lookups and two iterators, because rocksdict's iterators ignore an
+    explicit snapshot. Until it is closed or freed, RocksDB keeps the files that it reads.
     """
 
-    def __init__(self, path: str, name: str, cursors: tuple[RdictIter, RdictIter]) -> None:
+    def __init__(self, path: str, name: str, parts: tuple[RdictIter, RdictIter, Snapshot]) -> None:
         super().__init__(path, name)
-        self._cursors: tuple[RdictIter, RdictIter] | None = cursors
+        self._parts: tuple[RdictIter, RdictIter, Snapshot] | None = parts
+
+    def _opened(self) -> tuple[RdictIter, RdictIter, Snapshot]:
+        if self._parts is None:
+            raise LocalFault("the state was closed while a long reply was being read from it")
+        return self._parts
 
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        cursor = self._cursor()
+        # An iterator would not do: a seek uses no Bloom filter, and reads a block of every level.
+        snapshot = self._opened()[2]
         found: list[bytes | None] = []
-        for key in map(stored_key, keys):
-            cursor.seek(key)
-            found.append(cursor.value() if cursor.valid() and cursor.key() == key else None)
-            self._do("read", cursor.status)
+        for key in keys:
+            try:
+                found.append(snapshot[stored_key(key)])
+            except Exception as error:
+                if str(error) != NOT_FOUND:
+                    raise self._refusal("read", error) from error
+                found.append(None)
         return found
 
     def _cursor(self, for_range: bool = False) -> RdictIter:
-        cursors = self._cursors
-        if cursors is None:
-            raise LocalFault("the state was closed while a long reply was being read from it")
-        return cursors[for_range]
+        return self._opened()[1] if for_range else self._opened()[0]
 
     def view(self) -> StateView:
         """Return this view, which never changes."""
@@ -207,5 +214,5 @@ class StateView(StateReader):
         return 0
 
     def close(self) -> None:
-        """Release the iterators, which keep the database open."""
-        self._cursors = None
+        """Release the iterators and the snapshot, which keep the database open."""
+        self._parts = None

@@ -99,6 +99,13 @@ EARLY_BLOCK_END = {"block_based_table_factory": "{block_size_deviation=99}"}
 By default a long record joins any block that is less than 90 % full, and a lookup of a short key in that
 block reads the long record too. rocksdict has no setter for this option.
 """
+EXACT_INDEX = {
+    "block_based_table_factory": "{index_type=kBinarySearchWithFirstKey;index_shortening=kNoShortening}"
+}
+"""Puts the first and the last key of each data block into the index, so that a seek to a key before or behind
+a long record does not read that record. It doubles the index, so only a state with such records has it."""
+LONG_RECORD_BYTES = 8 * 1024 * 1024
+"""A record above this size is too long to stay in the block cache."""
 BLOOM_BITS = 10
 """Bits per key of the Bloom filters, which gives 1 % false positives."""
 COMPACTION_BYTES_MAX = 800 * 1024 * 1024
@@ -175,6 +182,9 @@ class StateStore(StateReader):
             self._do("open", lambda: self._database.set_options(EARLY_BLOCK_END))
         self.has_long_records = self._has_large_file()
         """True if a record may be so long that reading it takes as long as an election timeout."""
+        self._is_index_exact = False
+        if self.has_long_records and not read_only:
+            self._do("open", self._make_index_exact)
         self._writeback = None if read_only else Writeback(path, TABLE, self._is_writing)
         self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
 
@@ -203,7 +213,7 @@ class StateStore(StateReader):
 
     def view(self) -> StateView:
         """Return a read view of the newest checkpoint. No checkpoint may be in progress."""
-        view = StateView(self.path, self._name, (self._cursor(), self._cursor()))
+        view = StateView(self.path, self._name, (self._cursor(), self._cursor(), self._database.snapshot()))
         self._views.add(view)
         return view
 
@@ -229,6 +239,8 @@ class StateStore(StateReader):
             self._whole = False
             _keep_alive(self._database)
             try:
+                if checkpoint.longest > LONG_RECORD_BYTES:
+                    self._make_index_exact()
                 for part in checkpoint.parts:
                     self._take(part)
                     time.sleep(PART_REST_SECONDS)  # let other threads take the GIL
@@ -254,6 +266,11 @@ class StateStore(StateReader):
                 if STALLED not in str(error):
                     raise
                 time.sleep(STALL_SECONDS)
+
+    def _make_index_exact(self) -> None:
+        if not self._is_index_exact:
+            self._database.set_options(EXACT_INDEX)
+            self._is_index_exact = True
 
     def _has_large_file(self) -> bool:
         return any(int(file["size"]) > LARGE_FILE_BYTES for file in self._database.live_files())
