@@ -59,8 +59,9 @@ class Denial(Exception):
 def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId]) -> Configuration:
     """Return the configuration that begins a change, or `old` itself when nothing is left to do.
 
-    Raises Denial. A change that only removes voters enters joint consensus at once. While new nodes are
-    catching up, a further request may remove them again, or name the voters that they are to replace.
+    A change that only removes voters enters joint consensus at once. New nodes first catch up as learners.
+    Meanwhile, a second request may cancel their addition by removing them, or turn it into a replacement by
+    adding the same nodes and removing voters. Raises Denial if the change can't start.
     """
     _check_names(old, add, remove)
     named = {member.id for member in add}

@@ -1,16 +1,16 @@
 """Which processes may apply entries, and when a command that raises is skipped (rule S9).
 
-A node answers clients as soon as it has applied an entry, without waiting for other nodes. So a command may
-be skipped only if no process can have applied it, including unreachable and dead ones. The log tracks this:
-the leader *admits* each process with an entry, and only an admitted process applies entries that could still
-be skipped. `floor` is the index up to which a process that is no longer admitted may have applied entries. An
-admission ends in one of two ways:
+A command that raises an exception may be skipped only if no process can have applied it, not even an
+unreachable or dead one: that process may already have answered the client. So the log tracks two things:
 
-* The process gives it up and reports the last entry it applied. `floor` rises to that entry.
-* The process goes silent or restarts. It may have applied the whole log, so `floor` rises to the log's end.
+* The *admitted* processes. The leader admits a process by appending an entry that lists it. Only admitted
+  processes may apply entries that could still be skipped.
+* `floor`, the highest index that a formerly admitted process may have applied. If a process gives up its
+  admission, `floor` rises to the last entry that it applied. If a process goes silent or restarts, it loses
+  its admission and `floor` rises to the end of the log, since it may have applied everything.
 
-While no process is admitted, an entry above `floor` has not been applied anywhere. If that entry has raised
-on a majority, the leader appends a *verdict* to skip the command, and admits the processes again.
+So while no process is admitted, no process has applied an entry above `floor`. If such an entry has raised on
+a majority, the leader appends a *verdict* that skips the command and admits the processes again.
 """
 
 from __future__ import annotations

@@ -118,7 +118,7 @@ def _items(reply: Reply) -> list[Any]:
 
 
 def _header(reply: Reply, count: int, resp3: bool) -> bytes:
-    """Return the header of an aggregate of the type of `reply` with `count` elements or pairs."""
+    """Return the RESP header, such as `*3`, for an aggregate `reply` that has `count` elements or pairs."""
     if isinstance(reply, MultiReply):
         return b""
     if not resp3:

@@ -254,7 +254,7 @@ def _encoded(name: bytes, cell: Cell) -> tuple[bytes, bytes]:
 
 
 def _put_in_steps(batch: Batch, name: bytes, cell: Cell) -> Iterator[None]:
-    """Add a long record to a write batch in two steps, encoding and adding, since each copies the value."""
+    """Encode a long record and add it to a write batch. Both copy the value, so yield between the two."""
     yield
     stored, record = _encoded(name, cell)
     yield

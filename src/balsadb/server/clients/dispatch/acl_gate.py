@@ -61,7 +61,7 @@ class AclGate:
     __slots__ = ("_born", "_dispatcher", "_user", "_users")
 
     def __init__(self, users: Users, state: ClientState, dispatcher: Dispatcher) -> None:
-        """Bind the gate to the user who has just logged in, and not to a later user of the same name."""
+        """Remember the logged-in user by name and creation index, since a later user may reuse the name."""
         self._users = users
         self._user, self._born = state.user, state.born
         self._dispatcher = dispatcher
