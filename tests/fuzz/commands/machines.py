@@ -88,7 +88,8 @@ class Machines:
     def _entry(self, step: Step) -> list[Reply]:
         commands, index = list(step.commands), len(self._log) + 1
         askers = [SelectedCaller(0, len(commands), DEFAULT, 0, step.database)] if step.database else []
-        payload = encode_batch(1, 1, index, commands, askers, max(TYPES, self.warm.level))
+        sequence = self._next_sequence()
+        payload = encode_batch(1, 1, sequence, commands, askers, max(TYPES, self.warm.level))
         replies, shown = _apply(self.warm, index, step.time_ms, payload)
         self._log.append((step.time_ms, payload, shown))
         if step.prefetch:
@@ -102,10 +103,16 @@ class Machines:
             "bounded writes",
             self.warm.spent,
         )
-        if replies and isinstance(replies[-1], Blocked):
+        ended_early = self._next_sequence() > sequence + 1
+        if replies and isinstance(replies[-1], Blocked) and not ended_early:
             for machine in (self.warm, self.cold):
                 _check_waits(machine, commands[-1], step.database, replies[-1])
         return replies
+
+    def _next_sequence(self) -> int:
+        """Return the sequence number of the next payload, which jumps after an entry that ended early."""
+        origin = self.warm.origins.get(1)
+        return 1 if origin is None else origin.last + 1
 
     def _follow(self, index: int) -> None:
         """Let the cold machine apply an entry."""
