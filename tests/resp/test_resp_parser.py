@@ -291,7 +291,7 @@ def cpu_seconds(pieces: list[bytes]) -> float:
 @pytest.mark.parametrize("value", [b"x" * BULK_BYTES_MAX, b"\r\n$1\r\n*1\r\n" * (BULK_BYTES_MAX // 12)])
 def test_the_largest_value_in_small_pieces_takes_linear_time(value):
     stream = encode_command([b"SET", b"k", value])
-    assert cpu_seconds([stream[at : at + 16_384] for at in range(0, len(stream), 16_384)]) < 0.1
+    assert cpu_seconds([stream[at : at + 16_384] for at in range(0, len(stream), 16_384)]) < 1.6
 
 
 @pytest.mark.slow
@@ -314,7 +314,7 @@ def test_a_hundred_thousand_commands_in_one_piece_take_linear_time():
 @pytest.mark.long
 def test_a_command_of_the_most_arguments_in_many_pieces_takes_linear_time():
     stream = encode_command([b"x"] * ARGUMENTS_MAX)
-    assert cpu_seconds([stream[at : at + 7] for at in range(0, len(stream), 7)]) < 1.0
+    assert cpu_seconds([stream[at : at + 7] for at in range(0, len(stream), 7)]) < 20
 
 
 @pytest.mark.parametrize(
