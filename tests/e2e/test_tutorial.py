@@ -31,9 +31,9 @@ def start(step: Step, directory: Path, **variables: str) -> subprocess.Popen[str
     )
 
 
-def run(step: Step, directory: Path, servers: str) -> None:
+def run(step: Step, directory: Path, servers: str, **variables: str) -> None:
     """Run a command, which must succeed and print what the page shows."""
-    with start(step, directory, BALSADB_SERVERS=servers) as process:
+    with start(step, directory, BALSADB_SERVERS=servers, **variables) as process:
         printed = process.communicate()[0].splitlines()
     assert process.returncode == 0, step.command
     assert not step.shown or printed == step.shown, step.command
@@ -60,15 +60,16 @@ def test_the_queue_survives_the_leader_and_the_backup_survives_the_cluster(tmp_p
         for step in (work, backup, verify):
             run(step, tmp_path, servers)
 
-    run(restore, tmp_path, servers)
+    # The restored node gets reserved ports, since tests beside this one may take the default ones.
     with closing(LocalCluster(nodes=1, directory=tmp_path / "ports")) as ports:
-        serve_restored(serve, reads, tmp_path, ports.nodes[1].client_address, ports.nodes[1].peer_address)
+        address, peer_address = ports.nodes[1].client_address, ports.nodes[1].peer_address
+        identity = {"BALSADB_ID": "1", "BALSADB_CLUSTER": f"1={peer_address}"}
+        run(restore, tmp_path, servers, **identity)
+        serve_restored(serve, reads, tmp_path, address, identity)
 
 
-def serve_restored(serve: Step, reads: list[Step], tmp_path: Path, address: str, peer_address: str) -> None:
-    """Start the node on reserved ports, since tests beside this one may take the default ones."""
-    variables = {"BALSADB_ID": "1", "BALSADB_CLUSTER": f"1={peer_address}", "BALSADB_HTTP_LISTEN": "off"}
-    with start(serve, tmp_path, BALSADB_LISTEN=address, **variables) as node:
+def serve_restored(serve: Step, reads: list[Step], tmp_path: Path, address: str, identity: dict) -> None:
+    with start(serve, tmp_path, BALSADB_LISTEN=address, BALSADB_HTTP_LISTEN="off", **identity) as node:
         try:
             with BlockingClerk(address, timeout=60, options=ClerkOptions(fail_fast=False)) as clerk:
                 clerk.exists("greeting")  # waits until the node serves

@@ -237,4 +237,4 @@ def test_all_scripts_of_a_transaction_have_a_limit_together(fed):
     replies = fed.batch([EXEC, b"6"], *[[b"EVAL", work, b"0"]] * 6)[0]
     assert replies[:4] == [1] * 4
     assert all("script ended because it took more than" in reply for reply in replies[4:])
-    assert fed.batch(*[[b"EVAL", work, b"0"]] * 6) == [1] * 6
+    assert [fed.do([b"EVAL", work, b"0"]) for _ in range(6)] == [1] * 6

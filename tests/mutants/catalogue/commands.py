@@ -4,7 +4,7 @@ import sys
 
 from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
 
-_SPINNING_READ = ("kv.apply.execution:_run", "space.position = position  # a read that follows", "pass  #")
+_SPINNING_READ = ("kv.apply.execution:_run", "space.position = position  # so a following", "pass  #")
 
 COMMANDS = (
     fuzzed(
