@@ -61,11 +61,13 @@ class Repairs:
         replica = trusted.replica
         if replica is None or replica.repair.dispute is None or trusted.flags:
             return
+        running = [one.replica for one in self._world.servers.values() if one.replica is not None]
+        is_awaited = replica.repair.held_snapshots or any(one.repair.donor == trusted.id for one in running)
         for server in [self._world.servers[other] for other in replica.repair.dispute.others]:
             if server.replica is None or server.flags:
                 continue
             fault = server.replica.gate.fault
-            if replica.repair.held_snapshots or (fault is not None and fault.index <= replica.gate.reached):
+            if is_awaited or (fault is not None and fault.index <= replica.gate.reached):
                 self.counts["operator"] += 1
                 server.flags = {"trust_node": trusted.id}
                 server.end(power_loss=False)
