@@ -189,6 +189,7 @@ class Told(Redis):
 @pytest.mark.slow
 def test_a_real_redis_and_we_read_each_others_dumps(fed, redis_port):
     told = Told(redis_port)
+    told(b"FUNCTION", b"FLUSH")  # other tests share this server
     source = b"#!lua name=mine\n" + GET + b"\n" + b"-- to be packed " * 40 + b"x" * 300
     assert told(b"FUNCTION", b"LOAD", source) == b"mine"
     theirs = told(b"FUNCTION", b"DUMP")
