@@ -461,11 +461,13 @@ class World:
     def _in_force(self, replica: Replica) -> list[Configuration]:
         """Return the configurations whose quorums may have committed the latest applied entry.
 
-        These are the configuration that this server has applied, the newest one in each running server's log,
-        and the last one of each leader that committed the entry. A later leader may have overwritten such a
-        leader's configuration, so it may be in no log any more.
+        These are the configurations applied by this server and by those ahead of it, the newest one in each
+        running server's log, and the last one of each leader that committed the entry. A later leader may
+        have overwritten such a leader's configuration, so it may be in no log any more.
         """
-        later = [s.replica.node.configuration for s in self.servers.values() if s.replica is not None]
+        running = [server.replica for server in self.servers.values() if server.replica is not None]
+        later = [one.node.configuration for one in running]
+        later += [one.configuration for one in running if one.machine.applied_index > replica.gate.reached]
         later += [led for led, commit in self._led.values() if commit >= replica.gate.reached]
         return [replica.configuration, *(c for c in later if c != replica.configuration)]
 
