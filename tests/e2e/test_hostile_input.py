@@ -14,7 +14,7 @@ from balsadb.util.address import parse_address
 from e2e.load import Connection
 
 CASES = {
-    "array too long": (b"*1000000000\r\n", b"-ERR Protocol error: invalid multibulk length\r\n"),
+    "array too long": (b"*3000000000\r\n", b"-ERR Protocol error: invalid multibulk length\r\n"),
     "array beyond 64 bits": (
         b"*99999999999999999999\r\n",
         b"-ERR Protocol error: invalid multibulk length\r\n",
@@ -79,7 +79,7 @@ def test_an_absurd_array_is_refused_in_under_50_ms(shared_cluster):
     for _ in range(5):
         with socket.create_connection(parse_address(shared_cluster.servers[0]), 10) as connection:
             started = time.monotonic()
-            connection.sendall(b"*1000000000\r\n")
+            connection.sendall(b"*3000000000\r\n")
             assert receive_all(connection).startswith(b"-ERR Protocol error")
             times.append(time.monotonic() - started)
     assert min(times) < 0.05
