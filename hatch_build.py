@@ -71,6 +71,7 @@ HOT = (
     "server/clients/net/client_input.py",
     "server/clients/net/connection.py",
     "server/clients/net/flow_control.py",
+    "server/clients/net/heartbeats.py",
     "server/clients/net/input_buffer.py",
     "server/clients/net/memory_limit.py",
     "server/clients/net/registry.py",

@@ -11,6 +11,7 @@ from balsadb.raft.types import Configuration
 from balsadb.replica.request import Request
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.connection import ClientConnection
+from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.runtime.clock import Clock
 
@@ -65,6 +66,9 @@ class Transport:
 
     abort = close
 
+    def is_closing(self) -> bool:
+        return self.closed
+
 
 class Rig:
     """A registry over a replica that only keeps what it is asked for."""
@@ -118,6 +122,11 @@ class Rig:
             request.order.held_bytes -= request.size
         self.registry.finished(answered)
         self.registry.flush()
+
+    def beat(self) -> None:
+        """Let the interval between two heartbeats pass."""
+        self.replica.now_ms += HEARTBEAT_MS
+        self.registry.heartbeats.sweep(self.replica.now_ms)
 
     def pass_time(self, milliseconds: int) -> None:
         """Let time pass, and the registry look for stuck or idle clients."""

@@ -161,6 +161,8 @@ class Permissions:
         if command is not None:
             if not command.check_arity(len(argv)) or b"no_auth" in command.flags:
                 return None
+            if command.name == b"HEARTBEAT":  # it reveals nothing, and our clients send it for every user
+                return None
             name = name or name_of(command, argv)
         if name is None:
             return None

@@ -85,6 +85,14 @@ _connection.command(
     summary="Reset the connection to its initial state",
 )
 _connection.command(
+    "HEARTBEAT",
+    1,
+    "0.3.0",
+    "noscript loading stale fast no_multi",
+    summary="Ask for heartbeats while the connection waits, and for its writes to apply without gaps",
+    level=UNSHARED,
+)
+_connection.command(
     "SELECT",
     2,
     "1.0.0",

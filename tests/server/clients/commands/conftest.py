@@ -15,6 +15,7 @@ from balsadb.raft.types import Configuration, Member
 from balsadb.server.clients.commands import ClientState, NodeStatus, run
 from balsadb.server.clients.commands.info import _TALLIES
 from balsadb.server.clients.context.settings import Settings
+from balsadb.server.clients.net.heartbeats import Heartbeats
 from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
@@ -53,6 +54,7 @@ class FakeRegistry:
             lambda wanted: None,
         )
         self.key_frequency = KeyFrequency()
+        self.heartbeats = Heartbeats({}, lambda: 0)
         self.counts = CommandCounts()
         self.clients_max = 50
         self.sweeper = FakeSweeper()

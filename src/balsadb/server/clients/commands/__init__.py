@@ -45,6 +45,7 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
     b"SELECT": connection.select,
     b"READONLY": connection.readonly,
     b"READWRITE": connection.readwrite,
+    b"HEARTBEAT": connection.heartbeat,
     b"TIME": connection.time,
     b"WAIT": connection.wait,
     b"WAITAOF": connection.wait,

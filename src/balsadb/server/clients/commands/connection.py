@@ -1,4 +1,4 @@
-"""Commands about the connection itself: PING ECHO HELLO AUTH SELECT READONLY READWRITE, and TIME."""
+"""Commands about the connection itself: PING ECHO HELLO AUTH SELECT READONLY READWRITE HEARTBEAT, TIME."""
 
 from __future__ import annotations
 
@@ -81,6 +81,11 @@ def readwrite(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return wrong_arity(b"readwrite")
     client.readonly = False
     return OK
+
+
+def heartbeat(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    """HEARTBEAT: from now on the node sends heartbeats while this connection waits."""
+    return view.registry.heartbeats.add(client) if len(argv) == 1 else wrong_arity(b"heartbeat")
 
 
 def auth(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

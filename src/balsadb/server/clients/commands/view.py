@@ -115,6 +115,12 @@ class IdleLimit(Protocol):
     def close_idle(self, idle_ms_max: int, /) -> None: ...
 
 
+class HeartbeatSender(Protocol):
+    """The heartbeats, as `net.heartbeats.Heartbeats` implements them."""
+
+    def add(self, client: ClientState, /) -> bytes: ...
+
+
 class RegistryView(Protocol):
     """The part of `ClientRegistry` that command handlers use. See that class for the documentation."""
 
@@ -129,6 +135,9 @@ class RegistryView(Protocol):
 
     @property
     def sweeper(self) -> IdleLimit: ...
+
+    @property
+    def heartbeats(self) -> HeartbeatSender: ...
 
     def clients(self) -> Sequence[ClientState]: ...
 

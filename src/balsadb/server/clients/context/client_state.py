@@ -68,6 +68,7 @@ class ClientState:
         "created_ms",
         "database",
         "failed_logins",
+        "heartbeat",
         "held_bytes",
         "id",
         "last_command",
@@ -135,6 +136,8 @@ class ClientState:
         """The options of CLIENT TRACKING; None while tracking is off."""
         self.monitoring = False
         """True after MONITOR."""
+        self.heartbeat = b""
+        """The reply to HEARTBEAT, which is also the text of each heartbeat; empty while they are off."""
         self.held_bytes = 0
         """Memory of the client's unfinished command, open MULTI and unread replies."""
         self.readonly = False
@@ -144,6 +147,11 @@ class ClientState:
         self.no_touch = False
         """The flag of CLIENT NO-TOUCH. CLIENT LIST shows it, but it has no effect: keys have no access
         times."""
+
+    @property
+    def listens(self) -> bool:
+        """Whether the client relies on messages from the node: Pub/Sub messages or invalidations."""
+        return self.tracking is not None or (bool(self.subscribed) and any(self.subscribed.values()))
 
     def reset(self) -> None:
         """Restore the default options, for RESET. The ID, counters and logged-in user are not changed."""

@@ -288,6 +288,8 @@ class Dispatcher:
             group.closing = group.ended = True
         elif command.name == b"CLIENT" and word(argv[1]) == b"PAUSE" and not group.stands_alone():
             return  # CLIENT PAUSE starts a new group, so that it does not hold back earlier commands
+        elif command.name == b"HEARTBEAT" and not group.stands_alone():
+            return  # heartbeats begin once its reply is sent, so that must not wait for later commands
         elif command.name == b"CLIENT" and word(argv[1]) == b"REPLY" and len(argv) == 3:
             if group.stands_alone():
                 self._choose_replies(group, argv)

@@ -75,6 +75,10 @@ class Client:
         """Queue a push message after the client's earlier replies."""
         raise NotImplementedError
 
+    def beat(self) -> None:
+        """Send a heartbeat if the client waits for anything."""
+        raise NotImplementedError
+
     def answered(self) -> None:
         """Schedule the sending of replies, because the replica has answered one of this client's requests."""
         raise NotImplementedError

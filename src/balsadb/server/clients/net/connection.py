@@ -400,6 +400,25 @@ class ClientConnection(Client):
         else:  # a write-blocked client is not flushed, as that would scan its whole reply queue
             self._flush_later()
 
+    def beat(self) -> None:
+        """Send a heartbeat if the client waits for anything."""
+        state, incoming, transport = self.state, self._input, self.transport
+        if not (
+            self._replies.items
+            or not incoming.parser.at_boundary
+            or incoming.pending
+            # Commands may be waiting in the kernel.
+            or (self._flow.reading_paused and not self._flow.closing)
+            or state.monitoring
+            or state.listens
+        ):
+            return
+        # A client with unsent bytes has something to read, and heartbeats must not pile up behind them.
+        if transport is None or transport.is_closing() or transport.get_write_buffer_size():
+            return
+        if self._replies.may_interject(state.heartbeat):
+            transport.write(b"-%b\r\n" % state.heartbeat)
+
     def answered(self) -> None:
         """Schedule a flush because a request of this connection has its replies."""
         self._flush_later()

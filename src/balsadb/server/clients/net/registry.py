@@ -20,6 +20,7 @@ from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.net.base import Client
+from balsadb.server.clients.net.heartbeats import Heartbeats
 from balsadb.server.clients.net.memory_limit import ClientMemoryLimit
 from balsadb.server.clients.net.preauth_limit import PreAuthConnections
 from balsadb.server.clients.net.scheduler import HELD_BYTES_HIGH, Scheduler
@@ -86,6 +87,7 @@ class ClientRegistry:
         self.sweeper: Sweeper = Sweeper(
             self._connections, self.buffers, self.scheduler, self._replica, idle_ms_max
         )
+        self.heartbeats: Heartbeats = Heartbeats(self._connections, clock.monotonic_ms)
         self._barriers: list[ReadBarrier] = []
         """The node's own read barriers that completed in this turn."""
         self._to_flush: list[Client] = []
@@ -260,7 +262,8 @@ class ClientRegistry:
                 connection.drop()
 
     def forget(self, client: ClientState) -> None:
-        """End a client's subscriptions, key tracking and MONITOR."""
+        """End a client's subscriptions, key tracking, MONITOR and heartbeats."""
+        self.heartbeats.forget(client)
         self.subscriptions.forget(client)
         self.tracking.end(client)
         self.monitors.forget(client)

@@ -25,13 +25,24 @@ reading its elements from disk."""
 class ReplyQueue:
     """Encoded replies, and requests that are answered or still in flight."""
 
-    __slots__ = ("_counts", "_cursor", "_pieces", "awaited", "items", "taken_bytes", "unanswered")
+    __slots__ = (
+        "_announced",
+        "_counts",
+        "_cursor",
+        "_pieces",
+        "awaited",
+        "items",
+        "taken_bytes",
+        "unanswered",
+    )
 
     def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
         self.items: list[bytes | Request] = []
         """The queue, in command order: encoded bytes for a locally made reply, else the request to the
         replica."""
+        self._announced = b""
+        """The reply to HEARTBEAT, once it is known to have been sent."""
         self._cursor = 0
         """How many replies of the first request are already encoded."""
         self._pieces: Iterator[bytes] | None = None
@@ -83,6 +94,14 @@ class ReplyQueue:
             items.insert(len(items) - 1, data)
         else:
             items.append(data)
+
+    def may_interject(self, heartbeat: bytes) -> bool:
+        """Tell whether a heartbeat may be sent now: between two replies, and after the reply to HEARTBEAT."""
+        if self._announced is not heartbeat:
+            if encode_short(heartbeat, False) in self.items:
+                return False
+            self._announced = heartbeat
+        return self._pieces is None
 
     def take(self, parts: list[bytes]) -> int:
         """Move ready replies to `parts` until they exceed `OUTPUT_BYTES_HIGH`; return their size.

@@ -63,7 +63,7 @@ class Monitors:
         lines: list[tuple[list[bytes], bytes]] = []
         for argv in commands:
             words = disclose(argv)
-            if words is not None and not is_for_operators(words):
+            if words is not None and not is_for_operators(words) and words[0].upper() != b"HEARTBEAT":
                 shown = map(quote, shorten(words, WORDS_MAX, WORD_BYTES_MAX))
                 lines.append((argv, b" ".join([begin, *shown]) + b"\r\n"))
         for client in [*self.clients] if lines else ():

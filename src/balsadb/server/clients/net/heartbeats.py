@@ -1,0 +1,58 @@
+"""HEARTBEAT: lets a waiting client tell a slow command from a node that has vanished."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from os import urandom
+from typing import Final
+
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.net.base import Client
+from balsadb.server.runtime.periodic import Periodic
+
+HEARTBEAT_MS: Final = 200
+"""Interval between two heartbeats on a connection that waits."""
+PARTS: Final = 4
+"""The connections are served in this many parts, so that thousands of writes don't stall the node at once."""
+TOKEN_BYTES: Final = 8
+
+
+class Heartbeats:
+    """The connections of one node that have asked for heartbeats."""
+
+    def __init__(self, connections: Mapping[int, Client], now_ms: Callable[[], int]) -> None:
+        self._connections = connections
+        self._parts: list[dict[int, Client]] = [{} for _ in range(PARTS)]
+        self._step = 0
+        """The time of the last sweep, in steps of `HEARTBEAT_MS / PARTS`."""
+        self.sweeping = Periodic(
+            "sending heartbeats", HEARTBEAT_MS / PARTS / 1000, lambda: self.sweep(now_ms())
+        )
+
+    def add(self, client: ClientState) -> bytes:
+        """Turn a client's heartbeats on, and return their text.
+
+        The text is random, so that no script and no stored value can imitate a heartbeat.
+        """
+        if not client.heartbeat:
+            client.heartbeat = b"HEARTBEAT " + urandom(TOKEN_BYTES).hex().encode()
+        connection = self._connections.get(client.id)
+        if connection is not None:
+            self._parts[client.id % PARTS][client.id] = connection
+        return client.heartbeat
+
+    def forget(self, client: ClientState) -> None:
+        """Turn a client's heartbeats off."""
+        client.heartbeat = b""
+        self._parts[client.id % PARTS].pop(client.id, None)
+
+    def sweep(self, now_ms: int) -> None:
+        """Serve the parts that are due. The clock decides, because a busy node's timers fire late."""
+        step = now_ms * PARTS // HEARTBEAT_MS
+        first, self._step = max(self._step + 1, step - PARTS + 1), step
+        for due in range(first, step + 1):
+            for connection in list(self._parts[due % PARTS].values()):
+                try:
+                    connection.beat()
+                except Exception as error:
+                    connection.fail(error)
