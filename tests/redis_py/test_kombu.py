@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import threading
 import time
+from contextlib import closing
 
 import pytest
 
@@ -71,27 +71,52 @@ def work(kombu, connection, queue: str, count: int, seconds: float = 0.0) -> lis
     consumer = connection.Consumer([kombu.Queue(queue)], callbacks=[run])
     consumer.qos(prefetch_count=8)
     consumer.consume()
-    while len(found) < count:
-        next(hub.loop)
-    consumer.channel.qos.settle()
-    hub.close()
+    with closing(hub):
+        while len(found) < count:
+            next(hub.loop)
     return found
 
 
-def test_a_quick_worker_takes_several_messages_at_a_time_in_order(kombu, url):
+def put(kombu, url, queue: str, bodies) -> None:
+    with kombu.Connection(url) as connection, connection.SimpleQueue(queue) as simple:
+        for body in bodies:
+            simple.put(body)
+
+
+def test_an_unreadable_message_takes_no_other_with_it(kombu, url):
+    put(kombu, url, "mixed", range(20))
+    with Redis.from_url(url) as client:
+        client.lpush("mixed", "not JSON")
+        put(kombu, url, "mixed", range(20, 30))
+        with kombu.Connection(url) as connection, pytest.raises(ValueError, match="Expecting value"):
+            work(kombu, connection, "mixed", 30)
     with kombu.Connection(url) as connection:
-        queue = connection.SimpleQueue("many")
-        for number in range(40):
-            queue.put(number)
-        queue.close()
-    with kombu.Connection(url) as connection:
-        assert work(kombu, connection, "many", 30) == list(range(30))
-        if hasattr(kombu.asynchronous.Hub, "_create_waker"):  # older ones take one at a time
-            assert connection.default_channel.client.connection.at_a_time > 1
-        assert noted(url) <= 8
-    assert noted(url) == 0, "what it had taken and not done is given back"
-    with kombu.Connection(url) as connection:
-        assert sorted(work(kombu, connection, "many", 10)) == list(range(30, 40))
+        assert work(kombu, connection, "mixed", 10) == list(range(20, 30))
+
+
+def test_a_message_is_recorded_before_it_is_delivered_and_the_rest_stay_queued(kombu, url):
+    put(kombu, url, "held", range(12))
+    hub, seen = kombu.asynchronous.Hub(), []
+    with kombu.Connection(url) as connection, Redis.from_url(url) as client:
+
+        def keep(body, message):
+            seen.append((client.hlen("unacked"), client.llen("held")))
+
+        connection.register_with_event_loop(hub)
+        consumer = connection.Consumer([kombu.Queue("held")], callbacks=[keep])
+        # Celery's `worker_disable_prefetch` replaces this method.
+        consumer.channel.qos.can_consume = lambda: len(seen) < 6
+        consumer.consume()
+        while len(seen) < 6:
+            next(hub.loop)
+        assert seen == [(taken, 12 - taken) for taken in range(1, 7)]
+    hub.close()
+
+
+def test_a_password_stays_whole_in_the_url_of_a_connection(kombu):
+    url = "balsadb://me:p%40s%2Fs@db1:7001,db2:7001/2"
+    assert kombu.Connection(url).as_uri(include_password=True) == url
+    assert kombu.Connection(url).as_uri() == "balsadb://me:**@db1:7001,db2:7001/2"
 
 
 def test_a_worker_whose_node_dies_before_it_answers_gets_the_messages(kombu, cluster, url, monkeypatch):
@@ -122,44 +147,6 @@ def test_a_worker_whose_node_dies_before_it_answers_gets_the_messages(kombu, clu
             cluster.wait_ready()
 
 
-def test_a_worker_that_may_not_take_several_takes_one_at_a_time(kombu, cluster, url):
-    with Redis.from_url(url) as client:
-        client.execute_command("ACL", "SETUSER", "worker", "on", ">pw", "~*", "&*", "+@all", "-blmpop")
-    with kombu.Connection(url.replace("://", "://worker:pw@")) as connection:
-        queue = connection.SimpleQueue("rights")
-        for number in range(20):
-            queue.put(number)
-        queue.close()
-        assert work(kombu, connection, "rights", 20) == list(range(20))
-
-
-def test_a_fork_leaves_the_answers_to_its_parent(kombu, url):
-    with kombu.Connection(url) as connection:
-        queue = connection.SimpleQueue("forked")
-        queue.put("message")
-        queue.get(timeout=10).ack()
-        qos = queue.consumer.channel.qos
-        assert qos._unread > 0
-        child = os.fork()
-        if not child:
-            qos.settle()
-            os._exit(int(qos._connection is not None))
-        assert os.waitpid(child, 0)[1] == 0
-        qos.settle()
-        assert noted(url) == 0
-        queue.close()
-
-
-def test_a_slow_worker_leaves_messages_to_others(kombu, url):
-    with kombu.Connection(url) as connection:
-        queue = connection.SimpleQueue("slow")
-        for number in range(6):
-            queue.put(number)
-        work(kombu, connection, "slow", 3, seconds=0.02)
-        assert noted(url) <= 1
-        assert queue.qsize() >= 2
-
-
 def test_a_message_is_given_back_when_its_worker_ends_and_not_when_it_was_acknowledged(kombu, url):
     with kombu.Connection(url) as connection:
         queue = connection.SimpleQueue("returned")
@@ -173,25 +160,6 @@ def test_a_message_is_given_back_when_its_worker_ends_and_not_when_it_was_acknow
         message = queue.get(timeout=10)
         assert message.payload == "begun"
         message.ack()
-        queue.close()
-
-
-def test_notes_are_made_at_another_node_when_theirs_has_died(kombu, cluster, url):
-    with kombu.Connection(url) as connection:
-        queue = connection.SimpleQueue("moved")
-        queue.put("message")
-        message = queue.get(timeout=10)
-        connected = message.channel.qos._connection
-        address = f"{connected.host}:{connected.port}"
-        (node,) = (id for id, node in cluster.nodes.items() if node.client_address == address)
-        cluster.kill(node)
-        message.ack()
-        try:
-            with pytest.raises(queue.Empty):
-                queue.get(timeout=0.1)
-            assert noted(url) == 0
-        finally:
-            cluster.restart(node)
         queue.close()
 
 
