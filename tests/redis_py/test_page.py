@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import os
 import signal
 import subprocess
@@ -10,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from installed import require_package
+from balsadb.redis import Redis
+from installed import leave_out, require_package
 from operations_page import Block, read
 
 pytestmark = pytest.mark.slow
@@ -68,7 +70,7 @@ def shell(cluster, tmp_path):
         process = subprocess.Popen(
             [sys.executable, *(arguments or ["-c", text])],
             cwd=tmp_path,
-            env={**os.environ, "PYTHONPATH": str(tmp_path)},
+            env={**os.environ, "PYTHONPATH": os.pathsep.join([str(tmp_path), *sys.path])},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -117,11 +119,17 @@ def test_caches_of_django_go_on_while_a_leader_is_killed(cluster, shell):
     kill_leader_when_ready(cluster, shell(program=DJANGO + USE_CACHES))
 
 
-def test_rq_runs_a_job(shell):
+@pytest.mark.parametrize("worker", ["Worker", "SpawnWorker"])
+def test_rq_runs_a_job(shell, url, worker):
     require_package("rq")
+    if not hasattr(importlib.import_module("rq.worker"), worker):
+        leave_out(f"an RQ that has {worker}")
     ends(shell(program=RQ))
     options = [
         word for line in PAGE.read_text().splitlines() if "`rq worker" in line for word in line.split()
     ]
     words = " ".join(options).partition("`rq ")[2].partition("`")[0].split()
-    assert "Job OK" in ends(shell("-m", "rq.cli", *words, "--burst"))
+    words[-1] = words[-1].replace("://", "://127.0.0.1:1,")  # the first server is down
+    output = ends(shell("-m", "rq.cli", *words, "--burst", "-w", f"rq.worker.{worker}"))
+    with Redis.from_url(url) as client:
+        assert client.zcard("rq:finished:default") == 1, output

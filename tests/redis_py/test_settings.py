@@ -59,6 +59,14 @@ def test_servers_of_the_environment(monkeypatch, given, found):
     assert settings(Redis(db=4), "db") == (found, 4)
 
 
+@pytest.mark.parametrize("client", [Redis("db1,db2", 7002), Twin.from_url("balsadb://db1:7002,db2:7002")])
+def test_a_copy_of_the_settings_means_one_server_to_redis_py_and_all_to_us(client):
+    given = client.connection_pool.connection_kwargs
+    copy = pickle.loads(pickle.dumps({name: given[name] for name in ("host", "port")}))
+    assert repr(copy) == "{'host': 'db1', 'port': 7002}"
+    assert settings(Redis(**copy)) == ((("db1", 7002), ("db2", 7002)),)
+
+
 def test_tls(monkeypatch):
     pool = ConnectionPool.from_url("balsadbs://db1?ssl_ca_certs=ca.pem")
     connection = pool.make_connection()

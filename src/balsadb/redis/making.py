@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, ClassVar, Self
 
 from balsadb.errors import UsageError
-from balsadb.redis.settings import read_url, tls_files
+from balsadb.redis.settings import Host, one_of, read_servers, read_url, tls_files
 
 Base: Any = object  # typed as Any, because the mixins use attributes of redis-py's classes
 
@@ -24,7 +24,23 @@ class Pool(Base):
 
     def __init__(self, *, connection_class: Any = None, **settings: Any) -> None:
         super().__init__(connection_class=self._kind_for(connection_class), **settings)
+        self._adopt()
+
+    def _adopt(self) -> None:
+        """Check the settings, and make them valid for plain redis-py too; see `Host`."""
         refuse_cache(self)
+        settings = self.connection_kwargs
+        if settings.get("host"):
+            servers = read_servers(settings["host"], settings.get("port"))
+            settings.update(one_of(servers, servers[0]))
+
+    def release(self, connection: Any) -> Any:
+        """Take a connection back, and name its server in the settings, since the first one may be down."""
+        settings = self.connection_kwargs
+        host = settings.get("host")
+        if isinstance(host, Host) and (host, settings["port"]) != (connection.host, connection.port):
+            settings.update(one_of(host.servers, (connection.host, connection.port)))
+        return super().release(connection)
 
     @classmethod
     def _kind_for(cls, theirs: Any) -> Any:
@@ -84,8 +100,10 @@ class Client(Base):
         other = self.plain(**{"socket_timeout": None, "socket_connect_timeout": None, **settings})
         other.auto_close_connection_pool = False
         pool = other.connection_pool
-        refuse_cache(pool)
-        pool.connection_class = self.pool._kind_for(pool.connection_class)
+        # Keep the object, because redis-py's handlers in its settings refer to it.
+        pool.__class__ = self.pool
+        pool.connection_class = pool._kind_for(pool.connection_class)
+        pool._adopt()
         return pool
 
     @classmethod

@@ -1,7 +1,7 @@
 """Converts URLs and environment variables into redis-py connection settings.
 
 Several servers are passed as one string in `host`, `db1:7001,db2:7001`, so that they get through any library
-that only knows a host and a port.
+that only knows a host and a port. A pool keeps them as a `Host`.
 """
 
 from __future__ import annotations
@@ -18,8 +18,27 @@ from balsadb.errors import UsageError
 from balsadb.util.address import DEFAULT_SERVERS, format_address, is_ip_address, parse_addresses
 
 
+class Host(str):
+    """The name of one server, which also carries the addresses of all.
+
+    Some programs copy a pool's settings into a plain redis-py client, as RQ's `SpawnWorker` does for each
+    job. That client needs a single host, whereas our connections read `servers`.
+    """
+
+    servers: tuple[Address, ...]
+
+
+def one_of(servers: tuple[Address, ...], server: Address) -> dict[str, Any]:
+    """Return the `host` and `port` that mean `server` to redis-py, and all `servers` to `read_servers`."""
+    host = Host(server[0])
+    host.servers = servers
+    return {"host": host, "port": server[1]}
+
+
 def read_servers(host: str, port: int | str | None) -> tuple[Address, ...]:
     """Return the comma-separated addresses in `host`, with `port` as the default port."""
+    if isinstance(host, Host):
+        return host.servers
     port = port or SCHEMES["balsadb"]
     if is_ip_address(host):
         return ((host, int(port)),)
