@@ -14,6 +14,8 @@ import weakref
 LOOPBACK = ("127.0.0.1", "localhost")
 PORT = int(os.environ.get("SUITE_PORT", "0"))
 SERVER_PORTS = {PORT, *map(int, os.environ.get("SUITE_FIXED_PORTS", "").split())} if PORT else set()
+NODE_PORTS = set()
+"""The ports of all nodes, if the server under test is a cluster. `failover_plugin` fills it."""
 
 _listeners = weakref.WeakSet()
 _listen, _connect, _connect_ex = socket.socket.listen, socket.socket.connect, socket.socket.connect_ex
@@ -28,7 +30,7 @@ def _destination(address):
     host, port = address[:2]
     if host not in LOOPBACK:
         return None
-    if ("127.0.0.1", port) in own or ("0.0.0.0", port) in own:
+    if port in NODE_PORTS or ("127.0.0.1", port) in own or ("0.0.0.0", port) in own:
         return address
     return ("127.0.0.1", PORT) if port in SERVER_PORTS else None
 
