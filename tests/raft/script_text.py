@@ -106,6 +106,7 @@ def message_text(message: Message) -> str:
             text = _append_response(message)
         case Heartbeat():
             text = _numbers(commit=message.commit, round=message.round, sent=message.sent)
+            text += ", resigns" if message.resigns else ""
         case RoundAck():
             text = _numbers(
                 round=message.round, verified=message.verified, match=message.match, sent=message.sent

@@ -71,6 +71,9 @@ class Core:
         self.halves: Halves = halves_of(initial)
         self.now = 0
         """Ticks since the start."""
+        self.contact = 0
+        """The last tick at which messages passed both ways between this node and a leader or, on a leader, a
+        quorum (rule M5)."""
         self.wall_ms = wall_ms
         """The wall clock, as last passed in by the driver. Log time does not follow its jumps (rule S6)."""
         self.steady_ms: Millis = wall_ms

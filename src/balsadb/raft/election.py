@@ -34,7 +34,7 @@ def tick(core: Core, state: Follower | PreCandidate | Candidate) -> None:
 
 
 def leader_lost(core: Core, follower: Follower) -> None:
-    """Forget a leader whose connection closed, and campaign soon (rule M3).
+    """Forget a leader that has resigned or whose connection closed, and campaign soon (rule M3).
 
     A node that still hears the leader refuses the pre-vote, so a single cut link disturbs nothing.
     """

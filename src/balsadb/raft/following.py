@@ -9,7 +9,7 @@ never remove an entry that does not conflict.
 from __future__ import annotations
 
 from balsadb.errors import EntriesLost, InvariantError, ProtocolError
-from balsadb.raft import reads
+from balsadb.raft import election, reads
 from balsadb.raft.clock import HeardTime
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.core import Core
@@ -145,11 +145,22 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
     if message.matches:
         follower.matches = dict(message.matches)
     _see_round(follower, message.round)
+    follower.unheard = message.unheard
     follower.round_due = True
     follower.round_echo = max(follower.round_echo, message.sent)
     if message.commit > follower.leader_commit:
         follower.leader_commit = message.commit
         _take_commit(core, follower)
+    if message.resigns:
+        # The leader has had no quorum for an election timeout, so hearing it since then was no contact.
+        core.contact = min(core.contact, core.now - core.options.election_ticks)
+        election.leader_lost(core, follower)
+
+
+def note_contact(core: Core, follower: Follower) -> None:
+    """Record when this node last heard a leader that also heard it (rule M5)."""
+    if follower.unheard >= 0:
+        core.contact = max(core.contact, core.now - follower.elapsed - follower.unheard)
 
 
 def handle_commit_advance(core: Core, message: CommitAdvance) -> None:

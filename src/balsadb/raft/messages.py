@@ -104,6 +104,11 @@ class Heartbeat(_Base, frozen=True, tag=5):
     """Log time, from which the next leader continues (rule S6). Version 0.1.0 does not send it."""
     matches: tuple[tuple[Number, Number], ...] = ()
     """The match index of each member, so that any node can answer WAIT; may be empty."""
+    unheard: Number = 0
+    """For how many ticks longer than the quorum this follower has not answered (rule M5)."""
+    resigns: bool = False
+    """True in the last message of a leader that hears no quorum, so that followers campaign at once (rule
+    M3)."""
 
 
 class RoundAck(_Base, frozen=True, tag=6):

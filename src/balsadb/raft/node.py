@@ -95,6 +95,11 @@ class Node:
         return self._core.state.leader
 
     @property
+    def ticks_without_contact(self) -> int:
+        """Ticks since messages passed both ways between this node and a leader or, as leader, a quorum."""
+        return self._core.now - self._core.contact
+
+    @property
     def log(self) -> Log:
         """The log; callers must not modify it."""
         return self._log
@@ -233,6 +238,7 @@ class Node:
                 membership.tick(core, state)
             return
         if isinstance(state, Follower):
+            following.note_contact(core, state)
             if state.reads_sent:
                 reads.retry_requests(core, state)
             if core.stateless and state.leader != NO_NODE and core.now % core.options.state_retry_ticks == 0:

@@ -30,6 +30,7 @@ class Progress:
     """One follower as its leader sees it."""
 
     __slots__ = (
+        "answered",
         "catch_up_since",
         "catch_up_to",
         "caught_up",
@@ -77,6 +78,8 @@ class Progress:
         """Highest commit index sent to this follower."""
         self.heard = now
         """Tick of the last message from this follower, for check-quorum."""
+        self.answered = 0
+        """Tick of the follower's last response, which shows that messages pass in both directions."""
         self.slow = False
         """True if the follower was not in the fastest quorum when that was last measured (`thrifty.py`)."""
         self.spared = False

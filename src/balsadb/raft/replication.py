@@ -110,8 +110,14 @@ def tick(core: Core, leader: Leader) -> None:
 
     if not is_quorum(core.halves, live):
         # No quorum has answered for an election timeout. Another node may be leader by now, so step down.
+        # Followers that still hear this node would wait for another election timeout, unless it tells them.
+        for peer in leader.peers:
+            _send_heartbeat(core, leader, peer, resigns=True)
         become_follower(core, core.term, NO_NODE)
         return
+    answered = {peer.id: peer.answered for peer in leader.peers}
+    answered[core.id] = core.now
+    core.contact = max(core.contact, agreed_number(core.halves, answered))
     leader.clock.steer(_true_offset(core, leader), core.steady_ms)
     thrifty.begin_race(core, leader)
     matches = (core.id, core.log.durable_index), *[(peer.id, peer.match) for peer in leader.peers]
@@ -140,12 +146,30 @@ def _true_offset(core: Core, leader: Leader) -> int:
 
 
 def _send_heartbeat(
-    core: Core, leader: Leader, peer: Progress, matches: tuple[tuple[NodeId, Index], ...] = ()
+    core: Core,
+    leader: Leader,
+    peer: Progress,
+    matches: tuple[tuple[NodeId, Index], ...] = (),
+    resigns: bool = False,
 ) -> None:
     commit = core.log.commit_index
     time_ms = leader.clock.now_ms(core.steady_ms)
+    # A follower that waits for a snapshot can serve no client, just like one that is not heard.
+    unheard = max(0, core.contact - (0 if peer.pace is Pace.SNAPSHOT else peer.answered))
     core.outbox.append(
-        Heartbeat(core.id, peer.id, core.term, commit, leader.round, peer.sent, peer.match, time_ms, matches)
+        Heartbeat(
+            core.id,
+            peer.id,
+            core.term,
+            commit,
+            leader.round,
+            peer.sent,
+            peer.match,
+            time_ms,
+            matches,
+            unheard,
+            resigns,
+        )
     )
     peer.round_sent = leader.round
     peer.commit_sent = commit
@@ -258,7 +282,7 @@ def handle_append_response(core: Core, message: AppendResponse) -> None:
     peer = leader.progress.get(message.source)
     if peer is None:
         return
-    peer.heard = core.now
+    peer.heard = peer.answered = core.now
     peer.clock_offset = message.clock_ms - core.steady_ms
     if message.rejected:
         _handle_rejection(core, leader, peer, message)
@@ -327,7 +351,7 @@ def handle_round_ack(core: Core, message: RoundAck) -> None:
     peer = leader.progress.get(message.source)
     if peer is None:
         return
-    peer.heard = core.now
+    peer.heard = peer.answered = core.now
     peer.clock_offset = message.clock_ms - core.steady_ms
     peer.waits = message.waits
     if message.round > leader.round or message.verified > core.log.last_index:

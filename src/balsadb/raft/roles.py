@@ -44,6 +44,7 @@ class Follower:
         "round_due",
         "round_echo",
         "round_seen",
+        "unheard",
         "verified",
     )
     role = Role.FOLLOWER
@@ -59,6 +60,8 @@ class Follower:
         self.hurry_until = hurry_until
         """Tick at which a fast failover ends (rule M3); 0 if none is in progress. Until then, a rejected
         pre-vote is retried after a short delay."""
+        self.unheard = -1
+        """`Heartbeat.unheard` of this leader's latest heartbeat; -1 before the first."""
         self.verified: Index = verified
         """The log is known to match the leader's up to this index, but may not be durable that far."""
         self.leader_commit: Index = 0

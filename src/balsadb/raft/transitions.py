@@ -83,6 +83,8 @@ def become_leader(core: Core) -> Leader:
         for node, offset in candidate.offsets.items():
             if node in leader.progress:
                 leader.progress[node].clock_offset = offset
+                leader.progress[node].answered = core.now
+    core.contact = core.now
     # Rule B1: the uncommitted entries of earlier leaders count toward `uncommitted_bytes_max`.
     for entry in log.entries[max(log.commit_index + 1 - log.cache_first, 0) :]:
         leader.outstanding.append((entry.index, len(entry.encoded)))

@@ -41,6 +41,8 @@ class BlockedCommands:
         self._due = due
         """The queue of runnable reads, to which woken reads are added. They need no new ReadIndex, because
         the entry that woke them is committed."""
+        self._passed: dict[bytes, None] = {}
+        """Storage keys whose woken command was refused, so that the next one in line must be woken."""
 
     def answer(self, request: Request, replies: list[Reply], now_ms: int) -> None:
         """Handle the replies of a blocking request: finish it, or block it if it found nothing."""
@@ -53,6 +55,19 @@ class BlockedCommands:
             if waiter is not None and type(replies[-1]) is ErrorReply:
                 # The retried command failed and consumed no data, so wake the next waiter on its keys.
                 self.wake(waiter.names)
+
+    def refuse(self, request: Request, refusal: ErrorReply) -> None:
+        """Refuse a request, which may be a blocking command that was woken to take an element."""
+        waiter = self._waiters.find(request)
+        if waiter is not None and waiter.retrying:
+            self._passed.update(dict.fromkeys(waiter.names))
+        self._requests.refuse(request, refusal)
+
+    def wake_passed(self) -> None:
+        """Offer the elements that refused commands were woken for to others. The state must be usable."""
+        if self._passed:
+            names, self._passed = self._passed, {}
+            self.wake(names)
 
     def _park(self, request: Request, reply: Reply, now_ms: int) -> bool:
         """Block a request whose command found nothing. Return False if it can be answered instead."""

@@ -7,7 +7,7 @@ it. The request itself is proposed only when all its parts are applied, as a ref
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from balsadb.kv.protocol.reply import OK
@@ -101,12 +101,14 @@ class LargeWrites:
 
     def overdue(self, now_ms: int) -> list[Request]:
         """Remove and return the requests that are not proposed yet and whose deadline has passed."""
+        return self.remove(lambda request: request.deadline_ms <= now_ms) if self.waiting else []
+
+    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
+        """Remove and return the chosen requests among those that are not proposed yet."""
         unproposed = list(self.waiting)[self._is_proposed :]
-        late = [
-            request for request in unproposed if request.replies is None and request.deadline_ms <= now_ms
-        ]
-        for request in late:
+        removed = [request for request in unproposed if request.replies is None and chosen(request)]
+        for request in removed:
             # Leave the oldest request for `advance` to remove, which also discards its logged parts.
             if request is not self.waiting[0]:
                 self.waiting.remove(request)
-        return late
+        return removed

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.options import OPTIONS_MAX
@@ -106,6 +106,12 @@ class FeatureLevels:
         while self._early and self._early[0].deadline_ms <= now_ms:
             request = self._early.pop(0)
             yield request, too_new(self._find_older(_needed(request)))
+
+    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
+        """Remove and return the chosen requests among those that wait for a higher feature level."""
+        removed = [request for request in self._early if chosen(request)]
+        self._early = [request for request in self._early if not chosen(request)]
+        return removed
 
     def everything(self) -> list[Request]:
         """Remove and return all requests that wait for a higher feature level."""

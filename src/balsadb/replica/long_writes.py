@@ -46,6 +46,13 @@ class LongWrites:
         while self.waiting and self.waiting[0].deadline_ms <= now_ms:
             yield self.waiting.popleft()
 
+    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
+        """Remove and return the chosen requests."""
+        removed = [request for request in self.waiting if chosen(request)]
+        if removed:
+            self.waiting = deque([request for request in self.waiting if not chosen(request)])
+        return removed
+
     def everything(self) -> list[Request]:
         """Remove and return all queued requests."""
         waiting, self.waiting = self.waiting, deque()

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections import deque
+from typing import Final
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.refusals import is_retryable
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.replica.waiters import FOREVER, Waiters
+
+_REFUSAL: Final = ErrorReply  # a local alias is faster than an imported name, even in compiled code
 
 
 class OpenRequests:
@@ -27,6 +31,8 @@ class OpenRequests:
         """Answered client requests for the driver, in the order answered."""
         self.ready_backlogs: deque[ConnectionOrder] = deque()
         """Connections whose requests in flight are all answered, so their queued requests can start."""
+        self.has_gaps = False
+        """True if a connection with `gapless` order had a refusal, and its later requests may be queued."""
         self.own_order = ConnectionOrder()
         """The pseudo-connection of the requests that the node makes itself."""
 
@@ -55,6 +61,11 @@ class OpenRequests:
         if request.waits:
             self._waiters.forget(request)
         order = request.order
+        if order.gapless:
+            for reply in request.replies:
+                if type(reply) is _REFUSAL and is_retryable(reply, request.scripts):
+                    self._stop_after(request)
+                    break
         order.in_flight -= 1
         order.held_bytes -= request.size
         if request.size > self.large_bytes:
@@ -69,4 +80,13 @@ class OpenRequests:
     def refuse(self, request: Request, refusal: ErrorReply) -> None:
         """Answer all remaining commands of a request with the same error."""
         done = 0 if request.progress is None else len(request.progress.replies)
+        if request.order.gapless and is_retryable(refusal):
+            self._stop_after(request)
         self.finish(request, [refusal] * (request.answers - done))
+
+    def _stop_after(self, request: Request) -> None:
+        """Keep the later requests of a refused request's connection from running (rule P9)."""
+        order = request.order
+        if not order.is_refused(request):
+            order.refuse_after(request.number)
+            self.has_gaps |= order.in_flight > 1

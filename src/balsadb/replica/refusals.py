@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import too_large
+from balsadb.kv.protocol.errors import (
+    OVER_BUDGET,
+    SESSIONS_TOO_LARGE,
+    TOO_MUCH,
+    USER_SESSIONS_TOO_LARGE,
+    too_large,
+)
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
@@ -24,10 +30,33 @@ NOT_YET: Final = ErrorReply(b"CLUSTERDOWN this node is not a member of the clust
 UNKNOWN: Final = ErrorReply(
     b"UNKNOWN the deadline passed with the outcome open; the command may have been applied"
 )
+CUT_OFF: Final = ErrorReply(
+    b"CLUSTERDOWN this node is cut off from the majority or far behind it; nothing was done"
+)
+CUT_OFF_OPEN: Final = ErrorReply(
+    b"UNKNOWN this node is cut off from the majority or far behind it; the command may have been applied"
+)
+BEHIND_REFUSAL: Final = ErrorReply(
+    b"TRYAGAIN an earlier command of this connection was refused; nothing was done"
+)
+BEHIND_OPEN: Final = ErrorReply(
+    b"UNKNOWN an earlier command of this connection was refused; the command may have been applied"
+)
 DIVERGED: Final = ErrorReply(
     b"LOADING this node's data has diverged from the majority's and is being replaced; use another node"
 )
 REPAIRING: Final = ErrorReply(b"LOADING this node takes a snapshot from another one; use another node")
+
+_RETRYABLE: Final = (b"CLUSTERDOWN ", b"TRYAGAIN ", b"LOADING ", b"UNKNOWN ")
+_OF_MACHINE: Final = (TOO_MUCH, OVER_BUDGET, SESSIONS_TOO_LARGE, USER_SESSIONS_TOO_LARGE)
+"""The retryable refusals that the state machine may give in place of running a script."""
+
+
+def is_retryable(refusal: ErrorReply, by_script: bool = False) -> bool:
+    """Tell whether an error asks the client to send its command again; an error of a script never does."""
+    if by_script:
+        return any(refusal is known for known in _OF_MACHINE)
+    return refusal.text.startswith(_RETRYABLE)
 
 
 def unresolved(index: Index) -> ErrorReply:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
@@ -23,6 +23,7 @@ from balsadb.replica.batching.wait import Wait
 from balsadb.replica.changes import Changes
 from balsadb.replica.checkpoints import Checkpoints
 from balsadb.replica.checksums import Checksums
+from balsadb.replica.contact import Contact
 from balsadb.replica.disk import DiskPace
 from balsadb.replica.effects import Effects
 from balsadb.replica.executor import Executor
@@ -38,8 +39,12 @@ from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.reads import Reads
 from balsadb.replica.refusals import (
+    BEHIND_OPEN,
+    BEHIND_REFUSAL,
     BLOCKING_TOO_LARGE,
     BUSY,
+    CUT_OFF,
+    CUT_OFF_OPEN,
     LOADING,
     NO_LEADER,
     NOT_APPLIED,
@@ -59,6 +64,7 @@ _WRITE: Final = RequestKind.WRITE
 _CHANGE: Final = RequestKind.CHANGE
 _LONG_WRITE: Final = RequestKind.LONG_WRITE
 _WAIT: Final = RequestKind.WAIT
+_STALE_READ: Final = RequestKind.STALE_READ
 
 WAITING_MS: Final = 1_000
 """For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
@@ -117,6 +123,7 @@ class Replica:
         self._reads = Reads(node, options)
         self._changes = Changes(node, options.resend_ms)
         self.durability = WaitCommands(node)
+        self.contact = Contact(node)
         self._checkpoints = Checkpoints(node, machine, options, log_bytes)
         self._disk = DiskPace(options)
         self._applying = ApplyBatching()
@@ -231,6 +238,7 @@ class Replica:
             or (executor.long_reads.jobs and executor.long_reads.has_work)
             or self.repair.has_work
             or self.requests.ready_backlogs
+            or self.requests.has_gaps
             or self._checkpoints.urgent
             or self._proposals.waiting
             or (self._long.waiting and self._long.ready)
@@ -274,6 +282,7 @@ class Replica:
         order, requests = request.order, self.requests
         self.now_ms = max(self.now_ms, now_ms)
         request.deadline_ms = self.now_ms - self._busy_ms + self._timeout_ms
+        request.number = order.submitted = order.submitted + 1
         if not requests.hold(request):  # rule B1: a request refused before it is queued never runs
             order.in_flight += 1
             requests.refuse(request, BUSY)
@@ -292,6 +301,10 @@ class Replica:
             requests.refuse(request, self.repair.refusal)
         elif self._executor.loading:
             requests.refuse(request, LOADING)
+        elif order.gapless and self.contact.cut_off and (request.kind is not _STALE_READ or request.waits):
+            requests.refuse(request, CUT_OFF)  # rule M5
+        elif order.refused_from and order.is_refused(request):
+            requests.refuse(request, BEHIND_REFUSAL)  # rule P9
         elif request.deadline_ms <= self.now_ms - self._busy_ms:
             requests.refuse(request, NOT_APPLIED)  # the request timed out in its connection's backlog
         elif request.kind is _WRITE:
@@ -358,6 +371,10 @@ class Replica:
             return False
         self.requests.finish(request, [reply if refusal is None else refusal])
         return True
+
+    def is_blocked(self, request: Request) -> bool:
+        """Tell whether a blocking command has found nothing and waits."""
+        return self._waiters.find(request) is not None or self.durability.has(request)
 
     @property
     def waited_keys(self) -> tuple[int, int]:
@@ -472,7 +489,8 @@ class Replica:
         is_usable = self._executor.is_usable and not is_busy
         passed_ms = now_ms - self._ticked_ms
         self._stalled_ms = self._stalled_ms + passed_ms if self._executor.waits_for_checkpoints else 0
-        if is_busy or 0 < self._stalled_ms <= STALL_MS_MAX:
+        is_held_up = is_busy or 0 < self._stalled_ms <= STALL_MS_MAX
+        if is_held_up:
             self._busy_ms += passed_ms
         self._ticked_ms, late_ms = now_ms, now_ms - self._busy_ms
         if is_usable and node.core.ahead_ms != self.machine.ahead_ms:
@@ -487,6 +505,9 @@ class Replica:
         self._applying.waits = False
         if node.removed and not self.removed:
             self._refuse_all()
+        self.contact.tick(self._too_old, is_held_up)
+        if self.contact.cut_off:
+            self._refuse_some(lambda request: request.order.gapless, CUT_OFF, CUT_OFF_OPEN)
         in_flight, waiting = self._proposals.tick(now_ms, late_ms)
         for request in in_flight:
             requests.refuse(request, UNKNOWN)
@@ -503,12 +524,31 @@ class Replica:
         self.repair.tick()
         if is_usable:
             self._own_entries.tick()
+            self._executor.blocked.wake_passed()
         elif not is_busy:
             told = self.repair.refusal
             for request in self._executor.overdue_reads(late_ms if told is None else FOREVER):
                 requests.refuse(request, told or NOT_CONFIRMED)
         if self._disk.slow(now_ms) and node.role is Role.LEADER:
             self._leave_slow_disk()
+
+    def _refuse_some(
+        self, chosen: Callable[[Request], bool], refusal: ErrorReply, unknown: ErrorReply
+    ) -> None:
+        """Refuse the chosen requests that wait for other nodes; those that may yet run get `unknown`."""
+        blocked = self._executor.blocked
+        in_flight, waiting = self._proposals.everything()
+        waiting += [*self._long.remove(chosen), *self._large.remove(chosen), *self._levels.remove(chosen)]
+        waiting += [*self._reads.everything(), *self._waiters.everything(), *self.durability.remove(chosen)]
+        for requests, reply in (in_flight, unknown), (waiting, refusal):
+            for request in requests:
+                if chosen(request):
+                    blocked.refuse(request, reply)
+
+    def _close_gaps(self) -> None:
+        """Refuse the requests behind a refused one, before any of them is proposed (again) (rule P9)."""
+        self._refuse_some(lambda request: request.order.is_refused(request), BEHIND_REFUSAL, BEHIND_OPEN)
+        self.requests.has_gaps = False
 
     def _refuse_all(self) -> None:
         """Answer all pending requests, because this node was removed and gets no more entries (rule P5)."""
@@ -593,7 +633,10 @@ class Replica:
                     self._proposals.waiting or self._large.waiting
                 ) and machine.applied_index > before
                 if not (
-                    requests.ready_backlogs or may_leave or (self.repair.has_work and not executor.is_busy)
+                    requests.ready_backlogs
+                    or requests.has_gaps
+                    or may_leave
+                    or (self.repair.has_work and not executor.is_busy)
                 ):
                     break
                 continue
@@ -651,6 +694,8 @@ class Replica:
     def _pass_requests(self, disk_idle: bool) -> None:
         """Pass the queued requests to Raft, and answer those whose wait is over."""
         now_ms, requests, proposals = self.now_ms, self.requests, self._proposals
+        if requests.has_gaps:
+            self._close_gaps()
         self._move_backlogs()
         if not self._changes.idle:
             for request, reply in self._changes.poll(now_ms - self._busy_ms, self.configuration):

@@ -67,6 +67,7 @@ class Request:
         "kind",
         "leaving",
         "literals",
+        "number",
         "order",
         "progress",
         "reads",
@@ -135,6 +136,8 @@ class Request:
         S6); 0 if unknown."""
         self.deadline_ms = 0
         """Monotonic time at which an answer is due, set on submission."""
+        self.number = 0
+        """Position among the requests of its connection, set on submission."""
         self.sent = False
         """True once the request was proposed to Raft, after which it may have been applied."""
         self.progress: Progress | None = None
@@ -157,7 +160,19 @@ class Request:
 class ConnectionOrder:
     """Keeps the requests of one connection in order. `owner` is opaque data of the driver."""
 
-    __slots__ = ("answered", "backlog", "held_bytes", "in_flight", "kind", "owner", "parked", "written")
+    __slots__ = (
+        "answered",
+        "backlog",
+        "gapless",
+        "held_bytes",
+        "in_flight",
+        "kind",
+        "owner",
+        "parked",
+        "refused_from",
+        "submitted",
+        "written",
+    )
 
     def __init__(self, owner: Any = None) -> None:
         self.owner = owner
@@ -177,6 +192,22 @@ class ConnectionOrder:
         """While one of this connection's reads runs on a read view, its later reads; otherwise None."""
         self.written = 0
         """Log index of this connection's newest acknowledged write."""
+        self.gapless = False
+        """True after HEARTBEAT: a retryable refusal also refuses all later requests (rule P9), and a node
+        that is cut off refuses at once (rule M5)."""
+        self.submitted = 0
+        """The `Request.number` of the newest request."""
+        self.refused_from = 0
+        """If `gapless`, the number of the first request behind a retryable refusal; 0 if there was none."""
+
+    def is_refused(self, request: Request) -> bool:
+        """Tell whether a request must not run, because an earlier one was refused (rule P9)."""
+        return 0 < self.refused_from <= request.number
+
+    def refuse_after(self, number: int) -> None:
+        """Note that no request after the one with this number may run."""
+        if not 0 < self.refused_from <= number:
+            self.refused_from = number + 1
 
     def admits(self, kind: RequestKind) -> bool:
         """Tell whether a request of `kind` may be dispatched now."""

@@ -6,7 +6,7 @@ in heartbeats, so any node can count the replicas, slightly later than the leade
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from balsadb.kv.commands.wait import Copies
 from balsadb.kv.protocol.reply import Reply
@@ -26,6 +26,10 @@ class WaitCommands:
     def __len__(self) -> int:
         """Return the number of blocked commands."""
         return len(self._waiting)
+
+    def has(self, request: Request) -> bool:
+        """Tell whether a request is blocked here."""
+        return request in self._waiting
 
     def add(self, request: Request, now_ms: int) -> Reply:
         """Return the reply to `request` if it is already satisfied; otherwise block it and return None."""
@@ -67,6 +71,13 @@ class WaitCommands:
         if self._waiting.pop(request, None) is None:
             return None
         return self.count(request.commands[0], request.order.written)
+
+    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
+        """Remove and return the chosen requests."""
+        removed = [request for request in self._waiting if chosen(request)]
+        for request in removed:
+            del self._waiting[request]
+        return removed
 
     def everything(self) -> list[tuple[Request, Reply]]:
         """Remove and return all blocked WAIT and WAITAOF requests, each with the reply it would get now."""

@@ -133,6 +133,18 @@ REPLICA = (
         "replica/test_proposals.py::test_payloads_without_progress_are_sent_again_in_order_byte_for_byte",
         ("replica.proposals:Proposals.resend", "in self._window]", "in reversed(self._window)]"),
     ),
+    scripted(
+        "a write in flight outlives the refusal of the write before it",
+        "P9",
+        "replica/test_gapless.py",
+        ("replica.replica:Replica._pass_requests", "self._close_gaps()", "requests.has_gaps = False"),
+    ),
+    scripted(
+        "a follower that is not heard believes that it has contact",
+        "M5",
+        "sim/test_cut_off.py::test_only_the_node_that_is_cut_off_sends_its_clients_away[follower-mute-0]",
+        ("raft.following:note_contact", " - follower.unheard)", ")"),
+    ),
     mutant(
         "the requests of a dead payload are lost",
         "P3",

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from types import SimpleNamespace
 
 import pytest
 
 from balsadb.kv.apply.permissions import Permissions
 from balsadb.kv.protocol.reply import OK
 from balsadb.server.clients.net.connection import OUTPUT_BYTES_HIGH
+from balsadb.server.clients.net.cut_off import PLAIN_SWEEPS
 from server.client_rig import Rig
 
 
@@ -126,3 +128,45 @@ def test_heartbeat_is_refused_in_a_transaction_and_hidden_from_monitors(server):
 
 def test_a_user_without_permissions_may_ask_for_heartbeats():
     assert Permissions(b"ada", [], []).refuse([b"heartbeat"]) is None
+
+
+def test_a_command_that_the_node_had_no_memory_for_stops_the_later_ones(server):
+    connection, _, _ = connect(server)
+    connection.data_received(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\n" + bytes(50_000))
+    assert connection.shed_command()
+    connection.data_received(bytes(50_000) + b"\r\nSET b 1\r\n")
+    for _ in range(3):
+        server.registry.flush()
+    [request] = server.requests
+    assert (request.order.gapless, request.order.refused_from) == (True, 1)
+    connection.connection_lost(None)
+    assert request.order.gapless
+
+
+@pytest.mark.parametrize("sent", [b"SUBSCRIBE a\r\n", b"CLIENT TRACKING ON\r\n"])
+def test_a_node_that_is_cut_off_closes_listeners_with_heartbeats_first(server, sent):
+    clients = [connect(server)[:2], server.connect(kernel_bytes=1 << 30), connect(server)[:2]]
+    for connection, _ in clients[:2]:
+        connection.data_received(sent)
+
+    def closed(**contact: bool) -> list[bool]:
+        server.replica.contact = SimpleNamespace(**contact)
+        server.registry.cut_off.sweep()
+        server.registry.flush()
+        return [transport.closed for _, transport in clients]
+
+    assert closed(cut_off=False, cut_off_for_long=False) == [False, False, False]
+    assert closed(cut_off=True, cut_off_for_long=False) == [True, False, False]
+    assert closed(cut_off=True, cut_off_for_long=True) == [True, True, False]
+
+
+def test_a_node_that_stays_cut_off_also_closes_clients_that_block_later(server):
+    server.replica.contact = SimpleNamespace(cut_off=True, cut_off_for_long=True)
+    server.replica.is_blocked = lambda request: True
+    server.replica.unblock = lambda request, refusal: True
+    server.registry.cut_off.sweep()
+    connection, transport = server.connect()
+    connection.data_received(b"BLPOP a 0\r\n")
+    for _ in range(PLAIN_SWEEPS):
+        server.registry.cut_off.sweep()
+    assert transport.closed

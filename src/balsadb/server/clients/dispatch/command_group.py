@@ -59,7 +59,7 @@ class UserChange:
 class LocalReplies:
     """The replies to those commands of a group that the node answers without the replica."""
 
-    __slots__ = ("_encoded_error", "_until_ns", "error", "literals")
+    __slots__ = ("_encoded_error", "_until_ns", "error", "literals", "retry")
 
     def __init__(self) -> None:
         self.literals: list[tuple[int, bytes]] = []
@@ -67,6 +67,8 @@ class LocalReplies:
         it."""
         self.error: ErrorReply | None = None
         """The latest error reply."""
+        self.retry = False
+        """True if the group's last command was refused for now, so that the client will send it again."""
         self._encoded_error = b""
         """The encoding of `error`, cached because a flood of bad commands repeats the same error."""
         self._until_ns = 0

@@ -21,6 +21,7 @@ from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
 from balsadb.raft.types import NO_NODE
+from balsadb.resp.parser import NO_MEMORY
 from balsadb.server.auth.passwords import DEFAULT
 from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.config import logged_form
@@ -131,6 +132,8 @@ class Dispatcher:
             if command is None:
                 self._state.last_command = b""
                 transactions.refuse(group, unknown_command(argv), argv)
+                if argv[0] == NO_MEMORY:
+                    group.local_replies().retry = group.ended = True
             elif not command.check_arity(len(argv)):
                 transactions.refuse(group, wrong_arity(command.name), argv)
             elif command.kind is _TRANSACTION or (

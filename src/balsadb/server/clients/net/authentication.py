@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import partial
 
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.replica.refusals import is_retryable
 from balsadb.replica.request import Request
 from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.auth.passwords import DEFAULT, WRONG_PASSWORD
@@ -63,6 +64,8 @@ def change_users(connection: Client, registry: ClientRegistry, logins: Logins, r
             return
         if not isinstance(loggable, list):
             request.replies = [loggable]
+            if request.order.gapless and isinstance(loggable, ErrorReply) and is_retryable(loggable):
+                request.order.refuse_after(request.order.submitted)
             connection.answered()
         else:
             request.commands = [loggable]

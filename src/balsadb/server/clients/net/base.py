@@ -55,6 +55,15 @@ class Client:
         """Whether the client has commands in flight."""
         raise NotImplementedError
 
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the client's blocking command has found nothing and waits."""
+        raise NotImplementedError
+
+    def keep_order(self, gapless: bool) -> None:
+        """Set whether a retryable refusal also refuses all later commands (rule P9)."""
+        raise NotImplementedError
+
     def shed_command(self) -> bool:
         """Discard a partly received command if it takes at least half the client's memory; True if so."""
         return False

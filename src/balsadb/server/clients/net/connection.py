@@ -110,8 +110,8 @@ class ClientConnection(Client):
 
     def _release(self) -> None:
         self._end_wait()
-        self._registry.forget(self.state)
         self.transport = None
+        self._registry.forget(self.state)
         self._input.clear()
         self._replies = ReplyQueue(self._registry.counts)
         # Break the reference cycle between the connection and its `ConnectionOrder`, so that the connection
@@ -272,6 +272,8 @@ class ClientConnection(Client):
         else:
             del incoming.backlog[: group.taken]
         self._submit(group)
+        if group.local is not None and group.local.retry and self._order.gapless:
+            self._order.refuse_after(self._order.submitted)
         if incoming.backlog:
             flow.pause_reading(self)  # the remaining commands are dispatched once this group is answered
         if group.closing:
@@ -501,6 +503,20 @@ class ClientConnection(Client):
     def awaits_answers(self) -> bool:
         """Whether the client has commands in flight."""
         return self._replies.unanswered > 0
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the client's blocking command has found nothing and waits."""
+        awaited = self._replies.awaited
+        return awaited is not None and self._registry.is_blocked(awaited[0])
+
+    def keep_order(self, gapless: bool) -> None:
+        """Set whether a retryable refusal also refuses all later commands (rule P9)."""
+        if self.transport is None:
+            return  # the requests that a closed connection leaves behind keep their order
+        self._order.gapless = gapless
+        if not gapless:
+            self._order.refused_from = 0
 
     def why_stuck(self, now_ms: int) -> str | None:
         """Return the reason to close the client if it has made no progress for too long, else None."""

@@ -39,12 +39,19 @@ class Heartbeats:
         connection = self._connections.get(client.id)
         if connection is not None:
             self._parts[client.id % PARTS][client.id] = connection
+            connection.keep_order(True)
         return client.heartbeat
 
     def forget(self, client: ClientState) -> None:
         """Turn a client's heartbeats off."""
         client.heartbeat = b""
-        self._parts[client.id % PARTS].pop(client.id, None)
+        connection = self._parts[client.id % PARTS].pop(client.id, None)
+        if connection is not None:
+            connection.keep_order(False)
+
+    def connections(self) -> list[Client]:
+        """Return the connections that have asked for heartbeats."""
+        return [connection for part in self._parts for connection in part.values()]
 
     def sweep(self, now_ms: int) -> None:
         """Serve the parts that are due. The clock decides, because a busy node's timers fire late."""

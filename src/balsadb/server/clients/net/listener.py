@@ -64,6 +64,7 @@ class Listener:
                 self._held.append(held)
         self._registry.sweeper.start()
         self._registry.heartbeats.sweeping.start()
+        self._registry.cut_off.sweeping.start()
 
     def _handshake_failed(self, why: str) -> None:
         self.tls_failures += 1
@@ -77,6 +78,7 @@ class Listener:
             self._server.close()
         self._registry.sweeper.stop()
         self._registry.heartbeats.sweeping.stop()
+        self._registry.cut_off.sweeping.stop()
 
     def close(self) -> None:
         """Stop accepting clients, send the replies that are ready, and close all connections."""

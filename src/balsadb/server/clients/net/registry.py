@@ -20,6 +20,7 @@ from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.net.base import Client
+from balsadb.server.clients.net.cut_off import CutOffClients
 from balsadb.server.clients.net.heartbeats import Heartbeats
 from balsadb.server.clients.net.memory_limit import ClientMemoryLimit
 from balsadb.server.clients.net.preauth_limit import PreAuthConnections
@@ -88,6 +89,7 @@ class ClientRegistry:
             self._connections, self.buffers, self.scheduler, self._replica, idle_ms_max
         )
         self.heartbeats: Heartbeats = Heartbeats(self._connections, clock.monotonic_ms)
+        self.cut_off = CutOffClients(self._connections, self.heartbeats, self._replica)
         self._barriers: list[ReadBarrier] = []
         """The node's own read barriers that completed in this turn."""
         self._to_flush: list[Client] = []
@@ -282,6 +284,10 @@ class ClientRegistry:
         waited = self._replica.unblock(request, refusal)
         self._driver.wake()
         return waited
+
+    def is_blocked(self, request: Request) -> bool:
+        """Tell whether a blocking command has found nothing and waits."""
+        return self._replica.is_blocked(request)
 
     def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool:
         """Unblock the command of the client with this ID; return whether it was blocked."""
