@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from balsadb.kv.protocol.errors import SESSIONS_TOO_LARGE
 from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
@@ -66,3 +69,22 @@ def test_a_script_that_says_tryagain_stops_nothing():
     write = send(rig, order, b"SET", b"a", b"1")
     rig.turn()
     assert (script.replies, write.replies) == ([ErrorReply(b"TRYAGAIN later")], [OK])
+
+
+@pytest.mark.patches
+@pytest.mark.parametrize("pipelined", [0, 2])
+def test_writes_behind_one_without_room_in_its_session_are_refused_and_others_run(monkeypatch, pipelined):
+    monkeypatch.setattr("balsadb.kv.state.sessions.KEPT_BYTES_MAX", 0)
+    rig, order = Rig(1, (1,)), connect()
+    rig.replica.levels[1] = 4
+    rig.lead()
+    rig.tick(3)
+    opened = send(rig, order, b"SESSION", b"OPEN", b"n", b"9000")
+    rig.turn()
+    commands = [[b"ONCE", opened.replies[0], b"1", b"1", b"INCR", b"a"], *[[b"INCR", b"a"]] * pipelined]
+    first = Request(order, RequestKind.WRITE, commands, [], len(commands), 1)
+    rig.replica.submit(first)
+    second, other = send(rig, order, b"INCR", b"a"), send(rig, connect(), b"INCR", b"a")
+    rig.turn()
+    assert first.replies == [SESSIONS_TOO_LARGE, *[BEHIND_REFUSAL] * pipelined]
+    assert (second.replies, other.replies) == ([BEHIND_REFUSAL], [1])

@@ -20,7 +20,7 @@ from balsadb.errors import DataError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.commands.raft import DIGEST_PENDING
-from balsadb.kv.protocol.errors import TOO_MUCH
+from balsadb.kv.protocol.errors import NO_ROOM_IN_SESSIONS, TOO_MUCH
 from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
@@ -52,7 +52,7 @@ from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.own_entries import OwnEntries
 from balsadb.replica.prefetch import Prefetcher
 from balsadb.replica.proposals import Payload, Proposals
-from balsadb.replica.refusals import UNKNOWN
+from balsadb.replica.refusals import BEHIND_REFUSAL, UNKNOWN
 from balsadb.replica.request import Command, Request
 from balsadb.replica.suspects import Suspects
 from balsadb.replica.time_slices import TimeSlices
@@ -361,7 +361,18 @@ class Executor:
                 self.long_reads.finish(request, replies)
             else:
                 self._requests.finish(request, replies)
+        if outcome.stop:
+            self._refuse_halted(own)
         return True
+
+    def _refuse_halted(self, payload: Payload) -> None:
+        """Refuse the rest of a request that found no room in its session, rather than spend an entry on each
+        of its commands."""
+        for request in payload.requests:
+            if request.replies is None and request.progress is not None:
+                replies = request.progress.replies
+                if any(reply is one for reply in replies for one in NO_ROOM_IN_SESSIONS):
+                    self._requests.refuse(request, BEHIND_REFUSAL)
 
     def _tell_changes(self, payload: Payload | None = None) -> None:
         """Notify blocked clients and tracking clients of the keys that the latest entry changed."""

@@ -4,13 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import (
-    OVER_BUDGET,
-    SESSIONS_TOO_LARGE,
-    TOO_MUCH,
-    USER_SESSIONS_TOO_LARGE,
-    too_large,
-)
+from balsadb.kv.protocol.errors import NO_ROOM_IN_SESSIONS, OVER_BUDGET, TOO_MUCH, too_large
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
@@ -48,7 +42,7 @@ DIVERGED: Final = ErrorReply(
 REPAIRING: Final = ErrorReply(b"LOADING this node takes a snapshot from another one; use another node")
 
 _RETRYABLE: Final = (b"CLUSTERDOWN ", b"TRYAGAIN ", b"LOADING ", b"UNKNOWN ")
-_OF_MACHINE: Final = (TOO_MUCH, OVER_BUDGET, SESSIONS_TOO_LARGE, USER_SESSIONS_TOO_LARGE)
+_OF_MACHINE: Final = (TOO_MUCH, OVER_BUDGET, *NO_ROOM_IN_SESSIONS)
 """The retryable refusals that the state machine may give in place of running a script."""
 
 

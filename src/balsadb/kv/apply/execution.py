@@ -24,6 +24,7 @@ from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.protocol.batch_types import Caller, SelectedCaller
 from balsadb.kv.protocol.errors import (
     BAD_TRANSACTION,
+    NO_ROOM_IN_SESSIONS,
     NOT_IN_TRANSACTION,
     NOT_LOGGED,
     OVER_BUDGET,
@@ -51,6 +52,7 @@ from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
 
 _OVER_BUDGET: Final = OVER_BUDGET  # module-level aliases: mypyc looks up an imported name on every use
 _STATUS: Final = Status
+_ERROR: Final = ErrorReply
 _LOGGED: Final = LOGGED
 _ROBUST: Final = ROBUST
 _COMMAND_UNITS: Final = COMMAND_UNITS
@@ -76,6 +78,7 @@ def run_batch(
     """
     space.spent = space.read_bytes = space.looked = space.tree_looked = 0
     space.spent_max, space.stop = space.limits.change_bytes, len(commands)
+    space.halted = False
     space.work_max = space.limits.entry_work + size if space.level >= _ROBUST else 0
     replies: list[Reply] = []
     position = 0
@@ -193,6 +196,11 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
         if type(reply) is not _STATUS:
             if reply is _OVER_BUDGET and space.work_max:
                 reply = command_too_large(space.limits.change_bytes)
+            elif (
+                type(reply) is _ERROR and space.work_max and any(reply is one for one in NO_ROOM_IN_SESSIONS)
+            ):
+                # A later command might find room, and overtake this one (rule P9).
+                space.stop, space.halted = min(position + 1, len(commands)), True
             # Replies are charged to the write budget too: a few bytes of log can ask for gigabytes of
             # replies, on every replica (rule S5).
             space.spent += charged_size(space, reply)

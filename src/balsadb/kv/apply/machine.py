@@ -419,7 +419,7 @@ class StateMachine:
         askers: Sequence[Caller] = batch.askers if isinstance(batch, (CallerBatch, SelectedBatch)) else ()
         replies = run_batch(space, commands, reads, askers, size)
         outcome = Outcome(batch.node, batch.boot, batch.sequence, True, replies)
-        if space.stop < len(commands):
+        if space.stop < len(commands) or space.halted:
             # The entry ended early. Reject the origin's later batches, so that they don't overtake the
             # commands that did not run.
             outcome.stop = space.stop

@@ -16,7 +16,7 @@ from balsadb.kv.protocol.errors import (
     unknown_subcommand,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import PLAIN
+from balsadb.kv.protocol.features import PLAIN, ROBUST
 from balsadb.kv.protocol.limits import (
     NAME_BYTES_MAX,
     SEQUENCE_MAX,
@@ -32,6 +32,8 @@ from balsadb.kv.state.session_record import CommandRecord
 from balsadb.kv.state.sessions import Session
 
 _sessions = Family("sessions", level=PLAIN)
+
+_ROBUST: Final = ROBUST  # a local alias is faster than an imported name, even in compiled code
 
 LAST: Final = b"!"
 """A suffix of ONCE's `ack` argument that marks the final attempt of a blocking command, after its timeout.
@@ -66,7 +68,7 @@ class Attempt:
             return BAD_SEQUENCE
         self._sequence = sequence
         self._session, reply = space.sessions.attempt(
-            header[1], sequence, ack, self._note, (space.index, space.position)
+            header[1], sequence, ack, self._note, (space.index, space.position), space.level >= _ROBUST
         )
         return reply
 
@@ -85,7 +87,8 @@ class Attempt:
         if self._is_last and isinstance(reply, Blocked):
             reply = reply.otherwise
         if reply is not OVER_BUDGET and not isinstance(reply, Blocked):
-            space.spent += space.sessions.keep(self._session, self._sequence, self._note, reply)
+            keeps_all = space.level >= _ROBUST
+            space.spent += space.sessions.keep(self._session, self._sequence, self._note, reply, keeps_all)
         return reply
 
 
@@ -114,12 +117,14 @@ def last_attempt(argv: list[bytes]) -> list[bytes] | None:
 
 
 def session(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run `SESSION OPEN nonce ttl-ms | KEEPALIVE id | CLOSE id | INFO id | HELP`."""
+    """Run `SESSION OPEN nonce ttl-ms | KEEPALIVE id [ack] | CLOSE id | INFO id | HELP`."""
     name = argv[1].upper() if len(argv[1]) <= NAME_BYTES_MAX else b""
     found = _SUBCOMMANDS.get(name)
     if found is None:
         return unknown_subcommand(b"SESSION", argv[1])
-    if len(argv) != found.arity:
+    if name == b"KEEPALIVE" and len(argv) == 4 and space.level >= _ROBUST:
+        return _acknowledge(space, argv)
+    if len(argv) != abs(found.arity):
         return wrong_arity(b"session|" + name)
     sessions, revision = space.sessions, (space.index, space.position)
     match name:
@@ -136,6 +141,13 @@ def session(space: Keyspace, argv: list[bytes]) -> Reply:
     for subcommand in SESSION:
         lines += [subcommand.name, b"    %b." % subcommand.summary]
     return [Status(line) for line in lines]
+
+
+def _acknowledge(space: Keyspace, argv: list[bytes]) -> Reply:
+    ack = integer(argv[3])
+    if ack is None or not 1 <= ack <= SEQUENCE_MAX:
+        return BAD_SEQUENCE
+    return space.sessions.keep_alive(argv[2], (space.index, space.position), ack) or OK
 
 
 def _open(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -157,7 +169,7 @@ SESSION: Final = (
     sub("CLOSE", 3, _FAST, "End a session; its sequence numbers never run again", _CHANGE, syntax="id"),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
     sub("INFO", 3, _FAST, "Return time left, floor and kept replies of a session", _CHANGE, syntax="id"),
-    sub("KEEPALIVE", 3, _FAST, "Let a session live for another ttl", _CHANGE, syntax="id"),
+    sub("KEEPALIVE", -3, _FAST, "Let a session live for another ttl", _CHANGE, syntax="id [ack]"),
     sub(
         "OPEN",
         4,

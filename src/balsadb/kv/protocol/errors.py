@@ -91,6 +91,9 @@ USER_SESSIONS_FULL: Final = ErrorReply(b"TRYAGAIN this user has too many session
 USER_SESSIONS_TOO_LARGE: Final = ErrorReply(
     b"TRYAGAIN this user's sessions hold too many unacknowledged commands; nothing was done"
 )
+NO_ROOM_IN_SESSIONS: Final[tuple[ErrorReply, ...]] = (SESSIONS_TOO_LARGE, USER_SESSIONS_TOO_LARGE)
+"""From feature level 4 on, these refusals end their log entry, so that no later command overtakes the refused
+one (rule P9)."""
 BAD_NONCE: Final = ErrorReply(b"ERR a session's nonce has 1 to %d bytes" % SESSION_NONCE_BYTES_MAX)
 BAD_TTL: Final = ErrorReply(
     b"ERR a session's ttl is %d to %d milliseconds" % (SESSION_TTL_MS_MIN, SESSION_TTL_MS_MAX)

@@ -54,13 +54,15 @@ SESSION_WINDOW: Final = 1_024
 """How many sequence numbers a session may use at once, counted from its lowest unacknowledged one."""
 SEQUENCE_MAX: Final = 2**62
 """Upper bound of the `sequence` and `ack` arguments of ONCE."""
+KEPT_BYTES_MAX: Final = 512 * 1024 * 1024
+"""Limit on the total size of all sessions' records of executed commands, with their replies. Above it no
+session runs a new command. A command that has run keeps its reply, so the last one may exceed the limit."""
 SESSION_BYTES_MAX: Final = 256 * 1024
-"""Limit on the size of one session's stored replies. Above it, large replies are not stored."""
+"""Below feature level 4, the limit on one session's stored replies. Above it, large ones are not stored."""
 REPLIES_BYTES_MAX: Final = 128 * 1024 * 1024
-"""Limit on the size of the stored replies of all sessions."""
+"""Below feature level 4, the limit on the stored replies of all sessions."""
 SESSIONS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Limit on the total size of all sessions' records of executed commands, including the stored replies. Above
-it no session runs a new command."""
+"""Replaces `KEPT_BYTES_MAX` below feature level 4."""
 
 USERS_MAX: Final = 1_000
 """Maximum number of users besides `default`."""

@@ -171,7 +171,7 @@ def encode_reply(reply: Reply) -> Any:
         case ErrorReply():
             return [_REFUSAL, reply.text]
         case list():
-            return [_LIST, *map(encode_reply, reply)]
+            return [_LIST, *[item if type(item) is bytes else encode_reply(item) for item in reply]]
         case NullArray():
             return [_NULL_ARRAY]
         case MapReply():

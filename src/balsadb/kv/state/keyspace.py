@@ -92,6 +92,7 @@ class Keyspace(RecordSpace):
         "cursors",
         "digests",
         "events",
+        "halted",
         "history",
         "inside",
         "libraries",
@@ -164,6 +165,8 @@ class Keyspace(RecordSpace):
         self.stop: i64 = 0
         """Batch position at which the current entry stops running: after its last command, or earlier if the
         entry has used up its budget (rule S5)."""
+        self.halted = False
+        """True if the current entry ends with a command that was refused for lack of room in its session."""
         self.work_max = 0
         """Limit on the items, such as collection elements, that the current log entry's commands read. Once
         it is exceeded, no further command of the entry runs. 0 (no limit) below feature level 4."""

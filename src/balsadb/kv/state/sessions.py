@@ -13,6 +13,7 @@ Invariants, on every replica after the same entry:
 * No user can exhaust the capacity of other users, or that of `default`.
 * A session ends by CLOSE, or one TTL of log time after its last activity, but no earlier than one TTL after
   the first entry of the latest term (rule S6).
+* From feature level 4 on, every reply is stored. The limits on memory refuse a command before it runs.
 * Sizes and counts are bounded by constants, never by anything local to a node.
 
 Sessions with the same TTL expire in the order of their last activity, so one queue per TTL replaces a sorted
@@ -43,6 +44,7 @@ from balsadb.kv.protocol.errors import (
     USER_SESSIONS_TOO_LARGE,
 )
 from balsadb.kv.protocol.limits import (
+    KEPT_BYTES_MAX,
     REPLIES_BYTES_MAX,
     SESSION_BYTES_MAX,
     SESSION_WINDOW,
@@ -59,8 +61,8 @@ SEQUENCE_BYTES: Final = 200
 """Bytes charged to a session for each command that it remembers, excluding the reply. Changing this needs a
 new feature level."""
 SMALL_REPLY_BYTES: Final = 512
-"""Replies up to this size are kept even if the session is full. Error replies must be kept, or the retry of a
-failed command would get `REPLY_NOT_KEPT`, which says that the command was done."""
+"""Below feature level 4, replies up to this size are kept even if the session is full. Error replies must be
+kept, or the retry of a failed command would get `REPLY_NOT_KEPT`, which says that the command was done."""
 TTL_STEPS: Final = 16
 """Session TTLs are rounded up to one of this many values between one power of two and the next."""
 _OK_BYTES: Final = reply_bytes(OK)
@@ -73,6 +75,9 @@ checkpoint. Those numbers start at 1, so the first change copies the session."""
 _KEPT_FOR_DEFAULT: Final = 4
 """A quarter of the session limits is reserved for the user `default`, so that the operator's clients are
 never locked out."""
+
+_SESSION_SHARE: Final = 4
+"""One session may hold a quarter of what is still free of `KEPT_BYTES_MAX`: a fifth of it all, if alone."""
 
 _Revision = tuple[int, int]
 """Log index, and position in the entry's batch."""
@@ -181,7 +186,8 @@ class Sessions:
         """Creates the sessions' records of executed commands, and defers computing their checksums."""
         self._changes: dict[bytes, Session | None] = {}
         self.changed_bytes = 0
-        """Approximate size of the changes since the last checkpoint."""
+        """Approximate size of the changes since the last checkpoint, without large replies. Those are in
+        memory with or without a checkpoint, and most are acknowledged before the next one."""
         self._epoch = _NEW + 1
 
     def __len__(self) -> int:
@@ -254,12 +260,14 @@ class Sessions:
         self._quiet_until_ms = min(self._quiet_until_ms, self._end_ms(session))
         return session.id
 
-    def keep_alive(self, id: bytes, revision: _Revision) -> ErrorReply | None:
-        """Restart a session's TTL; return the error reply if there is no such live session."""
+    def keep_alive(self, id: bytes, revision: _Revision, ack: int = 0) -> ErrorReply | None:
+        """Restart a session's TTL and drop its records below `ack`; return the error if it is not alive."""
         session = self._living(id)
         if session is None:
             return SESSION_EXPIRED
-        self._touch(session, revision)
+        session = self._touch(session, revision)
+        if ack > session.floor:
+            self._raise_floor(session, ack)
         return None
 
     def close(self, id: bytes) -> ErrorReply | None:
@@ -309,11 +317,12 @@ class Sessions:
         )
 
     def attempt(
-        self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision
+        self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision, keeps_all: bool
     ) -> tuple[Session | None, Reply]:
         """Return (session, None) if a ONCE should run now, or else (None, the reply to send) (rule S2).
 
-        After the command has run, `keep` must be called before anything else runs.
+        After the command has run, `keep` must be called before anything else runs. `keeps_all` is True from
+        feature level 4 on.
         """
         session = self._living(id)
         if session is None:
@@ -334,29 +343,44 @@ class Sessions:
                 return None, SEQUENCE_REUSED
             reply = noted.reply
             return None, REPLY_NOT_KEPT if isinstance(reply, NotKept) else reply
-        if self.bytes >= SESSIONS_BYTES_MAX:
+        if keeps_all:
+            # The lowest number is exempt from the session's share: nothing above it can be acknowledged
+            # until it has run.
+            is_greedy = (
+                sequence > session.floor and session.bytes * _SESSION_SHARE > KEPT_BYTES_MAX - self.bytes
+            )
+            if is_greedy or self.bytes >= KEPT_BYTES_MAX:
+                return None, SESSIONS_TOO_LARGE
+        elif self.bytes >= SESSIONS_BYTES_MAX:
             return None, SESSIONS_TOO_LARGE
         own = self._shares.get(session.owner) if self.by_user else None
-        # Above `REPLIES_BYTES_MAX`, no session stores large replies. To leave room for other users' replies,
-        # a user's quota is a share of that limit, not of the higher `SESSIONS_BYTES_MAX`.
-        if own is not None and own.bytes and not _may_grow(own.bytes, self.bytes, REPLIES_BYTES_MAX):
+        # Below level 4, no session stores large replies above `REPLIES_BYTES_MAX`. To leave room for other
+        # users' replies, a user's quota is then a share of that limit, not of `SESSIONS_BYTES_MAX`.
+        limit = KEPT_BYTES_MAX if keeps_all else REPLIES_BYTES_MAX
+        if own is not None and own.bytes and not _may_grow(own.bytes, self.bytes, limit):
             return None, USER_SESSIONS_TOO_LARGE
         return session, None
 
-    def keep(self, session: Session, sequence: int, note: CommandRecord, reply: Reply) -> int:
-        """Record an executed command in its session, with its reply if that fits; return bytes charged."""
+    def keep(
+        self, session: Session, sequence: int, note: CommandRecord, reply: Reply, keeps_all: bool
+    ) -> int:
+        """Record an executed command and its reply in its session; return the bytes charged.
+
+        Unless `keeps_all`, a large reply that does not fit is left out.
+        """
         size = _OK_BYTES if reply is OK else reply_bytes(reply)
         note.reply = reply
-        full = session.bytes + size > SESSION_BYTES_MAX or self.bytes + size > REPLIES_BYTES_MAX
-        if full and size > SMALL_REPLY_BYTES:
-            note.reply, size = NOT_KEPT, 0
+        if size > SMALL_REPLY_BYTES and not keeps_all:
+            full = session.bytes + size > SESSION_BYTES_MAX or self.bytes + size > REPLIES_BYTES_MAX
+            if full:
+                note.reply, size = NOT_KEPT, 0
+        self.changed_bytes += SEQUENCE_BYTES + (min(size, SMALL_REPLY_BYTES) if keeps_all else size)
         size += SEQUENCE_BYTES
         note.size = size
         session.done[sequence] = note
         self.newest.ran(note)
         session.bytes += size
         self._charge(session, size)
-        self.changed_bytes += size
         return size
 
     # ------------------------------------------------------------------ inside
@@ -407,7 +431,8 @@ class Sessions:
     def _write(self, session: Session) -> None:
         session.epoch = self._epoch
         self._changes[session.id] = session
-        self.changed_bytes += len(session.id) + SEQUENCE_BYTES + session.bytes
+        # Counted in full, one large reply would trigger a checkpoint at each command of its session.
+        self.changed_bytes += len(session.id) + SEQUENCE_BYTES + min(session.bytes, SESSION_BYTES_MAX)
 
     def _remove(self, session: Session) -> None:
         del self._by_id[session.id], self._by_nonce[session.nonce]
