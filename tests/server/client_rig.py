@@ -78,6 +78,7 @@ class Rig:
         self.replica = SimpleNamespace(
             submit=self._submit, requests=SimpleNamespace(held_bytes=0), now_ms=1, wall_ms=1
         )
+        self.replica.node, self.replica.boot = SimpleNamespace(id=1), 1
         self.replica.track = self.replica.listen = bool
         self.replica.time_commands = lambda stopwatch: None
         self.wakes = 0

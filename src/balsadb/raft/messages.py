@@ -18,6 +18,8 @@ Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
 """A term, index, round, time or node id that came over the network."""
 CHECKSUM_BYTES_MAX = 16 * 1024
 """Size limit of the checksums in one `ApplyReport`."""
+CHANNEL_BYTES_MAX = 64 * 1024
+"""Size limit of a name in a `SubscriberReport`. Subscribers of longer names count only on their own node."""
 
 
 class _Base(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -245,6 +247,28 @@ class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
     """The state checksum after each of the newest entries up to `applied`: 4 bytes each, little endian."""
 
 
+ChannelCount: TypeAlias = tuple[
+    Annotated[int, Meta(ge=0, le=2)], Annotated[bytes, Meta(max_length=CHANNEL_BYTES_MAX)], Number
+]
+"""The kind of a subscription (channel, pattern or shard channel), its name, and its number of subscribers."""
+
+
+class SubscriberReport(_Base, frozen=True, tag=18, kw_only=True):
+    """Changes in the numbers of the sender's Pub/Sub subscribers. Its `term` is 0.
+
+    Raft ignores this message. Servers exchange it from feature level 4 on.
+    """
+
+    boot: Number
+    sequence: Number
+    """Numbers the reports to one receiver within a boot, so that a lost one is noticed."""
+    fresh: bool = False
+    """True if the receiver must forget the counts of earlier reports."""
+    missed: bool = False
+    """True if the sender has missed a report of the receiver, and asks for all counts again."""
+    counts: tuple[ChannelCount, ...] = ()
+
+
 Message: TypeAlias = (
     VoteRequest
     | VoteResponse
@@ -263,4 +287,5 @@ Message: TypeAlias = (
     | ChangeRequest
     | ChangeResponse
     | ApplyReport
+    | SubscriberReport
 )

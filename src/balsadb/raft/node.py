@@ -31,6 +31,7 @@ from balsadb.raft.messages import (
     Removed,
     RoundAck,
     StateRequest,
+    SubscriberReport,
     TimeoutNow,
     VoteRequest,
     VoteResponse,
@@ -554,5 +555,6 @@ _HANDLERS: Final[Mapping[type[Message], Callable[[Core, Any], None]]] = {
     ChangeRequest: membership.handle_request,
     ChangeResponse: membership.handle_response,
     ApplyReport: _ignore,
+    SubscriberReport: _ignore,
 }
 """The function that handles each kind of message."""

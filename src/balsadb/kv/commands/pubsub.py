@@ -8,24 +8,43 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes
-from balsadb.kv.protocol.features import PLAIN
-from balsadb.kv.protocol.reply import OK, Publication, PublishCount, Reply
+from balsadb.kv.protocol.features import PLAIN, ROBUST
+from balsadb.kv.protocol.reply import OK, ErrorReply, Publication, PublishCount, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 _pubsub = Family("pubsub")
 _local = Family("pubsub", level=PLAIN)
 
+SENTINEL_CHANNELS: Final = frozenset(
+    b"""
++switch-master +sdown -sdown +odown -odown +reset-master +reboot +monitor -monitor +set +tilt -tilt
++slave +sentinel -dup-sentinel +sentinel-address-switch +sentinel-address-update +sentinel-invalid-addr
++new-epoch +config-update-from +role-change -role-change +convert-to-slave +fix-slave-config
++redirect-to-master +try-failover +vote-for-leader +elected-leader +selected-slave +promoted-slave +no-good-slave
++slave-reconf-sent +slave-reconf-sent-be +slave-reconf-inprog +slave-reconf-done -slave-reconf-sent-timeout
++failover-detected +failover-state-select-slave +failover-state-send-slaveof-noone
++failover-state-wait-promotion +failover-state-reconf-slaves +failover-end +failover-end-for-timeout
+-failover-abort-not-elected -failover-abort-no-good-slave -failover-abort-slave-timeout
+""".split()
+)
+"""The channels on which a Sentinel announces events. Its clients connect to whatever address they hear there,
+so from feature level 4 on no client may publish on them. Changing this set needs a new feature level."""
+_OF_SENTINEL: Final = ErrorReply(b"ERR only nodes publish on the channels of Sentinel events")
+
 
 def _publish(space: Keyspace, argv: list[bytes], shard: bool) -> Reply:
+    if argv[1] in SENTINEL_CHANNELS and space.level >= ROBUST:
+        return _OF_SENTINEL
     space.spend(sum(len(word) for word in argv))
     message = Publication(argv[1], argv[2], shard)
+    message.is_counted = True
     space.observed.messages.append(message)
     return PublishCount(message)
 
 
 @_pubsub.command("PUBLISH", 3, "2.0.0", "pubsub loading stale fast", "", "channel message", kind=Kind.WRITE)
 def publish(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Publish a message to a channel, and return the number of its subscribers on this node."""
+    """Publish a message to a channel, and return the number of its subscribers."""
     return _publish(space, argv, False)
 
 
@@ -39,7 +58,7 @@ def publish(space: Keyspace, argv: list[bytes]) -> Reply:
     kind=Kind.WRITE,
 )
 def spublish(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Publish a message to a shard channel, and return the number of its subscribers on this node."""
+    """Publish a message to a shard channel, and return the number of its subscribers."""
     return _publish(space, argv, True)
 
 
@@ -58,7 +77,7 @@ PUBSUB: Final = (
         "CHANNELS",
         -2,
         "pubsub loading stale",
-        "List the channels that have subscribers on this node",
+        "List the channels that have subscribers",
         "pubsub slow",
     ),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
@@ -66,28 +85,28 @@ PUBSUB: Final = (
         "NUMPAT",
         2,
         "pubsub loading stale",
-        "Return the number of distinct patterns subscribed to on this node",
+        "Return the number of distinct patterns subscribed to",
         "pubsub slow",
     ),
     sub(
         "NUMSUB",
         -2,
         "pubsub loading stale",
-        "Return the number of subscribers on this node for each given channel",
+        "Return the number of subscribers for each given channel",
         "pubsub slow",
     ),
     sub(
         "SHARDCHANNELS",
         -2,
         "pubsub loading stale",
-        "List the shard channels that have subscribers on this node",
+        "List the shard channels that have subscribers",
         "pubsub slow",
     ),
     sub(
         "SHARDNUMSUB",
         -2,
         "pubsub loading stale",
-        "Return the number of subscribers on this node for each given shard channel",
+        "Return the number of subscribers for each given shard channel",
         "pubsub slow",
     ),
 )
@@ -147,7 +166,7 @@ _local.command(
     "Unsubscribe from the given shard channels, or from all if none is given",
 )
 _local.command(
-    "PUBSUB", -2, "2.8.0", "", summary="Inspect this node's Pub/Sub subscriptions", subcommands=PUBSUB
+    "PUBSUB", -2, "2.8.0", "", summary="Inspect the cluster's Pub/Sub subscriptions", subcommands=PUBSUB
 )
 
 COMMANDS: Final = [*_pubsub.commands, *_local.commands]

@@ -16,7 +16,7 @@ import msgspec
 class Publication:
     """A pub/sub message."""
 
-    __slots__ = ("channel", "content", "receivers", "shard")
+    __slots__ = ("channel", "content", "is_counted", "receivers", "shard")
 
     def __init__(self, channel: bytes, content: bytes, shard: bool) -> None:
         self.channel = channel
@@ -24,7 +24,9 @@ class Publication:
         self.shard = shard
         """Whether the message is for a shard channel."""
         self.receivers = 0
-        """Number of this node's clients that received the message."""
+        """Number of clients that receive the message, as far as this node knows."""
+        self.is_counted = False
+        """True if a reply tells `receivers`, so that the subscribers of other nodes must be added."""
 
 
 class Status(msgspec.Struct, frozen=True, gc=False):

@@ -19,7 +19,7 @@ from balsadb.errors import BalsaError, EntriesLost, ProtocolError, StorageError
 from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.records import Record
-from balsadb.raft.messages import Message
+from balsadb.raft.messages import Message, SubscriberReport
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Configuration, Entry, Index, NodeId
 from balsadb.replica.incidents import Incident
@@ -32,6 +32,8 @@ from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.prefetch import is_short, read_rest, read_some
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.wal.log import WalWrite
+
+_SUBSCRIBER_REPORT: Final = SubscriberReport  # a local alias saves a lookup per message, even under mypyc
 
 TICK_SECONDS: Final = 0.010
 """Length of one tick of Raft's timers."""
@@ -117,6 +119,8 @@ class Driver:
         self.on_missed: Callable[[], None] = _nothing
         """Called when this node has missed Pub/Sub messages, before any later messages are delivered."""
         self.on_published: Callable[[Sequence[Publication]], None] = _ignore
+        self.on_subscribers: Callable[[SubscriberReport], None] = _ignore
+        """Called with each report of another node's subscribers."""
         self.on_touched: Callable[[Sequence[Touched]], None] = _ignore
         """Called with the key changes for client-side caching, after `on_finished`."""
         self.on_turn_end: Callable[[], None] = _nothing
@@ -217,7 +221,10 @@ class Driver:
         self.replica.tell_time(self._clock.monotonic_ms(), self._clock.wall_ms())
         try:
             for message in messages:
-                self.replica.step(message)
+                if type(message) is _SUBSCRIBER_REPORT:
+                    self.on_subscribers(message)
+                else:
+                    self.replica.step(message)
         except ProtocolError:
             raise  # a malformed message closes its connection, but does not stop this node
         except EntriesLost as lost:

@@ -20,6 +20,7 @@ from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
 from balsadb.server.clients.services.slow_log import SlowLog
+from balsadb.server.clients.services.subscriber_counts import SubscriberCounts
 from balsadb.server.clients.services.subscriptions import Subscriptions
 from balsadb.server.clients.services.tracking import Tracking
 from balsadb.server.telemetry.counters import CommandCounts
@@ -47,6 +48,7 @@ class FakeRegistry:
             node.wall_us,
         )
         self.subscriptions = Subscriptions(lambda client, data: node.pushed.append(data))
+        self.subscribers = SubscriberCounts(self.subscriptions, 1, 1, list, lambda report: None)
         self.tracking = Tracking(
             lambda client, data: node.pushed.append(data),
             lambda number: next((client for client in node.connections if client.id == number), None),

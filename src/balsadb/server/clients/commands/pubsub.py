@@ -35,15 +35,16 @@ SUBSCRIBING: Final = {
 
 
 def _channels(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return list(view.registry.subscriptions.channels(kind, Glob(argv[2] if len(argv) > 2 else b"*")))
+    glob = Glob(argv[2] if len(argv) > 2 else b"*")
+    return [name for name in view.registry.subscribers.names(kind) if glob.matches(name)]
 
 
 def _listeners(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return [item for name in argv[2:] for item in (name, view.registry.subscriptions.listeners(kind, name))]
+    return [item for name in argv[2:] for item in (name, view.registry.subscribers.listeners(kind, name))]
 
 
 def _patterns(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return view.registry.subscriptions.patterns
+    return len(view.registry.subscribers.names(Kind.PATTERN))
 
 
 PUBSUB: Final = Container(

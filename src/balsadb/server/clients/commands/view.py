@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from balsadb.server.clients.services.monitors import Monitors
     from balsadb.server.clients.services.pause import Pause
     from balsadb.server.clients.services.slow_log import SlowLog
+    from balsadb.server.clients.services.subscriber_counts import SubscriberCounts
     from balsadb.server.clients.services.subscriptions import Subscriptions
     from balsadb.server.clients.services.tracking import Tracking
     from balsadb.server.telemetry.counters import CommandCounts
@@ -129,6 +130,7 @@ class RegistryView(Protocol):
     monitors: Monitors
     pause: Pause
     slow_log: SlowLog
+    subscribers: SubscriberCounts
     subscriptions: Subscriptions
     tracking: Tracking
     key_frequency: KeyFrequency

@@ -36,7 +36,7 @@ QUEUED_COMMAND_BYTES: Final = 100
 """Minimum memory overhead of a queued command, on top of its arguments."""
 _ARGUMENT_BYTES: Final = 8
 """Minimum memory overhead of a queued argument."""
-_LOCAL_IN_MULTI: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"WAIT", b"WAITAOF"})
+_LOCAL_IN_MULTI: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"PUBSUB", b"WAIT", b"WAITAOF"})
 """Locally answered commands that are allowed inside MULTI. They run after the replica has run the
 transaction's other commands."""
 _NO_VERSION: Final = b"-"

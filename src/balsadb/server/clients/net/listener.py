@@ -63,8 +63,8 @@ class Listener:
             if (held := sockets.hold_high(listening.fileno())) is not None:
                 self._held.append(held)
         self._registry.sweeper.start()
-        self._registry.heartbeats.sweeping.start()
-        self._registry.cut_off.sweeping.start()
+        for task in self._registry.periodic:
+            task.start()
 
     def _handshake_failed(self, why: str) -> None:
         self.tls_failures += 1
@@ -77,8 +77,8 @@ class Listener:
         if self._server is not None:
             self._server.close()
         self._registry.sweeper.stop()
-        self._registry.heartbeats.sweeping.stop()
-        self._registry.cut_off.sweeping.stop()
+        for task in self._registry.periodic:
+            task.stop()
 
     def close(self) -> None:
         """Stop accepting clients, send the replies that are ready, and close all connections."""

@@ -8,7 +8,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.reply import ErrorReply, Publication, Reply
+from balsadb.raft.messages import SubscriberReport
+from balsadb.raft.types import NodeId
 from balsadb.replica.refusals import removed_refusal
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
@@ -31,10 +34,12 @@ from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
 from balsadb.server.clients.services.read_barrier import ReadBarrier
 from balsadb.server.clients.services.slow_log import SlowLog
+from balsadb.server.clients.services.subscriber_counts import STEP_SECONDS, SubscriberCounts
 from balsadb.server.clients.services.subscriptions import Subscriptions
 from balsadb.server.clients.services.tracking import Tracking
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.driver import Driver
+from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.counters import CommandCounts
 
 DEFAULT_SHARE: Final = 16
@@ -97,7 +102,12 @@ class ClientRegistry:
         """True until the first request of a turn has passed the current time to the replica."""
         driver.on_finished = self.finished
         self.subscriptions = Subscriptions(self._push, self._may_hear, self._replica.listen)
-        driver.on_published = self.subscriptions.publish
+        self.subscribers = SubscriberCounts(
+            self.subscriptions, self._replica.node.id, self._replica.boot, self._counting_peers, self._report
+        )
+        self._reporting = Periodic("reporting subscribers", STEP_SECONDS, self.subscribers.step)
+        driver.on_subscribers = self.subscribers.take
+        driver.on_published = self._publish
         driver.on_missed = self._drop_subscribers
         self.tracking = Tracking(self._push, self._find, self._may_see, self._replica.track)
         driver.on_touched = self.tracking.tell
@@ -106,6 +116,11 @@ class ClientRegistry:
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
         self.pause = Pause(self._replica)
         driver.on_turn_end = self.flush
+
+    @property
+    def periodic(self) -> list[Periodic]:
+        """The periodic tasks, besides the sweeper's, that run while the client port is open."""
+        return [self.heartbeats.sweeping, self.cut_off.sweeping, self._reporting]
 
     def close(self) -> None:
         """Send the replies that are ready, and close all client connections."""
@@ -255,6 +270,21 @@ class ClientRegistry:
         if connection is not None:
             connection.push(data)
 
+    def _publish(self, messages: Sequence[Publication]) -> None:
+        self.subscriptions.publish(messages)
+        self.subscribers.count_receivers(messages)
+
+    def _counting_peers(self) -> list[NodeId]:
+        """Return the nodes with which subscriber counts are exchanged. Older releases know no such report."""
+        replica = self._replica
+        if replica.machine.level < ROBUST or replica.removed:
+            return []
+        return [node for node in replica.configuration.everyone() if node != replica.node.id]
+
+    def _report(self, report: SubscriberReport) -> None:
+        if self._driver.peers is not None:
+            self._driver.peers.send(report.target, [report])
+
     def _drop_subscribers(self) -> None:
         """Disconnect all subscribers after this node has missed Pub/Sub messages, so they notice the gap."""
         if self._replica.removed:
@@ -331,6 +361,8 @@ class ClientRegistry:
             self.resume()
         while self._barriers:
             self._barriers.pop(0).flush()
+        if self.subscriptions.changed:
+            self.subscribers.flush()
         to_flush, self._to_flush = self._to_flush, []
         self.sweeper.active.update(to_flush)
         for connection in to_flush:

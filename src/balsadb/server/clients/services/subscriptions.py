@@ -68,6 +68,8 @@ class Subscriptions:
         """The compiled form of each subscribed pattern."""
         self._bytes = 0
         """Memory of all subscriptions."""
+        self.changed: dict[tuple[int, bytes], None] = {}
+        """The kind and name of each subscription whose count has changed since `SubscriberCounts` looked."""
         self.refusal: ErrorReply | None = None
         """If set, the error reply to every new subscription. It is set once this node is removed from the
         cluster."""
@@ -95,6 +97,7 @@ class Subscriptions:
                 self._globs.setdefault(name, Glob(name))
             client.subscribed.setdefault(kind, {})[name] = None
             self._clients[kind].setdefault(name, {})[client] = None
+            self.changed[int(kind), name] = None
             self._listen(True)
             replies.append(Push([WORDS[kind][0], name, count(client, kind)]))
         return replies
@@ -121,6 +124,7 @@ class Subscriptions:
     def _forget(self, client: ClientState, kind: Kind, name: bytes) -> None:
         clients = self._clients[kind][name]
         del clients[client]
+        self.changed[int(kind), name] = None
         client.subscribed_bytes -= SUBSCRIPTION_BYTES + len(name)
         self._bytes -= SUBSCRIPTION_BYTES + len(name)
         if not clients:
@@ -160,9 +164,9 @@ class Subscriptions:
 
     # ------------------------------------------------------------------ PUBSUB
 
-    def channels(self, kind: Kind, glob: Glob) -> list[bytes]:
-        """Return the channels that have subscribers."""
-        return [name for name in self._clients[kind] if glob.matches(name)]
+    def names(self, kind: Kind) -> Iterable[bytes]:
+        """Return the channels or patterns that have subscribers."""
+        return self._clients[kind].keys()
 
     def count(self, kind: Kind) -> int:
         """Return how many channels or patterns have subscribers."""
@@ -171,11 +175,6 @@ class Subscriptions:
     def listeners(self, kind: Kind, name: bytes) -> int:
         """Return how many clients listen to a channel."""
         return len(self._clients[kind].get(name, ()))
-
-    @property
-    def patterns(self) -> int:
-        """The number of distinct patterns that have subscribers."""
-        return self.count(Kind.PATTERN)
 
 
 def count(client: ClientState, kind: Kind) -> int:
