@@ -20,9 +20,9 @@ SENTINEL_CHANNELS: Final = frozenset(
 +switch-master +sdown -sdown +odown -odown +reset-master +reboot +monitor -monitor +set +tilt -tilt
 +slave +sentinel -dup-sentinel +sentinel-address-switch +sentinel-address-update +sentinel-invalid-addr
 +new-epoch +config-update-from +role-change -role-change +convert-to-slave +fix-slave-config
-+redirect-to-master +try-failover +vote-for-leader +elected-leader +selected-slave +promoted-slave +no-good-slave
++redirect-to-master +try-failover +vote-for-leader +elected-leader +selected-slave +promoted-slave
 +slave-reconf-sent +slave-reconf-sent-be +slave-reconf-inprog +slave-reconf-done -slave-reconf-sent-timeout
-+failover-detected +failover-state-select-slave +failover-state-send-slaveof-noone
++no-good-slave +failover-detected +failover-state-select-slave +failover-state-send-slaveof-noone
 +failover-state-wait-promotion +failover-state-reconf-slaves +failover-end +failover-end-for-timeout
 -failover-abort-not-elected -failover-abort-no-good-slave -failover-abort-slave-timeout
 """.split()
