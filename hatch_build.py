@@ -33,6 +33,7 @@ HOT = (
     "client/call_queue.py",
     "client/core.py",
     "client/encoding.py",
+    "client/link.py",
     "client/operations.py",
     "client/server_selector.py",
     "client/session.py",

@@ -58,7 +58,9 @@ class World:
         self.trouble = trouble
         self.database = Database()
         self.now = 1.0
-        self.core = ClerkCore(SERVERS, ClerkOptions(answer_timeout=1.0, **options), self.random)
+        self.core = ClerkCore(
+            SERVERS, ClerkOptions(answer_timeout=1.0, heartbeat_timeout=None, **options), self.random
+        )
         self.wires: dict[int, Wire] = {}
         self.connecting: dict[int, tuple[str, int]] = {}
         self.late: list[Asked] = []

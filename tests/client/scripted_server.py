@@ -16,6 +16,7 @@ from balsadb.resp.parser import CommandParser
 Act = Callable[["ScriptedServer", socket.socket], None]
 """What the server does with one connection. When it returns the connection is closed."""
 
+NO_HEARTBEATS = b"-ERR unknown command 'HEARTBEAT'\r\n"
 _ONE_AT_A_TIME = threading.Lock()
 
 
@@ -74,7 +75,10 @@ class ScriptedServer:
     def read(self, connection: socket.socket, parser: CommandParser) -> list[list[bytes]]:
         """Return the next commands; an empty list when the client has gone."""
         while data := connection.recv(65536):
-            if commands := parser.feed(data):
+            commands = parser.feed(data)
+            if commands == [[b"HEARTBEAT"]]:
+                connection.sendall(NO_HEARTBEATS)
+            elif commands:
                 return commands
         return []
 
@@ -130,7 +134,10 @@ def serve(server: ScriptedServer, connection: socket.socket) -> None:
 
 
 def close_at_once(server: ScriptedServer, connection: socket.socket) -> None:
-    """Close without reading."""
+    """Close right after the handshake."""
+    if connection.recv(65536).endswith(b"HEARTBEAT\r\n"):
+        connection.sendall(NO_HEARTBEATS)
+        connection.recv(1)
 
 
 def close_after_reading(server: ScriptedServer, connection: socket.socket) -> None:

@@ -30,6 +30,7 @@ class Highest:
 
 class Play:
     def __init__(self, servers=SERVERS, *, prefer_leader=False, discover=False, secure=True, **options):
+        options.setdefault("heartbeat_timeout", None)
         options = ClerkOptions(prefer_leader=prefer_leader, discover=discover, **options)
         self.core = ClerkCore(servers, options, Highest(), secure=secure)
         self.now = 100.0

@@ -6,8 +6,9 @@ from test_core import Play
 
 from balsadb.client import operations
 from balsadb.client.encoding import Kind, bulk, command
-from balsadb.client.server_selector import MEMBERS_MAX, ServerSelector, read_members
+from balsadb.client.server_selector import ServerSelector
 from balsadb.client.session import RENEWALS, Session
+from balsadb.client.topology import MEMBERS_MAX, Topology, read_members
 from balsadb.errors import (
     AuthenticationError,
     CommandError,
@@ -363,7 +364,7 @@ def server_selector(*given, **options):
         def uniform(self, low, high):
             return high
 
-    return ServerSelector([(host, 1) for host in given], ClerkOptions(**options), Highest())
+    return ServerSelector([(host, 1) for host in given], ClerkOptions(**options), Highest(), Topology())
 
 
 def learn(server_selector, *hosts):
@@ -393,9 +394,10 @@ def test_when_the_candidate_is_dropped_another_one_takes_its_place():
 
 
 def test_nonsense_about_members_changes_nothing():
-    servers = server_selector("a")
-    assert learn(servers) == ["a"]
-    assert learn(servers, *[f"h{number}" for number in range(MEMBERS_MAX + 1)]) == ["a"]
+    topology = Topology()
+    for nodes in [[b"a", 1]], [], [[b"h%d" % number, 1] for number in range(MEMBERS_MAX + 1)]:
+        topology.learn([[0, 16383, *nodes]])
+        assert topology.members == [("a", 1)]
     assert read_members([[0, 16383, [b"a", 1, b"id"], [b"", 0], [b"b", 70000], [b"c", 3], 5]]) == [
         ("a", 1),
         ("c", 3),

@@ -1,26 +1,23 @@
 """`Clerk`: the asyncio frontend of the client.
 
-All decisions are made by `ClerkCore`. Calls made in one iteration of the event loop go out in one write,
-replies that arrive together wake their callers together, and one timer serves all deadlines. There is no task
-per call.
+All decisions are made by `ClerkCore`, and its I/O is done by `AsyncSockets`.
 """
 
 from __future__ import annotations
 
 import asyncio
-import os
-import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from math import inf
 from threading import get_ident
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
 from balsadb.client import operations
+from balsadb.client.aio_sockets import AsyncSockets
 from balsadb.client.batch import Batch, as_transaction
-from balsadb.client.call import Address, Call, Close, Connect, Probe, Send
+from balsadb.client.call import Call
 from balsadb.client.changes import Changes
 from balsadb.client.commands import Commands
 from balsadb.client.encoding import Command, Word
@@ -29,10 +26,8 @@ from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.operations import Operation, Wait, as_it_is
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
-from balsadb.client.servers import Turns, describe_failure, is_lasting
-from balsadb.errors import ClientError, ReplyLost, UsageError
-from balsadb.kv.protocol.reply import NullArray
-from balsadb.util.address import is_ip_address
+from balsadb.client.rounds import Rounds
+from balsadb.errors import ClientError, CommandError, ReplyLost, UsageError
 
 T = TypeVar("T")
 
@@ -88,13 +83,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread = 0
         """Id of the event loop's thread; 0 in a forked child, where the loop belongs to the parent."""
-        self._opening: dict[int, asyncio.Task[None]] = {}
-        self._open: dict[int, _Connection] = {}
-        self._turns = Turns()
-        self._timer: asyncio.Handle | None = None
-        self._wakes_at = 0.0
-        """When `_timer` fires. Stored because uvloop's timer handle lacks `when()` for a time in the past."""
-        self._turn_is_due = False
+        self._sockets: AsyncSockets | None = None
         self._others: list[Clerk[Any]] = []
         """Secondary clients for blocking commands, each with its own connection and session."""
         self._idle: list[Clerk[Any]] = []
@@ -202,9 +191,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         else:
             for clerk in self, *self._others:
                 clerk._core.close()
-                connections, clerk._open = clerk._open, {}
-                for connection in connections.values():
-                    connection.cut()
+                if clerk._sockets is not None:
+                    clerk._sockets.cut()
 
     async def _close(self) -> None:
         """Close this Clerk from within its own event loop."""
@@ -216,22 +204,14 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     def _stop(self) -> list[asyncio.Future[None]]:
         """Fail all calls, and return the futures to await until the connections have closed."""
         self._core.close()
-        tasks: list[asyncio.Task[None]] = list(self._opening.values())
-        connections: list[_Connection] = list(self._open.values())
-        if self._loop is not None:
-            self._turn()
-        if self._timer is not None:
-            self._timer.cancel()
-        for task in tasks:
-            task.cancel()
-        return [*tasks, *(connection.ended for connection in connections)]
+        return [] if self._sockets is None else self._sockets.stop()
 
     async def _end_session(self) -> None:
-        if self._loop is None:
+        if (sockets := self._sockets) is None:
             return
-        ended: asyncio.Future[Any] = self._loop.create_future()
-        if self._core.end_session(self._loop.time(), ended) is not None:
-            self._turn()
+        ended: asyncio.Future[Any] = sockets.loop.create_future()
+        if self._core.end_session(sockets.loop.time(), ended) is not None:
+            sockets.turn()
             with suppress(ClientError):
                 await ended
 
@@ -291,15 +271,20 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         own session, because a session accepts only `SESSION_WINDOW` writes from its oldest unanswered write
         on, so a long wait would stall the other writes.
         """
-        clock = self._here().time
+        clock = self._here().loop.time
         other = self._idle.pop() if self._idle else self._another()
         other._patience = self._patience
-        reply = None
+        reply, rounds = None, Rounds(wait, self._options, clock())
         try:
-            for command in wait.rounds(self._options, clock):
-                reply = await other._run(Operation(command, as_it_is))
-                if not (reply is None or isinstance(reply, NullArray)):
-                    break
+            while rounds.command is not None:
+                try:
+                    reply = await other._run(Operation(rounds.command, as_it_is))
+                except CommandError:
+                    rounds.refused(clock())
+                    if rounds.command is None:
+                        raise
+                else:
+                    rounds.answered(reply, clock())
         except ClientError:
             self._idle.append(other)
             raise
@@ -320,10 +305,10 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         return other
 
     async def _run_all(self, parts: list[Operation[Any]]) -> list[Any]:
-        loop = self._here()
+        sockets = self._here()
         calls: list[Call] = []
         try:
-            calls.extend(self._submit(part.command, loop, ordered=True) for part in parts)
+            calls.extend(self._submit(part.command, sockets, ordered=True) for part in parts)
             answers = await asyncio.gather(*(call.owner for call in calls), return_exceptions=True)
         except BaseException:
             for call in calls:
@@ -340,162 +325,38 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     async def _run_transaction(self, parts: list[Operation[Any]]) -> list[Any]:
         return await self._run(as_transaction(parts)) if parts else []
 
-    def _here(self) -> asyncio.AbstractEventLoop:
-        """Return the Clerk's event loop, fixed by the first call. Raises UsageError if used from another."""
-        if self._loop is None:
+    def _here(self) -> AsyncSockets:
+        """Return the Clerk's sockets, on the event loop of the first call. Raises UsageError on another."""
+        sockets = self._sockets
+        if sockets is None:
             self._loop, self._thread = asyncio.get_running_loop(), get_ident()
+            sockets = self._sockets = AsyncSockets(self._core, self._tls, self._loop, _resolve)
             tell_when_forked(self)
         # Check the thread id instead of calling `get_running_loop`, which before Python 3.12 makes a system
         # call and is too slow for every command.
-        elif not self._loop.is_running() or self._thread != get_ident():
+        elif not sockets.loop.is_running() or self._thread != get_ident():
             raise UsageError(
                 "a Clerk belongs to the process and event loop in which it was first used; make another one"
             )
-        return self._loop
+        return sockets
 
     def _submit(
-        self, command: Command, loop: asyncio.AbstractEventLoop, ordered: bool = False, patience: float = inf
+        self, command: Command, sockets: AsyncSockets, ordered: bool = False, patience: float = inf
     ) -> Call:
+        loop = sockets.loop
         deadline = loop.time() + min(patience, self._patience) + command.seconds
         call = self._core.submit(command, deadline, loop.create_future(), ordered)
-        if not self._turn_is_due:
-            self._turn_is_due = True
-            # Defer sending by one more event loop iteration, so that closed connections are noticed first. A
-            # write sent on a dead connection would needlessly have an unknown outcome.
-            loop.call_soon(loop.call_soon, self._turn)
+        sockets.wake()
         return call
 
-    # ------------------------------------------------------------------ events and actions
 
-    def _turn(self) -> None:
-        """Perform the core's actions, resolve the futures of finished calls, and set the timer."""
-        assert self._loop is not None
-        self._turn_is_due = False
-        core = self._core
-        now = self._loop.time()
-        for action in core.actions(now):
-            match action:
-                case Send(number, data):
-                    self._open[number].transport.write(data)
-                case Connect(number, address):
-                    self._opening[number] = self._loop.create_task(self._connect(number, address))
-                case Close(number):
-                    self._disconnect(number)
-                case Probe(number, address):
-                    self._opening[number] = self._loop.create_task(self._probe(number, address))
-        for call in core.finished():
-            future: asyncio.Future[Any] = call.owner
-            if future.done():
-                continue  # the caller cancelled the call in this same event loop iteration
-            if call.error is None:
-                future.set_result(call.reply)
-            else:
-                future.set_exception(call.error)
-        wake = core.wake_at()
-        if wake is not None and (self._timer is None or wake < self._wakes_at):
-            if self._timer is not None:
-                self._timer.cancel()
-            self._timer, self._wakes_at = self._loop.call_at(wake, self._tick), wake
-
-    def _tick(self) -> None:
-        assert self._loop is not None
-        self._timer = None
-        self._core.tick(self._loop.time())
-        self._turn()
-
-    async def _connect(self, number: int, address: Address) -> None:
-        assert self._loop is not None
-        try:
-            await self._reach(number, address)
-        except OSError as error:
-            self._core.connect_failed(number, describe_failure(error), self._loop.time(), is_lasting(error))
-            self._opening.pop(number, None)
-            self._turn()
-        self._opening.pop(number, None)
-
-    async def _reach(self, number: int, address: Address) -> None:
-        """Resolve a server's name and connect to any of its addresses. Raises OSError."""
-        assert self._loop is not None
-        host, port = address
-        hosts = [host]
-        if not is_ip_address(host):
-            found = await self._loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            hosts = self._turns.order(address, list(dict.fromkeys(str(entry[4][0]) for entry in found)))
-        # The certificate is verified against the host name, not the resolved address.
-        options: dict[str, Any] = {} if self._tls is None else {"ssl": self._tls, "server_hostname": host}
-        failure = OSError("the name has no address")
-        for one in hosts:
-            try:
-                await self._loop.create_connection(lambda: _Connection(self, number), one, port, **options)
-                return
-            except OSError as error:
-                failure = error
-        raise failure
-
-    async def _probe(self, number: int, address: Address) -> None:
-        """Find out whether a server speaks TLS."""
-        from balsadb.util.tls import is_spoken_at  # ssl takes a while to import
-
-        assert self._loop is not None
-        seconds = self._core.options.connect_timeout
-        found = await self._loop.run_in_executor(None, is_spoken_at, *address, seconds)
-        self._opening.pop(number, None)
-        self._core.probed(number, found, self._loop.time())
-        self._turn()
-
-    def _disconnect(self, number: int) -> None:
-        if (task := self._opening.pop(number, None)) is not None:
-            task.cancel()
-        if (connection := self._open.pop(number, None)) is not None:
-            connection.transport.abort()
-
-    def connection_made(self, connection: _Connection) -> None:
-        """Tell the core that a connection is open. Called by `_Connection`."""
-        assert self._loop is not None
-        self._opening.pop(connection.number, None)
-        self._open[connection.number] = connection
-        self._core.connected(connection.number, self._loop.time())
-        self._turn()
-
-    def data_received(self, number: int, data: bytes) -> None:
-        """Pass received bytes to the core. Called by `_Connection`."""
-        assert self._loop is not None
-        self._core.received(number, data, self._loop.time())
-        self._turn()
-
-    def connection_lost(self, number: int, error: Exception | None) -> None:
-        """Tell the core that a connection has closed. Called by `_Connection`."""
-        assert self._loop is not None
-        self._open.pop(number, None)
-        reason = describe_failure(error) if isinstance(error, OSError) else "the server closed the connection"
-        self._core.lost(number, reason, self._loop.time())
-        self._turn()
-
-
-class _Connection(asyncio.Protocol):
-    """Forwards the events of one connection to its Clerk."""
-
-    transport: asyncio.Transport
-
-    def __init__(self, clerk: Clerk[Any], number: int) -> None:
-        self._clerk = clerk
-        self.number = number
-        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    def cut(self) -> None:
-        """Shut the socket down directly, because its event loop is not running."""
-        with suppress(OSError):
-            number = self.transport.get_extra_info("socket").fileno()
-            with socket.socket(fileno=os.dup(number)) as connection:
-                connection.shutdown(socket.SHUT_RDWR)
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
-        self._clerk.connection_made(self)
-
-    def data_received(self, data: bytes) -> None:
-        self._clerk.data_received(self.number, data)
-
-    def connection_lost(self, error: Exception | None) -> None:
-        self.ended.set_result(None)
-        self._clerk.connection_lost(self.number, error)
+def _resolve(finished: list[Call]) -> None:
+    """Pass the outcome of each call to its future."""
+    for call in finished:
+        future: asyncio.Future[Any] = call.owner
+        if future.done():
+            continue  # the caller cancelled the call in this same event loop iteration
+        if call.error is None:
+            future.set_result(call.reply)
+        else:
+            future.set_exception(call.error)

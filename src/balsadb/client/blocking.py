@@ -25,9 +25,9 @@ from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.operations import Operation, Wait
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.threads import BlockingSteps
+from balsadb.client.rounds import Rounds
 from balsadb.client.sockets import Sockets
-from balsadb.errors import ClientError, NotApplied, ReplyLost
-from balsadb.kv.protocol.reply import NullArray
+from balsadb.errors import ClientError, CommandError, NotApplied, ReplyLost
 
 T = TypeVar("T")
 
@@ -244,15 +244,17 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         """
         self._check_open()
         other = self._take_idle()
-        reply = None
+        reply, rounds = None, Rounds(wait, self._options, time.monotonic())
         try:
-            for command in wait.rounds(self._options, time.monotonic):
+            while (command := rounds.command) is not None:
                 (call,) = other.call([command], time.monotonic() + self._patience + command.seconds)
-                if call.error is not None:
+                if call.error is None:
+                    reply = call.reply
+                    rounds.answered(reply, time.monotonic())
+                    continue
+                rounds.refused(time.monotonic())
+                if rounds.command is None or not isinstance(call.error, CommandError):
                     raise call.error
-                reply = call.reply
-                if not (reply is None or isinstance(reply, NullArray)):
-                    break
         except ClientError:
             self._idle.append(other)
             raise
@@ -290,8 +292,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _call(self, parts: list[Operation[Any]], patience: float = inf) -> list[Call]:
         """Run operations, and return their finished calls."""
         self._check_open()
-        deadline = time.monotonic() + min(patience, self._patience)
         commands = [part.command for part in parts]
+        deadline = time.monotonic() + min(patience, self._patience) + sum([one.seconds for one in commands])
         sockets = self._own_sockets()
         if not sockets.is_entered:
             return sockets.call(commands, deadline)

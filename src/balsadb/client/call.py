@@ -1,8 +1,7 @@
-"""The options, actions, calls and connection state that the Clerk's core and its frontends share."""
+"""The options, actions and calls that the Clerk's core and its frontends share."""
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeAlias
@@ -10,7 +9,6 @@ from typing import Any, Final, Protocol, TypeAlias
 from balsadb.client.encoding import Command, Kind
 from balsadb.client.session import Session
 from balsadb.errors import ClientError
-from balsadb.resp.decode import ReplyParser
 
 Address: TypeAlias = tuple[str, int]
 
@@ -27,6 +25,18 @@ class Random(Protocol):
         ...
 
 
+class Listener(Protocol):
+    """Takes what a server sends unasked, such as Pub/Sub messages."""
+
+    def take_push(self, reply: Any) -> bool:
+        """Take `reply` and return True if it answers no command."""
+        ...
+
+    def disconnected(self) -> None:
+        """Note that the connection has ended, so that pushes may be lost until the next one is open."""
+        ...
+
+
 @dataclass(frozen=True)
 class ClerkOptions:
     """Tuning options of a Clerk. Times are in seconds."""
@@ -34,14 +44,14 @@ class ClerkOptions:
     connect_timeout: float = 1.0
     """How long to wait for a connection before trying the next server."""
     answer_timeout: float = 3.0
-    """How long a connection with pending calls may stay silent before it is dropped.
+    """How long a connection without heartbeats, or with a call that can't be retried, may stay silent.
 
     Keep it above the server's request timeout of 2.5 s, after which the server replies with an error.
     """
     wait_interval: float = 10.0
     """How often a blocking command such as BLPOP is reissued; at most a third of `session_ttl`.
 
-    Reissuing detects a server that has vanished, and keeps the session alive.
+    Reissuing keeps the session alive, and detects a vanished server that sends no heartbeats.
     """
     backoff_min: float = 0.025
     """Backoff after every server has failed once; doubles with each further round."""
@@ -69,6 +79,12 @@ class ClerkOptions:
     """Maximum number of pending calls; further calls raise `NotApplied` at once."""
     bytes_max: int = 64 * 1024 * 1024
     """Maximum total size of the pending commands; a single call is always admitted."""
+    heartbeat_timeout: float | None = 0.7
+    """How long a server may miss its heartbeats before the Clerk moves on; None asks for no heartbeats.
+
+    A server sends one every 0.2 s to a client that waits. The limit doubles, up to `answer_timeout`, each
+    time that all servers in turn have been silent.
+    """
 
 
 # --------------------------------------------------------------------- actions
@@ -122,6 +138,7 @@ class Call:
     """One operation from its submission to its result."""
 
     __slots__ = (
+        "before",
         "command",
         "deadline",
         "done",
@@ -130,10 +147,13 @@ class Call:
         "first_sent",
         "is_open",
         "kind",
+        "ordered",
         "owner",
         "reason",
+        "refusal",
         "reply",
         "sequence",
+        "serial",
         "session",
         "then",
     )
@@ -154,6 +174,14 @@ class Call:
         """Opaque data of the frontend, such as a future."""
         self.then = then
         """Completion callback, for the core's internal calls."""
+        self.serial = 0
+        """The call's position in the order of submission."""
+        self.ordered = False
+        """True if the call must not take effect before the calls submitted earlier."""
+        self.before: list[Any] | None = None
+        """The latest attempt's replies before the last one, if the command has several."""
+        self.refusal = b""
+        """The text of the error reply that ended the latest attempt; empty if there was none."""
         self.early = b""
         """For a transaction, the first error reply to MULTI or a queued command; empty if there was none."""
         self.reason = ""
@@ -175,49 +203,9 @@ class Call:
 
 
 class Before:
-    """A placeholder in `Link.sent` for a reply that precedes EXEC's: to MULTI or to a queued command."""
+    """A placeholder in `Link.sent` for a reply that precedes the last one of a call, such as QUEUED."""
 
     __slots__ = ("call",)
 
     def __init__(self, call: Call) -> None:
         self.call = call
-
-
-class Link:
-    """What a `ClerkCore` knows about one connection, which is being opened or is open."""
-
-    __slots__ = (
-        "address",
-        "connect_deadline",
-        "greetings",
-        "heard",
-        "heard_at",
-        "is_open",
-        "lost",
-        "number",
-        "parser",
-        "sent",
-        "to_leader",
-    )
-
-    def __init__(self, number: int, address: Address, connect_deadline: float, to_leader: bool) -> None:
-        self.number = number
-        """Connection id. Never reused, so that late events of an old connection are recognized."""
-        self.address = address
-        self.connect_deadline = connect_deadline
-        """When the attempt to connect times out."""
-        self.to_leader = to_leader
-        """True for a connection to the leader, which replaces the current one once it is open."""
-        self.is_open = False
-        """True once calls may be sent: the connection is established, and AUTH and SELECT have succeeded."""
-        self.greetings = 0
-        """Number of handshake replies (AUTH, SELECT) that are still outstanding."""
-        self.heard = False
-        """True once any bytes were received on this connection."""
-        self.lost = ""
-        """Why the connection closed; set while the server is being probed for TLS."""
-        self.heard_at = 0.0
-        """Start of the current silence: the last receipt of data, or the first send after being idle."""
-        self.sent: deque[Call | Before | None] = deque()
-        """The calls that await replies, in order. A None entry is the core's own CLUSTER SLOTS query."""
-        self.parser = ReplyParser()

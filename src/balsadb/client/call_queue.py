@@ -29,6 +29,8 @@ from balsadb.errors import (
 )
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply
 
+_QUEUEING: Final[tuple[object, ...]] = OK, QUEUED, b"+OK\r\n", b"+QUEUED\r\n"
+"""The replies to MULTI and to a queued command, decoded and raw."""
 _REJECTED_UNRUN: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
 
 
@@ -51,6 +53,7 @@ class CallQueue:
         self._held: deque[Call] = deque()
         self._finished: list[Call] = []
         self._bytes = 0
+        self._serials = 0
         self._session_trouble = ""  # why no session could be opened
         self._now = -inf  # when `tick` or `take` was last called
 
@@ -72,12 +75,15 @@ class CallQueue:
         if kind is Kind.ONCE and not self.options.sessions:
             kind = Kind.PLAIN
         call = Call(command, kind, deadline, owner)
+        call.ordered = ordered
         held = kind is Kind.ONCE or (ordered and self._held)
         self._admit(call, self._held if held else self._waiting)
         return call
 
     def _admit(self, call: Call, queue: deque[Call]) -> None:
         self.count += 1
+        self._serials += 1
+        call.serial = self._serials
         self._bytes += call.command.size
         queue.append(call)
         if call.deadline < self.first_deadline:
@@ -252,13 +258,16 @@ class CallQueue:
         for call in self._waiting:
             if call.done:
                 continue
-            if call.session is None or not call.session.is_over:
+            if call.session is None and call.ordered and detached:
+                detached.append(call)
+            elif call.session is None or not call.session.is_over:
                 calls.append(call)
             elif self._detach_from_session(call):
                 detached.append(call)
         self._waiting.clear()
+        if detached:
+            self._held = _in_order([*detached, *self._held])
         held = self._held
-        held.extendleft(reversed(detached))
         if held:
             session = self.session
             if session is not None and session.id and session.is_idle and session.may_be_over(self._now):
@@ -315,7 +324,7 @@ class CallQueue:
         """
         verdict = judge(call.early or text)
         words = (call.early or text).decode(errors="replace")
-        call.reason = words
+        call.reason, call.refusal = words, text
         match verdict:
             case Verdict.NOT_APPLIED:
                 return verdict
@@ -343,11 +352,13 @@ class CallQueue:
         return verdict
 
     def take_before(self, call: Call, reply: Any) -> bool:
-        """Handle the reply to MULTI or a queued command. Return False unless it is OK, QUEUED or an error."""
+        """Handle a reply that is not a call's last. Return False if a transaction never gets such a reply."""
+        assert call.before is not None
+        call.before.append(reply)
+        if not call.command.is_transaction or reply in _QUEUEING:
+            return True
         if isinstance(reply, ErrorReply):
             call.early = call.early or reply.text
-            return True
-        if reply in (OK, QUEUED):
             return True
         if not call.done:
             # After an unexpected reply, the commands may have run outside the transaction and its session.
@@ -368,13 +379,17 @@ class CallQueue:
         self.requeue(again)
 
     def requeue(self, again: Iterable[Call]) -> None:
-        """Put calls back at the head of their queues, in order."""
+        """Put calls back into their queues, in the order of their submission."""
         again = [call for call in again if not call.done]
-        detached = [call for call in again if call.kind is Kind.ONCE and call.session is None]
-        self._held.extendleft(reversed(detached))
-        self._waiting.extendleft(
-            reversed([call for call in again if call.kind is not Kind.ONCE or call.session is not None])
-        )
+        if not again:
+            return
+        held = list(self._held)
+        first_held = min([call.serial for call in [*again, *held] if _needs_number(call)], default=inf)
+        waiting: list[Call] = []
+        for call in [*again, *self._waiting]:
+            follows = call.ordered and call.session is None and call.serial > first_held
+            (held if follows or _needs_number(call) else waiting).append(call)
+        self._waiting, self._held = _in_order(waiting), _in_order(held)
 
     def _queued(self) -> list[Call]:
         return [*self._waiting, *self._held]
@@ -405,3 +420,11 @@ class CallQueue:
         if not minority or minority in reason:
             return reason
         return f"{minority}. Last attempt: {reason}" if reason else minority
+
+
+def _needs_number(call: Call) -> bool:
+    return call.kind is Kind.ONCE and call.session is None
+
+
+def _in_order(calls: list[Call]) -> deque[Call]:
+    return deque(sorted(calls, key=lambda call: call.serial))

@@ -14,6 +14,12 @@ Time is an argument (seconds of any monotonic clock) and randomness is injected,
 race. New calls are pipelined on one connection at a time; an older connection stays open only until its
 replies are in.
 
+**Silence.** The handshake asks the server for heartbeats, which it sends while this client waits for
+anything. So a long command or a long wait is never mistaken for a vanished server.
+
+**Order.** After a server with heartbeats has refused a command, it refuses all later ones of that connection.
+The core sends nothing more until that connection has drained, and then resends in the order of submission.
+
 **What may be retried** (rule S3). A call that was never sent, or that a server definitely rejected, is
 retried elsewhere until its deadline; after that it fails with `NotApplied`. A *read* has no effect, so it is
 simply sent again. A *write* whose connection broke, whose reply timed out, or that was answered `-UNKNOWN`
@@ -37,7 +43,7 @@ from balsadb.client.call import (
     ClerkOptions,
     Close,
     Connect,
-    Link,
+    Listener,
     Probe,
     Random,
     Send,
@@ -45,14 +51,20 @@ from balsadb.client.call import (
 from balsadb.client.call_queue import CallQueue
 from balsadb.client.credentials import Credentials
 from balsadb.client.encoding import Command, Kind, encode
-from balsadb.client.server_selector import ServerSelector, read_members
+from balsadb.client.link import Link
+from balsadb.client.server_selector import ServerSelector
+from balsadb.client.topology import Topology
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, ProtocolError
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.resp.frames import decode_frame
 from balsadb.util.address import format_address
 
 ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 """The query for the cluster's members. Any node answers it locally, and lists the leader first."""
+
+ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
+"""Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
 
 TLS_ALERT: Final = b"\x15\x03"
 """The first bytes of a TLS alert, which a TLS server may send in reply to plaintext."""
@@ -72,15 +84,29 @@ class ClerkCore:
         credentials: Credentials | None = None,
         secure: bool = False,
         database: int = 0,
+        topology: Topology | None = None,
+        single: bool = False,
+        raw: bool = False,
     ) -> None:
-        """Create a core. `secure` is True if the connections use TLS."""
+        """Create a core. `secure` is True if the connections use TLS. Cores may share a `topology`.
+
+        With `single` the core moves to the leader only between calls, without opening a second connection.
+        With `raw` a call's reply is its bytes as received.
+        """
         self.options = options
+        self.topology = topology or Topology()
+        self.listening = False
+        """Set while the client awaits pushes. The core then stays connected, and expects heartbeats."""
+        self.listener: Listener | None = None
+        """Sees each reply first, and takes the pushes."""
+        self.pinned = False
+        """Set while moving to the leader would lose something, such as a WATCH."""
         greetings = [] if credentials is None else [credentials.encoded()]
         self._greetings = greetings + ([encode("SELECT", database)] if database else [])
-        """The AUTH and SELECT commands of a new connection. Nothing else is sent until they succeed."""
-        # Errors from AUTH or SELECT, by server; cleared when a handshake succeeds.
+        """The commands that give a new connection its state. No call is sent until they succeed."""
+        # Errors from the handshake, by server; cleared when a handshake succeeds.
         self._shut_out: dict[Address, CommandError] = {}
-        self.server_selector = ServerSelector(servers, options, random)
+        self.server_selector = ServerSelector(servers, options, random, self.topology)
         self.call_queue = CallQueue(options, random, self.server_selector)
         self.retries = 0
         """Total number of times that a call was sent again."""
@@ -88,12 +114,18 @@ class ClerkCore:
         """Number of times that the core has switched to another connection for new calls."""
         self._links: dict[int, Link] = {}
         self._current: Link | None = None
+        self._draining: Link | None = None
+        """A connection whose calls in flight must end before any other call is sent."""
+        self._answering: Link | None = None  # the connection that last delivered replies
+        self._members: list[Address] = []  # the value of `topology.members` that was last acted on
+        self._leader: Address | None = None  # the leader that a `single` core last moved to
+        self._single = single
+        self._raw = raw
         self._actions: list[Action] = []
         self._numbers = 0
         self._has_heard = False  # whether any server has ever replied
         self._secure = secure
         self._speak_tls: dict[Address, bool] = {}  # TLS probe results, by server
-        self._asked_at = -inf
         self._now = -inf  # the time of the latest event
 
     # ------------------------------------------------------------------ what callers want
@@ -113,6 +145,24 @@ class ClerkCore:
     def abandon(self, call: Call) -> None:
         """Drop a call whose caller has given up. If it was not sent yet, it won't be."""
         self.call_queue.abandon(call)
+
+    def set_handshake(self, commands: list[bytes]) -> None:
+        """Replace the commands that give a new connection its state, AUTH first if there is one.
+
+        Call this when a command that changed the state has finished, and no other call is in flight.
+        """
+        logs_in = _logins(commands) != _logins(self._greetings)
+        self._greetings = commands
+        for link in list(self._links.values()):
+            # A connection that had not logged in was refused heartbeats.
+            if link is not self._answering or (logs_in and not link.heartbeat and not self.pinned):
+                self._discard(link, "the connection's state has changed")
+
+    @property
+    def server(self) -> Address | None:
+        """The server of the open connection that takes new calls; None if there is none."""
+        link = self._current
+        return link.address if link is not None and link.is_open else None
 
     def end_session(self, now: float, owner: Any = None) -> Call | None:
         """Close the session on the servers, if it is idle and a connection is open.
@@ -143,9 +193,15 @@ class ClerkCore:
         link = self._links.get(number)
         if link is None:
             return
-        if self._greetings:
-            link.connect_deadline, link.greetings = now + self.options.answer_timeout, len(self._greetings)
-            self._actions.append(Send(number, b"".join(self._greetings)))
+        logins = _logins(self._greetings)
+        greetings = logins + ([] if self.options.heartbeat_timeout is None else [ASK_FOR_HEARTBEATS])
+        if self.listening and self.options.discover:
+            greetings.append(ASK_FOR_MEMBERS)  # a subscribed connection may not ask later
+        greetings += self._greetings[len(logins) :]
+        if greetings:
+            link.greetings.extend(greetings)
+            link.heard_at = now
+            self._actions.append(Send(number, b"".join(greetings)))
         else:
             self._opened(link)
 
@@ -194,24 +250,38 @@ class ClerkCore:
             self._shut_out[link.address] = AuthenticationError(words)
         self.connect_failed(number, words, now)
 
-    def _greeted(self, link: Link, replies: Iterable[object]) -> None:
-        """Handle the replies to a new connection's AUTH and SELECT."""
-        for reply in replies:
-            if isinstance(reply, ErrorReply):
-                self._not_let_in(link, reply)
-                return
-            link.greetings -= 1
+    def _greeted(self, link: Link, reply: Any) -> bool:
+        """Handle the reply to a handshake command. Return False if the server did not let the client in."""
+        greeting = link.greetings.popleft()
+        is_optional = greeting in (ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS)
+        if isinstance(reply, ErrorReply):
+            if not is_optional or judge(reply.text) in _TRY_ELSEWHERE:
+                self._not_let_in(link, greeting, reply)
+                return False
+        elif greeting == ASK_FOR_MEMBERS:
+            self.topology.learn(self._decoded(reply))
+        elif is_optional and isinstance(text := self._decoded(reply), bytes):
+            link.heartbeat = text
         if not link.greetings:
             self._opened(link)
+        return True
 
-    def _not_let_in(self, link: Link, refusal: ErrorReply) -> None:
+    def _not_let_in(self, link: Link, greeting: bytes, refusal: ErrorReply) -> None:
         words = refusal.text.decode(errors="replace")
         if judge(refusal.text) not in _TRY_ELSEWHERE:
             # Try the other servers before failing: during a password rotation, some may accept this password.
-            chooses = self._greetings[-link.greetings].find(b"SELECT", 0, 16) > 0
-            self._shut_out[link.address] = CommandError(words) if chooses else AuthenticationError(words)
+            self._shut_out[link.address] = (AuthenticationError if _logins([greeting]) else CommandError)(
+                words
+            )
         self._actions.append(Close(link.number))
         self.connect_failed(link.number, words, self._now)
+
+    def _decoded(self, reply: Any) -> Any:
+        """Decode a reply that the core itself reads."""
+        try:
+            return decode_frame(reply) if self._raw else reply
+        except ProtocolError:
+            return None
 
     def received(self, number: int, data: bytes, now: float) -> None:
         """Report bytes received on connection `number`."""
@@ -224,23 +294,32 @@ class ClerkCore:
             return
         self._heard(link)
         try:
-            replies = link.parser.feed(data)
+            replies = link.parse(data)
         except ProtocolError as error:
-            self._break(link, f"nonsense from the server ({error})")
+            self._ended(link, f"nonsense from the server ({error})", closed=False)
             return
-        if link.is_open:
-            self._take(link, replies)
-        else:
-            self._greeted(link, replies)
+        self._take(link, replies)
 
     def awaits(self, number: int) -> bool:
         """Tell whether a reply is outstanding on a connection."""
         link = self._links.get(number)
-        return link is not None and bool(link.sent)
+        return link is not None and bool(link.sent or link.greetings)
 
     def expects(self, number: int) -> Call | Before | None:
-        """Return the call that the next reply belongs to; None if it answers the core's CLUSTER SLOTS."""
-        return self._links[number].sent[0]
+        """Return the call that the next reply belongs to; None if it answers a command of the core's own."""
+        sent = self._links[number].sent
+        return sent[0] if sent else None
+
+    def is_heartbeat(self, number: int, text: bytes) -> bool:
+        """Tell whether an error reply on a connection is a heartbeat."""
+        link = self._links.get(number)
+        return link is not None and bool(link.heartbeat) and text == link.heartbeat
+
+    def heard(self, number: int, now: float) -> None:
+        """Report that a connection delivered data which the frontend handles itself."""
+        self._now = now
+        if (link := self._links.get(number)) is not None:
+            self._heard(link)
 
     def answered(self, number: int, reply: Any, now: float) -> None:
         """Report a connection's next reply, for a frontend that parses the replies itself."""
@@ -257,44 +336,78 @@ class ClerkCore:
 
     def _take(self, link: Link, replies: Iterable[Any]) -> None:
         """Match replies to the calls sent on a connection, and complete or requeue those calls."""
-        call_queue, sent = self.call_queue, link.sent
+        call_queue, sent, listener = self.call_queue, link.sent, self.listener
         again: list[Call] = []
         failed = answered = False
         for reply in replies:
+            is_error = type(reply) is ErrorReply
+            if is_error and link.heartbeat and reply.text == link.heartbeat:
+                answered |= link.is_open and not sent
+                if sent and all(call.done for call in link.calls()) and link.calls():
+                    self._break(link, "no answer in time")
+                    break
+                continue
+            if listener is not None and not is_error and listener.take_push(reply):
+                continue
+            if link.greetings:
+                if self._greeted(link, reply):
+                    continue
+                return
             if not sent:
                 self._break(link, "an answer to no question")
                 break
+            self._answering = link
             what = sent.popleft()
+            if isinstance(what, Before) and is_error and not what.call.command.lead:
+                while isinstance(what, Before):  # a refused SUBSCRIBE gets one error, and no confirmations
+                    what = sent.popleft()
             if what is None:
-                self._learn_members(link, reply)
+                self.topology.learn(self._decoded(reply))
+                if link is self._current:
+                    self._follow_topology()
             elif isinstance(what, Before):
                 if not call_queue.take_before(what.call, reply):
                     self._break(link, "an answer that a transaction never gets")
                     break
             elif what.done:
                 pass
-            elif type(reply) is ErrorReply:
+            elif (again or link.has_refused) and link.heartbeat and what.ordered and what.kind is Kind.READ:
+                again.append(what)  # this read must see the earlier call that is still to be retried
+            elif is_error:
                 verdict = call_queue.refused(what, reply.text)
                 if verdict in _TRY_ELSEWHERE:
                     failed = True
                 else:
                     answered = True
-                again.append(what)
-                if what.command.led and verdict in _NOT_EXECUTED and not reply.text.startswith(b"EXECABORT"):
+                if not what.done:
+                    again.append(what)
+                if (
+                    what.command.is_transaction
+                    and verdict in _NOT_EXECUTED
+                    and not reply.text.startswith(b"EXECABORT")
+                ):
                     # The transaction failed with an error other than EXECABORT, so the connection may still
                     # be inside MULTI. Drop the connection.
                     self._break(link, f"a transaction was answered {what.reason}")
                     break
             else:
                 answered = True
-                call_queue.succeed(what, reply)
-        call_queue.requeue(again)
+                call_queue.succeed(what, reply if what.then is None else self._decoded(reply))
+        if again:
+            link.has_refused = True
+            call_queue.requeue(again)
+            if link.heartbeat and sent:
+                self._draining = link
         if answered:
             self.server_selector.succeeded()
         if failed and link is self._current:
             self._move_on(link.address)
-        if not sent and link is not self._current:
-            self._forget(link)
+        if not sent and link.is_open:
+            link.has_refused = False
+            if link is self._draining:
+                self._draining = None
+            if link is not self._current:
+                self._forget(link)
 
     def lost(self, number: int, reason: str, now: float) -> None:
         """Report that an established connection has closed."""
@@ -329,15 +442,17 @@ class ClerkCore:
         else:
             self._ended(link, link.lost)
 
-    def _ended(self, link: Link, reason: str) -> None:
+    def _ended(self, link: Link, reason: str, closed: bool = True) -> None:
         if link.is_open or link.sent:
-            self._break(link, reason, closed=True)
-        else:
-            self.connect_failed(link.number, reason, self._now)  # the connection closed during the handshake
+            self._break(link, reason, closed)
+            return
+        if not closed:
+            self._actions.append(Close(link.number))
+        self.connect_failed(link.number, reason, self._now)
 
     def _is_not_understood(self, link: Link) -> None:
         """Requeue the calls sent in plaintext to a TLS server, which can't have run any of them."""
-        sent = [call for call in link.sent if isinstance(call, Call)]
+        sent = link.calls()
         link.sent.clear()
         self.call_queue.requeue(sent)
         if not link.lost:
@@ -349,44 +464,58 @@ class ClerkCore:
     def wake_at(self) -> float | None:
         """Return the latest time at which `tick` must be called; None for never."""
         when = self.call_queue.wake_at()
-        if self._current is None and not self.call_queue.is_empty:
+        if self._current is None and self._draining is None and self._needs_link:
             when = min(when, self.server_selector.paused_until)
         for link in self._links.values():
-            if not link.is_open:
-                when = min(when, link.connect_deadline)
-            elif link.sent:
-                when = min(when, link.heard_at + self._silence(link))
+            when = min(when, self._check_at(link))
         return None if when == inf else when
 
+    @property
+    def _needs_link(self) -> bool:
+        return not self.call_queue.is_empty or (self.listening and not self.closed)
+
+    def _check_at(self, link: Link) -> float:
+        """Return when a connection may time out."""
+        if link.lost or not (link.is_open or link.greetings):
+            return link.connect_deadline
+        limit = self._silence(link)
+        return link.check_at(limit) if link.heartbeat or link.greetings else link.heard_at + limit
+
     def _silence(self, link: Link) -> float:
-        """Return how long a connection may stay silent, which is longer during a blocking command."""
-        next = link.sent[0]
-        return self.options.answer_timeout + (next.command.seconds if isinstance(next, Call) else 0)
+        """Return how long an established connection may stay silent."""
+        options, selector = self.options, self.server_selector
+        if link.greetings:
+            # Give up on a handshake early only if there is time to try it again, and another server to try.
+            is_last = options.fail_fast or len(selector.servers) == 1
+            return options.answer_timeout if is_last else selector.patience()
+        if not link.sent:
+            return selector.patience() if self.listening and link.heartbeat else inf
+        if link.heartbeat:
+            return max(options.answer_timeout, selector.patience()) if link.has_plain else selector.patience()
+        first = link.sent[0]
+        call = first.call if isinstance(first, Before) else first
+        return options.answer_timeout + (0 if call is None else call.command.seconds)
 
     def tick(self, now: float) -> None:
         """Time out connections and calls, and keep the session alive."""
         self._now = now
         for link in list(self._links.values()):
-            if not link.is_open:
-                if now >= link.connect_deadline and link.lost:
-                    self._ended(link, link.lost)
-                elif now >= link.connect_deadline:
-                    self._actions.append(Close(link.number))
-                    self.connect_failed(
-                        link.number, f"no answer within {self.options.connect_timeout:g} s", now
-                    )
-            elif link.sent and now >= link.heard_at + self._silence(link):
-                self._break(link, f"no answer within {self._silence(link):g} s")
+            if now < self._check_at(link):
+                continue
+            if link.lost:
+                self._ended(link, link.lost)
+                continue
+            seconds = self._silence(link) if link.is_open or link.greetings else self.options.connect_timeout
+            if not (link.heartbeat or link.greetings) or link.is_silent(seconds, now):
+                self.server_selector.fell_silent(link.address, now)
+                self._ended(link, f"no answer within {seconds:g} s", closed=False)
         self.call_queue.tick(now, self._in_flight)
 
     def _in_flight(self) -> list[tuple[Call, str]]:
         """Return the calls that were sent, each with its server."""
         # A timed-out call stays in `Link.sent`, so that its late reply is not matched to the next call.
         return [
-            (call, format_address(*link.address))
-            for link in self._links.values()
-            for call in link.sent
-            if isinstance(call, Call)
+            (call, format_address(*link.address)) for link in self._links.values() for call in link.calls()
         ]
 
     # ------------------------------------------------------------------ what to do
@@ -394,7 +523,7 @@ class ClerkCore:
     def actions(self, now: float) -> list[Action]:
         """Return the actions that the frontend must perform now, in order."""
         self._now = now
-        if not self.call_queue.is_empty:
+        if self._draining is None and self._needs_link:
             self._send_waiting(now)
         if not self._actions:
             return []
@@ -402,21 +531,28 @@ class ClerkCore:
         return actions
 
     def _send_waiting(self, now: float) -> None:
+        if self.topology.members is not self._members:
+            self._follow_topology()
         link = self._current
+        if link is not None and link.is_open and not link.sent:
+            self._reconsider(link)
+            link = self._current
         if link is None:
-            if now < self.server_selector.paused_until:
+            if now < self.server_selector.paused_until or self._draining is not None:
                 return
-            link = self._current = self._link_to(self.server_selector.candidate)
-        if not link.is_open:
+            link = self._current = self._link_to(self.server_selector.choose(now))
+        if not link.is_open or self.call_queue.is_empty:
             return
         parts: list[bytes] = []
         if not link.sent:
-            link.heard_at = now
+            link.has_plain = False
+            if not (self.listening and link.heartbeat):
+                link.heard_at = now
         calls = self.call_queue.take(now)
         options = self.options
-        wants_members = options.prefer_leader or options.discover
-        if calls and wants_members and now >= self._asked_at + options.leader_interval:
-            self._asked_at = now
+        wants_members = (options.prefer_leader or options.discover) and not self.listening
+        if calls and wants_members and now >= self.topology.asked_at + options.leader_interval:
+            self.topology.asked_at = now
             parts.append(ASK_FOR_MEMBERS)
             link.sent.append(None)
         for call in calls:
@@ -425,12 +561,14 @@ class ClerkCore:
                 parts.append(call.session.encode(call.command, call.sequence))
             else:
                 parts.append(call.command.encoded())
+                link.has_plain |= call.kind is Kind.PLAIN
             if call.first_sent:
                 self.retries += 1
             else:
                 call.first_sent = now
-            call.early = b""
+            call.early = call.refusal = b""
             if call.command.led:
+                call.before = []
                 link.sent.extend([Before(call)] * call.command.led)
             link.sent.append(call)
         if parts:
@@ -442,7 +580,7 @@ class ClerkCore:
             if link.address == address:
                 return link
         self._numbers += 1
-        link = Link(self._numbers, address, self._now + self.options.connect_timeout, to_leader)
+        link = Link(self._numbers, address, self._now + self.options.connect_timeout, to_leader, self._raw)
         self._links[link.number] = link
         self._actions.append(Connect(link.number, address))
         return link
@@ -456,10 +594,11 @@ class ClerkCore:
         if was_current:
             # If a working connection was closed remotely, try the same server again: a proxy or firewall may
             # have cut it. A dead server will refuse the new connection.
-            self._move_on(link.address, again=closed and link.heard)
+            # A server that is cut off from its peers closes its listeners, so those never return to it.
+            self._move_on(link.address, again=closed and link is self._answering and not self.listening)
 
     def _discard(self, link: Link, reason: str, closed: bool = False) -> None:
-        sent = [call for call in link.sent if isinstance(call, Call)]
+        sent = link.calls()
         link.sent.clear()
         self.call_queue.unanswered(sent, reason)
         self._forget(link, closed)
@@ -468,7 +607,7 @@ class ClerkCore:
         """Fail over from the current connection to the next server, or to the same one if `again`."""
         self._retire_current()
         self.moves += 1
-        self._asked_at = -inf
+        self.topology.asked_at = -inf
         self.server_selector.failed(address, self._now, again)
         for link in self._links.values():
             if link.to_leader:
@@ -484,25 +623,70 @@ class ClerkCore:
     def _retire_current(self) -> None:
         """Stop sending on the current connection, which stays open until its pending replies arrive."""
         link, self._current = self._current, None
-        if link is not None and link.number in self._links and not link.sent:
+        if link is None or link.number not in self._links:
+            return
+        if not link.sent:
             self._forget(link)
+        elif link.heartbeat:
+            self._draining = link
 
     def _forget(self, link: Link, closed: bool = False) -> None:
-        if self._links.pop(link.number, None) is not None and not closed:
-            self._actions.append(Close(link.number))
+        if self._links.pop(link.number, None) is not None:
+            if not closed:
+                self._actions.append(Close(link.number))
+            if self.listener is not None and link.is_open:
+                self.listener.disconnected()
         if link is self._current:
             self._current = None
+        if link is self._draining:
+            self._draining = None
 
-    def _learn_members(self, link: Link, reply: object) -> None:
-        """Update the member list from a CLUSTER SLOTS reply, and switch to the leader if needed."""
-        members = read_members(reply)
+    def _follow_topology(self) -> None:
+        """Take over the latest member list, and start connecting to a new leader in the background."""
+        members = self._members = self.topology.members
+        if not members:
+            return
         if self.options.discover:
             self.server_selector.learn(members)
-        if not self.options.prefer_leader or not members or link is not self._current:
+        leader, link = self._preferred(), self._current
+        if leader is None:
             return
-        leader = members[0]
-        if leader == link.address or leader not in self.server_selector.servers:
-            return
-        preferred = self._link_to(leader, to_leader=True)
-        if preferred.is_open:
-            self._use(preferred)
+        if link is None:
+            if not self.moves and self._is_proven(leader):
+                self.server_selector.candidate = self._leader = leader
+        elif leader != link.address and not self._single:
+            preferred = self._link_to(leader, to_leader=True)
+            if preferred.is_open:
+                self._use(preferred)
+
+    def _preferred(self) -> Address | None:
+        """Return the leader, if this core may move to it."""
+        if not self._members or not self.options.prefer_leader or self.pinned or self.listening:
+            return None
+        leader = self._members[0]
+        is_usable = (
+            leader in self.server_selector.servers and self.topology.silent_at(leader, self._now) == -inf
+        )
+        return leader if is_usable else None
+
+    def _is_proven(self, address: Address) -> bool:
+        """Tell whether a server can be tried first. A reported address may be out of this client's reach."""
+        return address in self.server_selector.given or address in self.topology.reachable
+
+    def _reconsider(self, link: Link) -> None:
+        """Leave an idle connection if another one has found its server silent, or to move to the leader."""
+        if self.topology.silent and self.topology.silent_at(link.address, self._now) > link.heard_at:
+            self._break(link, "it has not answered another connection")
+        elif self._single and self._members and self._members[0] != self._leader:
+            leader = self._preferred()
+            if leader is not None and self._is_proven(leader):
+                self._leader = leader
+                if leader != link.address:
+                    self._retire_current()
+                    self.moves += 1
+                    self.server_selector.candidate = leader
+
+
+def _logins(commands: list[bytes]) -> list[bytes]:
+    """Return the AUTH at the start of a handshake, as a list of one or none."""
+    return [one for one in commands[:1] if one.startswith(b"\r\n$4\r\nAUTH\r\n", 2)]

@@ -57,12 +57,19 @@ NODE_COMMANDS = frozenset(
 All other commands are treated as data writes.
 """
 
-RAFT_READS = frozenset(b"STATUS MEMBERS DIGEST HELP".split())
-"""RAFT subcommands that change no data. (RAFT DIGEST adds a log entry, but is still safe to retry.)"""
+NODE_READS = {
+    b"ACL": frozenset(b"CAT DRYRUN GENPASS GETUSER HELP LIST USERS WHOAMI".split()),
+    b"CONFIG": frozenset(b"GET HELP".split()),
+    b"LATENCY": frozenset(b"DOCTOR HELP HISTOGRAM HISTORY LATEST".split()),
+    b"MEMORY": frozenset(b"DOCTOR HELP STATS USAGE".split()),
+    b"RAFT": frozenset(b"DIGEST HELP MEMBERS STATUS".split()),
+    b"SLOWLOG": frozenset(b"GET HELP LEN".split()),
+}
+"""The subcommands of `NODE_COMMANDS` that are safe to retry."""
 
 CONNECTION_STATE = frozenset(
-    b"ASKING AUTH CLIENT DISCARD EXEC HELLO MONITOR MULTI PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT READONLY "
-    b"READWRITE REPLCONF RESET SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE UNWATCH "
+    b"ASKING AUTH CLIENT DISCARD EXEC HEARTBEAT HELLO MONITOR MULTI PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT "
+    b"READONLY READWRITE REPLCONF RESET SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE UNWATCH "
     b"WATCH".split()
 )
 """Commands that change connection state.
@@ -96,7 +103,7 @@ class Kind(Enum):
 class Command:
     """One encoded command, or one transaction."""
 
-    __slots__ = ("body", "count", "kind", "lead", "led", "seconds", "size")
+    __slots__ = ("body", "count", "is_transaction", "kind", "lead", "led", "seconds", "size")
 
     def __init__(self, kind: Kind, count: int, body: bytes, lead: bytes = b"", led: int = 0) -> None:
         self.kind = kind
@@ -105,9 +112,10 @@ class Command:
         self.body = body
         """The encoded arguments, without the array header."""
         self.lead = lead
-        """For a transaction, what is sent before EXEC: MULTI and the queued commands."""
+        """Encoded commands that are sent first in every attempt, such as MULTI and the queued commands."""
         self.led = led
-        """Number of replies to a transaction's MULTI and queued commands; 0 for a single command."""
+        """Number of replies before the last: those to `lead`, or without one, confirmations of SUBSCRIBE."""
+        self.is_transaction = False
         self.size = len(lead) + len(body)
         """Approximate encoded size in bytes."""
         self.seconds = 0.0
@@ -157,7 +165,9 @@ def transaction(commands: Sequence[Command]) -> Command:
         raise UsageError(
             f"a transaction has at most {TRANSACTION_COMMANDS_MAX:,} commands, not {len(commands):,}"
         )
-    return Command(Kind.ONCE, 1, bulk(b"EXEC"), lead, len(commands) + 1)
+    whole = Command(Kind.ONCE, 1, bulk(b"EXEC"), lead, len(commands) + 1)
+    whole.is_transaction = True
+    return whole
 
 
 def _body(argv: list[bytes]) -> bytes:
@@ -191,7 +201,7 @@ def classify(words: tuple[object, ...]) -> Kind:
         )
     if name in READS:
         return Kind.READ
-    if name == b"RAFT" and len(words) > 1 and to_bytes(words[1]).upper() in RAFT_READS:
+    if name in NODE_READS and len(words) > 1 and to_bytes(words[1]).upper() in NODE_READS[name]:
         return Kind.READ
     return Kind.PLAIN if name in NODE_COMMANDS else Kind.ONCE
 

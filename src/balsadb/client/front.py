@@ -15,6 +15,7 @@ from balsadb.client.encoding import to_text
 from balsadb.client.operations import Operation
 from balsadb.client.servers import find_target
 from balsadb.client.tls import TlsSetting, client_context, from_environment
+from balsadb.client.topology import Topology
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
 
@@ -79,6 +80,7 @@ class Front(Generic[Text]):
         self._tls_setting, self._tls = tls, client_context(tls)
         self._decodes = decode_responses
         self._database = target.database if db is None else db
+        self._topology = Topology()
         self._begin()
 
     def _begin(self) -> None:
@@ -89,7 +91,9 @@ class Front(Generic[Text]):
         """Create a `ClerkCore` that starts with the `known` servers, or else with the configured ones."""
         addresses = known or self._addresses
         chance, secure = random.SystemRandom(), self._tls is not None
-        return ClerkCore(addresses, self._options, chance, self._credentials, secure, self._database)
+        return ClerkCore(
+            addresses, self._options, chance, self._credentials, secure, self._database, self._topology
+        )
 
     def __reduce__(self) -> tuple[Callable[[], Self], tuple[()]]:
         """Pickle the settings only, so that a spawned process gets an equivalent Clerk."""

@@ -6,12 +6,11 @@ type checks (see `encoding.Word`).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
 from math import ceil, inf
 from typing import Any, Generic, TypeVar, cast
 
-from balsadb.client.call import ClerkOptions
 from balsadb.client.encoding import (
     BLOCKING_READS,
     READS,
@@ -20,49 +19,44 @@ from balsadb.client.encoding import (
     Kind,
     classify,
     command,
+    encode,
     to_bytes,
     to_python,
 )
-from balsadb.client.session import RENEWALS
 from balsadb.errors import UsageError
 
 T = TypeVar("T")
 
-WAIT_LEFT_MIN = 0.01
-"""A blocking command is not reissued with less than this many seconds left."""
+_EMPTY_WRITE = encode(b"SESSION", b"CLOSE", b"-")
+"""A write that changes nothing. WAIT counts the replicas of its connection's writes, and a new connection has
+none, so this one goes first and stands for all earlier ones."""
 
 
 class Wait:
     """The timeout of a blocking command, and how to reissue the command with a shorter one."""
 
-    __slots__ = ("_kind", "_per_second", "_place", "_words", "is_whole", "seconds")
+    __slots__ = ("_kind", "_per_second", "_place", "seconds", "words")
 
     def __init__(self, kind: Kind, words: list[object], place: int, per_second: int, seconds: float) -> None:
         self._kind = kind
-        self._words = words
+        self.words = words
         self._place = place
         """Position of the timeout among the arguments."""
         self._per_second = per_second
         self.seconds = seconds
         """The total timeout; infinity to block forever."""
-        self.is_whole = b"$" in words or "$" in words
-        """True if the timeout must not be split, because reissuing could miss data (XREAD from `$`)."""
+
+    def copy(self) -> Wait:
+        """Return a copy whose arguments may be changed."""
+        return Wait(self._kind, list(self.words), self._place, self._per_second, self.seconds)
 
     def command(self, seconds: float) -> Command:
         """Return the command with a timeout of `seconds`: at least 1 ms, because 0 blocks forever."""
-        words, milliseconds = list(self._words), 0 if seconds == inf else max(1, round(seconds * 1000))
+        words, milliseconds = list(self.words), 0 if seconds == inf else max(1, round(seconds * 1000))
         words[self._place] = milliseconds if self._per_second == 1000 else b"%.3f" % (milliseconds / 1000)
         made = command(self._kind, *words)
         made.seconds = seconds
         return made
-
-    def rounds(self, options: ClerkOptions, clock: Callable[[], float]) -> Iterator[Command]:
-        """Yield copies of the command with shorter timeouts, until the total timeout is used up."""
-        longest = inf if self.is_whole else min(options.wait_interval, options.session_ttl / RENEWALS)
-        end, left = clock() + self.seconds, self.seconds
-        yield self.command(min(left, longest))
-        while (left := end - clock()) > WAIT_LEFT_MIN:
-            yield self.command(min(left, longest))
 
 
 def _find_wait(kind: Kind, words: list[object]) -> Wait | None:
@@ -95,7 +89,7 @@ class Operation(Generic[T]):
         self.reply_optional = reply_optional
         """True if the reply carries no information, so that `ReplyLost` counts as success."""
         self.wait: Wait | None = None
-        """For a blocking command, its `Wait`, whose `rounds` the frontend sends instead of `command`."""
+        """For a blocking command, its `Wait`, whose `Rounds` the frontend sends instead of `command`."""
         self.patience = inf
         """A timeout in seconds for this operation alone, used if it is shorter than the Clerk's."""
 
@@ -218,6 +212,10 @@ def _operation(kind: Kind, words: list[object], read: Callable[[Any], T]) -> Ope
     operation = Operation(command(kind, *words), read)
     if kind is not Kind.PLAIN:
         operation.wait = _find_wait(kind, words)
+    elif to_bytes(words[0]).upper() in (b"WAIT", b"WAITAOF"):
+        waiting, timeout = operation.command, to_bytes(words[-1])
+        waiting.kind, waiting.lead, waiting.led = Kind.READ, _EMPTY_WRITE, 1
+        waiting.seconds = (int(timeout) / 1000 or inf) if timeout.isdigit() and len(timeout) < 19 else 0.0
     return operation
 
 

@@ -10,14 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from math import inf
-from typing import Final
 
 from balsadb.client.call import Address, ClerkOptions, Random
+from balsadb.client.topology import Topology
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
-
-MEMBERS_MAX: Final = 64
-"""A member list longer than this is ignored as implausible."""
 
 
 class Failure:
@@ -33,7 +30,9 @@ class Failure:
 class ServerSelector:
     """A Clerk's list of servers, which decides the next one to connect to and the backoff."""
 
-    def __init__(self, given: Sequence[Address], options: ClerkOptions, random: Random) -> None:
+    def __init__(
+        self, given: Sequence[Address], options: ClerkOptions, random: Random, topology: Topology
+    ) -> None:
         if not given:
             raise UsageError("a Clerk needs at least one server")
         self.given = list(dict.fromkeys(given))
@@ -50,6 +49,8 @@ class ServerSelector:
         self._tried: set[Address] = set()
         self._options = options
         self._random = random
+        self._topology = topology
+        self._silences = 0  # failures since `succeeded` in which a server did not answer
         self._failures = 0  # failed attempts on any server since `succeeded`; determines the backoff
         self._members: set[Address] = set()  # addresses that the cluster has listed as members
 
@@ -67,9 +68,33 @@ class ServerSelector:
             longest = min(options.backoff_max, options.backoff_min * 2 ** min(max(rounds, 1) - 1, 20))
             self.paused_until = now + longest * self._random.uniform(0.5, 1.0)
 
+    def choose(self, now: float) -> Address:
+        """Return the server to connect to. Those found silent come last, until all have failed in turn."""
+        if self._topology.silent and self._failures < len(self.servers):
+            self.candidate = min(self.in_turn(), key=lambda one: self._topology.silent_at(one, now))
+        return self.candidate
+
+    def fell_silent(self, address: Address, now: float) -> None:
+        """Record that a server did not answer in time."""
+        self._silences += 1
+        self._topology.fell_silent(address, now)
+
+    def patience(self) -> float:
+        """Return how long a server that sends heartbeats may be silent.
+
+        If every server in turn is silent, the cause may be the network, or a command that pauses each of
+        them. So the limit doubles with each round.
+        """
+        options = self._options
+        seconds = options.heartbeat_timeout or options.answer_timeout
+        if self._silences:
+            longer: float = seconds * 2 ** min(self._silences // len(self.servers), 20)
+            return max(seconds, min(longer, options.answer_timeout))
+        return seconds
+
     def succeeded(self) -> None:
         """Reset the backoff, because a command got a final reply."""
-        self._failures = 0
+        self._failures = self._silences = 0
         if self._answering:
             self._answering.clear()
             self._unreachable.clear()
@@ -83,6 +108,7 @@ class ServerSelector:
 
     def reached(self, address: Address) -> None:
         """Record a successful connection to a server."""
+        self._topology.reached(address)
         self._unreachable.pop(address, None)
         self._tried.clear()
 
@@ -127,8 +153,6 @@ class ServerSelector:
 
     def learn(self, members: Sequence[Address]) -> None:
         """Update the server list from the members that a server reported."""
-        if not members or len(members) > MEMBERS_MAX:
-            return
         self._members.update(members)
         now_members = set(members)
         stay = [a for a in self.given if a in now_members or a not in self._members]
@@ -138,18 +162,3 @@ class ServerSelector:
             self.servers = servers
             if self.candidate not in servers:
                 self.candidate = servers[0]
-
-
-def read_members(reply: object) -> list[Address]:
-    """Return the members' addresses from a reply to CLUSTER SLOTS, the leader first.
-
-    Any other reply gives an empty list.
-    """
-    found: list[Address] = []
-    match reply:
-        case [[_, _, *nodes], *_]:
-            for node in nodes:
-                match node:
-                    case [bytes(host), int(port), *_] if host and 0 < port < 65536:
-                        found.append((host.decode(errors="replace"), port))
-    return found

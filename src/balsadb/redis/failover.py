@@ -18,7 +18,7 @@ import os
 import random
 import socket
 from collections import deque
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import cache
 from math import inf
@@ -31,8 +31,9 @@ from balsadb.client.call import Address, Before, Call, ClerkOptions, Close, Conn
 from balsadb.client.core import ClerkCore
 from balsadb.client.encoding import CONNECTION_STATE, READS, Command, Kind, command, transaction
 from balsadb.client.operations import execute
-from balsadb.client.server_selector import read_members
+from balsadb.client.rounds import Rounds
 from balsadb.client.servers import describe_failure, is_lasting
+from balsadb.client.topology import Topology
 from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, UsageError
 from balsadb.kv.protocol.reply import ErrorReply, Status
 from balsadb.redis.errors import translate
@@ -77,8 +78,8 @@ KEEPALIVE: Final = {
 }
 """TCP keepalive settings, so that a subscriber notices a dead machine within seconds."""
 
-members_of: dict[tuple[Address, ...], list[Address]] = {}
-"""The last known members of each cluster, leader first, keyed by the configured addresses."""
+topologies: dict[tuple[Address, ...], Topology] = {}
+"""What this process knows of each cluster, keyed by the configured addresses."""
 
 
 class Answer:
@@ -86,7 +87,7 @@ class Answer:
 
     __slots__ = ("call", "early", "refusal", "rounds")
 
-    def __init__(self, rounds: Iterator[Command] | None = None) -> None:
+    def __init__(self, rounds: Rounds | None = None) -> None:
         self.call: Call
         self.early: list[Any] = []
         """For a transaction, the replies to MULTI and the queued commands, from all attempts."""
@@ -136,9 +137,6 @@ class FailOver(Base):
             settings |= {"socket_keepalive": True, "socket_keepalive_options": KEEPALIVE}
         self._options = ClerkOptions(
             connect_timeout=settings["socket_connect_timeout"],
-            # `prefer_leader` would make `ClerkCore` open a second socket, and a redis-py connection has only
-            # one. `_move` switches to the leader instead.
-            prefer_leader=False,
             calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
         )
@@ -150,12 +148,13 @@ class FailOver(Base):
     def _begin(self) -> None:
         """Reset this object to have no session and no socket. Called on creation and after a fork."""
         self.pid = os.getpid()
-        members = members_of.get(self._servers, [])
-        servers = sorted(self._servers, key=lambda server: server not in members[:1])
+        topology = topologies.setdefault(self._servers, Topology())
         # If this cluster was reachable before, retry until the deadline even when no server is reachable.
-        options = replace(self._options, fail_fast=False if members else None)
+        options = replace(self._options, fail_fast=False if topology.members else None)
         # `secure=True` keeps `ClerkCore` from probing whether a server needs TLS: redis-py handles TLS.
-        self._core = ClerkCore(servers, options, random.SystemRandom(), secure=True)
+        self._core = ClerkCore(
+            self._servers, options, random.SystemRandom(), secure=True, topology=topology, single=True
+        )
         self._number = 0  # `ClerkCore`'s id for the current socket; 0 if there is no socket
         # The replies that redis-py has yet to read, each with its command's index within its transaction.
         self._answers: deque[tuple[Answer, int]] = deque()
@@ -164,7 +163,6 @@ class FailOver(Base):
         self.is_listening = False  # True after SUBSCRIBE or MONITOR
         # The WATCH commands and the reads after them, replayed after a reconnect.
         self._watched: list[Call] = []
-        self._leader: Address | None = None  # the leader that we last tried to move to
         self._turned_away: Exception | None = None  # why a server rejected the login
         self._left_at = monotonic()  # when control last returned to the application
 
@@ -230,12 +228,12 @@ class FailOver(Base):
             prepared = self._prepare(commands)
         except UsageError as error:
             raise redis.DataError(str(error)) from None
-        if not self._answers and not self._watched:
-            await self._move()
+        self._core.pinned = bool(self._answers or self._watched)
         deadline = monotonic() + self._patience + len(commands) / COMMANDS_A_SECOND
         for answer, one in prepared:
             answer.call = self._core.submit(one, deadline + one.seconds, answer, len(prepared) > 1)
-            self._answers.extend((answer, place) for place in range(one.led + 1))
+            first = 0 if one.is_transaction else one.led
+            self._answers.extend((answer, place) for place in range(first, one.led + 1))
         await self._until(lambda: self._core.call_queue.is_empty)
 
     def _prepare(self, commands: list[list[bytes]]) -> list[tuple[Answer, Command]]:
@@ -258,8 +256,9 @@ class FailOver(Base):
         operation = execute(*words)
         if operation.wait is None:
             return Answer(), operation.command
-        rounds = operation.wait.rounds(self._options, monotonic)
-        return Answer(rounds), next(rounds)
+        rounds = Rounds(operation.wait, self._options, monotonic())
+        assert rounds.command is not None
+        return Answer(rounds), rounds.command
 
     async def _next_answer(self) -> Any:
         """Return the reply to the oldest unread command, or raise it if it is an error."""
@@ -306,8 +305,15 @@ class FailOver(Base):
 
     async def _wait_on(self, answer: Answer) -> None:
         """Reissue a blocking command until it returns something or its timeout is over."""
-        for again in answer.rounds or ():
-            if not (answer.call.reply is answer.call.error is None and self._answers):
+        rounds = answer.rounds
+        while rounds is not None and self._answers:
+            if answer.call.error is None:
+                rounds.answered(answer.call.reply, monotonic())
+            elif isinstance(answer.call.error, CommandError):
+                rounds.refused(monotonic())
+            else:
+                return
+            if (again := rounds.command) is None:
                 return
             deadline = monotonic() + self._patience + again.seconds
             answer.call = self._core.submit(again, deadline, answer)
@@ -327,7 +333,7 @@ class FailOver(Base):
             return
         call = self._core.submit(command(Kind.READ, b"PING"), monotonic() + self._patience)
         try:
-            await self._until(lambda: call.done or self._number > 0)
+            await self._until(lambda: call.done or self._core.server is not None)
         finally:
             self._core.abandon(call)  # the PING only served to make `ClerkCore` connect
         if call.error is not None:
@@ -438,15 +444,6 @@ class FailOver(Base):
             if isinstance(reply, redis.RedisError):
                 raise reply
 
-    async def _move(self) -> None:
-        """Switch to the leader, if it is a configured server, to save the forwarding hop."""
-        leader = next(iter(members_of.get(self._servers, [])), None)
-        if leader != self._leader and leader in self._servers:
-            self._leader = leader
-            if self._number and leader != (self.host, self.port):
-                await self._leave("the leader is another one")
-                self._core.server_selector.candidate = leader
-
     async def _leave(self, reason: str) -> None:
         if self._number:
             self._core.left(self._number, reason, monotonic())
@@ -486,9 +483,9 @@ class FailOver(Base):
             reply = error
         core = self._core
         expected = core.expects(self._number)
-        if expected is None:
-            members_of[self._servers] = read_members(reply) or members_of.get(self._servers, [])
-        elif isinstance(expected, Before):
+        if core.is_heartbeat(self._number, getattr(reply, "said", "").encode()):
+            expected = None
+        if isinstance(expected, Before):
             expected.call.owner.early.append(reply)
             reply = Status(reply) if isinstance(reply, bytes) else reply
         if isinstance(reply, redis.RedisError):

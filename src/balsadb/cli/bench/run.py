@@ -25,9 +25,9 @@ from balsadb.cli.histogram import Histogram
 from balsadb.cli.output import print_json, say
 from balsadb.cli.survey import ask_all, explain
 from balsadb.client.call import Address
-from balsadb.client.server_selector import read_members
 from balsadb.client.servers import describe_failure
 from balsadb.client.tls import client_context
+from balsadb.client.topology import read_members
 from balsadb.errors import (
     AuthenticationError,
     BalsaError,

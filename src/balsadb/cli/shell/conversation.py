@@ -21,7 +21,7 @@ from balsadb.client.call import Address
 from balsadb.client.credentials import make_credentials
 from balsadb.client.encoding import CONNECTION_STATE, transaction
 from balsadb.client.operations import Operation, as_it_is
-from balsadb.client.server_selector import read_members
+from balsadb.client.topology import read_members
 from balsadb.errors import (
     AuthenticationError,
     ClientError,

@@ -38,7 +38,12 @@ PATIENCE_SECONDS = (0.2, 1.0, 4.0)
 LINGER_US_MAX = 300_000
 """Maximum time for which `ClerkCore` may still get data from a connection that it has asked to close."""
 OPTIONS = ClerkOptions(
-    connect_timeout=0.3, answer_timeout=0.5, backoff_max=0.2, leader_interval=1.0, session_ttl=1.5
+    connect_timeout=0.3,
+    answer_timeout=0.5,
+    backoff_max=0.2,
+    leader_interval=1.0,
+    session_ttl=1.5,
+    heartbeat_timeout=None,
 )
 
 
