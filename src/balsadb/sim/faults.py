@@ -91,6 +91,10 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Adds the workload of random commands from the command table, `workloads.any_command`."""
     clerks: bool = False
     """Adds the workload of applications that use a Clerk, `workloads.clerks`."""
+    old_ports: tuple[int, ...] = ()
+    """The nodes whose client port does not know HEARTBEAT."""
+    gapless: bool = False
+    """Adds the workload of pipelined writes on HEARTBEAT connections, `workloads.gapless`."""
     feeds: bool = False
     """Adds the workload of blocking commands, subscribers and change feeds, `workloads.feeds`."""
     bulk: bool = False
@@ -118,6 +122,8 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     raises = aside.choice((0.01, 0.1)) if aside.random() < 0.25 else 0.0
     drifts = aside.choice((0.005, 0.03)) if aside.random() < 0.15 else 0.0
     slow_commands = aside.choice((0.0005, 0.003, 0.02)) if aside.random() < 0.5 else 0.0
+    old_ports = tuple(aside.sample(range(1, 6), 3)) if aside.random() < 0.25 else ()
+    gapless = aside.random() < 0.2
     slow = rng.random() < 0.3
     return FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
@@ -152,6 +158,8 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         users=users,
         types=types,
         clerks=clerks,
+        old_ports=old_ports,
+        gapless=gapless,
         feeds=feeds,
         bulk=bulk,
         any_command=any_command,

@@ -38,6 +38,7 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.sim.bugs import Bugs
 from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.witness import AppliedOrder
+from balsadb.sim.env.client_port import ClientPort
 from balsadb.sim.env.connections import Connections, Host, SnapshotPort
 from balsadb.sim.env.disk import Disk, Interrupted
 from balsadb.sim.env.log_disk import SimulatedLogDisk
@@ -51,7 +52,6 @@ from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.scaling import collected, scale_options
 from balsadb.sim.watched import Reference, WatchedMachine
-from balsadb.sim.workloads.clerks import ClientPort
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
@@ -560,7 +560,7 @@ class Server:
         """Accept a Clerk's connection: return this server's loop and a protocol, or None if not serving."""
         if self.replica is None or self.replica.outside:
             return None
-        return self._loop, ClientPort(self)
+        return self._loop, ClientPort(self, self._loop, self.id in self._world.plan.old_ports)
 
     def _acknowledges(self, index: Index) -> None:
         """Check that this server has the snapshot that it acknowledges, since the sender relies on that."""

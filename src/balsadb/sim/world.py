@@ -48,6 +48,7 @@ from balsadb.sim.workloads.bulk import BulkClient
 from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.workloads.clients import Client
 from balsadb.sim.workloads.feeds import Feeds
+from balsadb.sim.workloads.gapless import GaplessClient
 from balsadb.sim.workloads.prober import Prober
 from balsadb.sim.workloads.sessions import SessionClient
 from balsadb.sim.workloads.types import TypesClient
@@ -105,7 +106,7 @@ class World:
         self._rewrites = rng.random() < 0.5
         keys = tuple(b"key-%d" % number for number in range(rng.randint(1, 4)))
         self._keys = keys
-        self.clients: list[Client | SessionClient | AclClient | ClerkClient | Visitor] = []
+        self.clients: list[Client | SessionClient | AclClient | ClerkClient | GaplessClient | Visitor] = []
         self.feeds: Feeds | None = None
         if self.plan.bulk:
             self._rng = self._fork(rng)
@@ -151,6 +152,9 @@ class World:
         if self.plan.feeds:
             self.feeds = feeds = Feeds(self, seed, len(clients) + 1)
             clients += feeds.clients
+        # A verdict may skip a write whose client only got -UNKNOWN, which would look like a gap.
+        if self.plan.gapless and not (self.plan.raises or self.plan.drifts):
+            clients.append(GaplessClient(self, random.Random(f"gapless of {seed}"), self.order))
 
     def _add_types_clients(self) -> None:
         first = len(self.clients) + 1
@@ -269,6 +273,8 @@ class World:
             return False  # wait until the membership change has completed
         if not all({server.id, -server.id} <= self._answered for server in working):
             return False
+        if any(server.replica is not None and server.replica.contact.cut_off for server in working):
+            return False  # rule M5: a node that serves again must take back the clients with heartbeats
         indexes = {s.replica.machine.applied_index if s.replica else -1 for s in working}
         return indexes == {self.log_checker.newest} and not self.repairs.is_outvoted(configuration)
 

@@ -139,6 +139,13 @@ REPLICA = (
         "replica/test_gapless.py",
         ("replica.replica:Replica._pass_requests", "self._close_gaps()", "requests.has_gaps = False"),
     ),
+    mutant(
+        "a connection's writes run again after one was refused",
+        "P9",
+        30,
+        ("replica.replica:Replica._dispatch", "order.refused_from and order.is_refused(request)", "False"),
+        focus={"gapless": True, "bulk": False, "raises": 0.0, "drifts": 0.0, "partitions": 60.0},
+    ),
     scripted(
         "a follower that is not heard believes that it has contact",
         "M5",

@@ -1,15 +1,13 @@
 """A workload of applications that use the production `ClerkCore` over simulated TCP.
 
-They connect to a minimal stand-in for the server's client port, which has no ACLs, transactions or limits: it
-only parses requests and sends the replies in order. The results that the applications get are recorded in the
-history for the linearizability check.
+They connect to a stand-in for the server's client port (`env.client_port`). The results that the applications
+get are recorded in the history for the linearizability check.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Protocol
@@ -18,16 +16,12 @@ from balsadb.client import operations
 from balsadb.client.call import Address, Call, ClerkOptions, Close, Connect, Probe, Send
 from balsadb.client.core import ClerkCore
 from balsadb.errors import OutcomeUnknown, ReplyLost
-from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.kv.protocol.reply import OK
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from balsadb.resp.encode import encode_reply
-from balsadb.resp.parser import CommandParser
 from balsadb.sim.env.connections import Connections, End, Host
 from balsadb.sim.env.scheduler import Scheduler
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
-from balsadb.sim.views import ServerView
 
 THINK_US_MAX = 100_000
 NAP_US_MAX = 3_000_000
@@ -231,58 +225,3 @@ class _ClientSide(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         self._client.report(self._core.lost, self._number, "closed")
-
-
-class ClientPort(asyncio.Protocol):
-    """The server's side of a Clerk's connection."""
-
-    def __init__(self, server: ServerView) -> None:
-        self._server = server
-        self._parser = CommandParser()
-        self._order = ConnectionOrder(self)
-        self._due: deque[Request | bytes] = deque()
-        """Pending requests and ready replies, in the order of the connection."""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Keep the transport for sending replies."""
-        assert isinstance(transport, asyncio.Transport)
-        self._transport = transport
-
-    def data_received(self, data: bytes) -> None:
-        """Parse commands and submit them to the replica."""
-        replica = self._server.replica
-        assert replica is not None
-        for argv in self._parser.feed(data):
-            if argv[0] == b"CLUSTER":
-                self._due.append(self._members())
-                continue
-            kind = RequestKind.READ if argv[0] == b"GET" else RequestKind.WRITE
-            request = Request(self._order, kind, [argv], [], 1, sum(map(len, argv)))
-            self._due.append(request)
-            replica.submit(request)
-        self._server.wake()
-        self._answer()
-
-    def _members(self) -> bytes:
-        """Answer CLUSTER SLOTS."""
-        replica = self._server.replica
-        assert replica is not None
-        leader, voters = replica.node.leader, replica.configuration.voters
-        nodes = sorted(voters, key=lambda node: (node != leader, node))
-        members: list[Reply] = [[b"server", node] for node in nodes]
-        return encode_reply([[0, 16_383, *members]], False)
-
-    def answered(self, request: Request) -> None:
-        """Handle a completed request: send all replies that are now ready, in order."""
-        self._answer()
-
-    def _answer(self) -> None:
-        """Send ready replies in order, up to the first request that is still pending."""
-        while self._due:
-            first = self._due[0]
-            if isinstance(first, Request):
-                if first.replies is None:
-                    return
-                first = encode_reply(first.replies[0], False)
-            self._transport.write(first)
-            self._due.popleft()
