@@ -44,6 +44,8 @@ def connect(server, **options):
 )
 def test_a_connection_that_waits_gets_a_heartbeat_in_each_interval(server, sent):
     connection, transport, beat = connect(server)
+    server.beat()
+    assert not server.registry.heartbeats.connections()
     connection.data_received(sent)
     server.registry.flush()
     transport.sent.clear()

@@ -18,6 +18,7 @@ class Client:
         "buffered_bytes",
         "command_bytes",
         "flush_pending",
+        "is_resting",
         "largest_bytes",
         "noticed_ms",
         "quiet_since_ms",
@@ -35,6 +36,8 @@ class Client:
         """The greater of `command_bytes` and the memory of the largest unread answer to one request."""
         self.flush_pending = False
         """True if this connection is queued to be flushed at the end of the turn."""
+        self.is_resting = False
+        """True while the client has asked for heartbeats, but is passed over until it sends something."""
         self.stuck_since_ms = 0
         """Monotonic time since which the client has left a command incomplete or read none of its replies; 0
         if the client is not stuck."""
@@ -84,8 +87,8 @@ class Client:
         """Queue a push message after the client's earlier replies."""
         raise NotImplementedError
 
-    def beat(self) -> None:
-        """Send a heartbeat if the client waits for anything."""
+    def beat(self) -> bool:
+        """Send a heartbeat if the client waits for anything; return False if it is idle."""
         raise NotImplementedError
 
     def answered(self) -> None:

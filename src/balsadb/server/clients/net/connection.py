@@ -151,6 +151,8 @@ class ClientConnection(Client):
         if flow.closing:
             return
         registry = self._registry
+        if self.is_resting:
+            registry.heartbeats.watch(self)
         if (
             # Defer a large chunk, unless it only continues a large argument, which is cheap to buffer.
             (len(data) > INPUT_SLICE_BYTES and len(data) > incoming.parser.bulk_left)
@@ -402,8 +404,8 @@ class ClientConnection(Client):
         else:  # a write-blocked client is not flushed, as that would scan its whole reply queue
             self._flush_later()
 
-    def beat(self) -> None:
-        """Send a heartbeat if the client waits for anything."""
+    def beat(self) -> bool:
+        """Send a heartbeat if the client waits for anything; return False if it is idle."""
         state, incoming, transport = self.state, self._input, self.transport
         if not (
             self._replies.items
@@ -414,12 +416,13 @@ class ClientConnection(Client):
             or state.monitoring
             or state.listens
         ):
-            return
+            return False
         # A client with unsent bytes has something to read, and heartbeats must not pile up behind them.
         if transport is None or transport.is_closing() or transport.get_write_buffer_size():
-            return
+            return True
         if self._replies.may_interject(state.heartbeat):
             transport.write(b"-%b\r\n" % state.heartbeat)
+        return True
 
     def answered(self) -> None:
         """Schedule a flush because a request of this connection has its replies."""

@@ -23,6 +23,7 @@ class Heartbeats:
     def __init__(self, connections: Mapping[int, Client], now_ms: Callable[[], int]) -> None:
         self._connections = connections
         self._parts: list[dict[int, Client]] = [{} for _ in range(PARTS)]
+        """The connections that may be waiting, by id. Idle ones are left out, so that they cost nothing."""
         self._step = 0
         """The time of the last sweep, in steps of `HEARTBEAT_MS / PARTS`."""
         self.sweeping = Periodic(
@@ -38,19 +39,26 @@ class Heartbeats:
             client.heartbeat = b"HEARTBEAT " + urandom(TOKEN_BYTES).hex().encode()
         connection = self._connections.get(client.id)
         if connection is not None:
-            self._parts[client.id % PARTS][client.id] = connection
+            self.watch(connection)
             connection.keep_order(True)
         return client.heartbeat
+
+    def watch(self, connection: Client) -> None:
+        """Include a connection in the sweeps until it is idle."""
+        connection.is_resting = False
+        self._parts[connection.state.id % PARTS][connection.state.id] = connection
 
     def forget(self, client: ClientState) -> None:
         """Turn a client's heartbeats off."""
         client.heartbeat = b""
-        connection = self._parts[client.id % PARTS].pop(client.id, None)
+        self._parts[client.id % PARTS].pop(client.id, None)
+        connection = self._connections.get(client.id)
         if connection is not None:
+            connection.is_resting = False
             connection.keep_order(False)
 
     def connections(self) -> list[Client]:
-        """Return the connections that have asked for heartbeats."""
+        """Return the connections that have asked for heartbeats, except for idle ones."""
         return [connection for part in self._parts for connection in part.values()]
 
     def sweep(self, now_ms: int) -> None:
@@ -58,8 +66,10 @@ class Heartbeats:
         step = now_ms * PARTS // HEARTBEAT_MS
         first, self._step = max(self._step + 1, step - PARTS + 1), step
         for due in range(first, step + 1):
-            for connection in list(self._parts[due % PARTS].values()):
+            part = self._parts[due % PARTS]
+            for number, connection in list(part.items()):
                 try:
-                    connection.beat()
+                    if not connection.beat() and part.pop(number, None) is not None:
+                        connection.is_resting = True
                 except Exception as error:
                     connection.fail(error)
