@@ -156,7 +156,8 @@ def test_a_server_that_can_not_say_now_is_asked_again(refusal):
 
 
 @pytest.mark.parametrize(
-    "event", [lambda p: p.lost(), lambda p: p.wait(3.0), lambda p: p.reply(b"HTTP/1.1 400\r\n")]
+    "event",
+    [lambda p: p.lost(), lambda p: (p.wait(2.9), p.wait(0.2)), lambda p: p.reply(b"HTTP/1.1 400\r\n")],
 )
 def test_a_log_in_without_an_answer_leaves_nothing_open(event):
     play = LoginPlay()

@@ -17,6 +17,7 @@ from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
 from balsadb.cli.flags import Database, Json, Seconds
 from balsadb.cli.member import command as member
 from balsadb.cli.migration.command import import_
+from balsadb.cli.proxy import proxy
 from balsadb.cli.recover.command import recover
 from balsadb.cli.serve.command import serve
 from balsadb.cli.signals import stopped_like_ctrl_c
@@ -111,6 +112,7 @@ def demo(
 
 
 app.command()(serve)
+app.command()(proxy)
 
 
 @app.command(context_settings={"allow_interspersed_args": False})

@@ -36,6 +36,10 @@ class Listener(Protocol):
         """Note that the connection has ended, so that pushes may be lost until the next one is open."""
         ...
 
+    def shut_out(self) -> None:
+        """Note that the servers reject the handshake."""
+        ...
+
 
 @dataclass(frozen=True)
 class ClerkOptions:

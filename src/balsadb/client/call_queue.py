@@ -151,6 +151,12 @@ class CallQueue:
             when = min(when, session.renew_at())
         return when
 
+    def postpone(self, in_flight: list[Call], until: float) -> None:
+        """Extend the callers' deadlines to at least `until`."""
+        for call in [*in_flight, *self._queued()]:
+            if call.owner is not None and call.then is None:
+                call.deadline = max(call.deadline, until)
+
     def tick(self, now: float, in_flight: Callable[[], Iterable[tuple[Call, str]]]) -> None:
         """End the calls whose deadline has come, and keep the session alive.
 

@@ -101,6 +101,10 @@ class ClerkCore:
         """Sees each reply first, and takes the pushes."""
         self.pinned = False
         """Set while moving to the leader would lose something, such as a WATCH."""
+        self.extension = 0.0
+        """If set, no call times out until this many seconds after a heartbeat: a node is working on it."""
+        self.was_shut_out = False
+        """True if the servers rejected the handshake, and none has accepted it since."""
         greetings = [] if credentials is None else [credentials.encoded()]
         self._greetings = greetings + ([encode("SELECT", database)] if database else [])
         """The commands that give a new connection its state. No call is sent until they succeed."""
@@ -207,7 +211,7 @@ class ClerkCore:
 
     def _opened(self, link: Link) -> None:
         """Mark a connection as ready for calls, now that its handshake is complete."""
-        link.is_open = True
+        link.is_open, self.was_shut_out = True, False
         self.server_selector.reached(link.address)
         self._shut_out.clear()
         if link.to_leader and link is not self._current:
@@ -231,6 +235,9 @@ class ClerkCore:
         if self._shut_out:
             self.call_queue.shut_out(next(iter(self._shut_out.values())))
             self._shut_out.clear()
+            self.was_shut_out = True
+            if self.listener is not None:
+                self.listener.shut_out()
         elif self._links or fail_fast is False:
             return
         elif fail_fast:
@@ -343,10 +350,9 @@ class ClerkCore:
             is_error = type(reply) is ErrorReply
             if is_error and link.heartbeat and reply.text == link.heartbeat:
                 answered |= link.is_open and not sent
-                if sent and all(call.done for call in link.calls()) and link.calls():
-                    self._break(link, "no answer in time")
-                    break
-                continue
+                if self._beat(link):
+                    continue
+                break
             if listener is not None and not is_error and listener.take_push(reply):
                 continue
             if link.greetings:
@@ -408,6 +414,17 @@ class ClerkCore:
                 self._draining = None
             if link is not self._current:
                 self._forget(link)
+
+    def _beat(self, link: Link) -> bool:
+        """Handle a heartbeat. Return False if the connection was dropped."""
+        calls = link.calls()
+        if calls and all(call.done for call in calls):
+            # Every caller has given up, and new calls would queue behind whatever holds the server up.
+            self._break(link, "no answer in time")
+            return False
+        if self.extension:
+            self.call_queue.postpone(calls, self._now + self.extension)
+        return True
 
     def lost(self, number: int, reason: str, now: float) -> None:
         """Report that an established connection has closed."""

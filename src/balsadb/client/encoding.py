@@ -121,6 +121,10 @@ class Command:
         self.seconds = 0.0
         """How long the command may block on the server."""
 
+    def precede(self, lead: bytes, replies: int) -> None:
+        """Add encoded commands, with that many replies, to the start of every attempt."""
+        self.lead, self.led, self.size = lead + self.lead, self.led + replies, self.size + len(lead)
+
     def encoded(self) -> bytes:
         """Return the command in RESP, without a session's ONCE wrapper."""
         return b"%b*%d\r\n%b" % (self.lead, self.count, self.body)
@@ -154,6 +158,11 @@ def command(kind: Kind, *words: object) -> Command:
     """Encode one command as a `Command`, with the size checks of `encode`."""
     argv = [word if type(word) is bytes else to_bytes(word) for word in words]
     return Command(kind, len(argv), _body(argv))
+
+
+def unchecked(kind: Kind, argv: list[bytes]) -> Command:
+    """Encode one command as a `Command`, leaving it to the server to check its size."""
+    return Command(kind, len(argv), b"".join([b"$%d\r\n%b\r\n" % (len(word), word) for word in argv]))
 
 
 def transaction(commands: Sequence[Command]) -> Command:

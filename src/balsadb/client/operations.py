@@ -214,7 +214,8 @@ def _operation(kind: Kind, words: list[object], read: Callable[[Any], T]) -> Ope
         operation.wait = _find_wait(kind, words)
     elif to_bytes(words[0]).upper() in (b"WAIT", b"WAITAOF"):
         waiting, timeout = operation.command, to_bytes(words[-1])
-        waiting.kind, waiting.lead, waiting.led = Kind.READ, _EMPTY_WRITE, 1
+        waiting.kind = Kind.READ
+        waiting.precede(_EMPTY_WRITE, 1)
         waiting.seconds = (int(timeout) / 1000 or inf) if timeout.isdigit() and len(timeout) < 19 else 0.0
     return operation
 

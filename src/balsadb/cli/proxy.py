@@ -1,0 +1,76 @@
+"""The command `balsadb proxy` and its flags. The package `balsadb.proxy` does the work."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from balsadb.cli.flags import Servers, talks
+from balsadb.client.servers import find_target
+from balsadb.client.tls import from_environment
+from balsadb.errors import UsageError
+
+
+@talks
+def proxy(
+    servers: Servers = None,
+    listen: Annotated[
+        str,
+        typer.Option(
+            metavar="HOST:PORT|PATH",
+            envvar="BALSADB_PROXY_LISTEN",
+            help="Where programs connect: a TCP address, or the path of a Unix socket.",
+        ),
+    ] = "127.0.0.1:6379",
+    http_listen: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST:PORT",
+            envvar="BALSADB_PROXY_HTTP_LISTEN",
+            help="Serve /livez, /readyz and /metrics here.",
+        ),
+    ] = None,
+    timeout: Annotated[
+        float,
+        typer.Option(
+            metavar="SECONDS",
+            envvar="BALSADB_PROXY_TIMEOUT",
+            min=0.01,
+            help="How long a command waits while the cluster is down.",
+        ),
+    ] = 30.0,
+    max_clients: Annotated[
+        int,
+        typer.Option(
+            metavar="COUNT", envvar="BALSADB_PROXY_MAX_CLIENTS", min=1, help="Most clients at once."
+        ),
+    ] = 10_000,
+    insecure: Annotated[
+        bool,
+        typer.Option(
+            "--insecure",
+            envvar="BALSADB_PROXY_INSECURE",
+            help="Listen beyond loopback although the cluster asks for no password.",
+        ),
+    ] = False,
+) -> None:
+    """Give any Redis client failover and exactly-once writes.
+
+    Run it on each machine of your program, and point the program at it. It stores nothing, and passes each
+    client's password on to the cluster.
+
+    \b
+    balsadb proxy --servers db1:7001,db2:7001,db3:7001
+    balsadb proxy --servers db1:7001 --listen /run/balsadb-proxy/redis.sock
+    """
+    from balsadb.proxy.process import run
+    from balsadb.proxy.server import ProxyConfig
+
+    target = find_target(servers)
+    if target.password is not None or target.database:
+        raise UsageError(
+            "--servers: each client of a proxy sends its own password and database; leave them out"
+        )
+    tls = from_environment() or target.tls
+    run(ProxyConfig(target.addresses, listen, http_listen, tls, timeout, max_clients, insecure))

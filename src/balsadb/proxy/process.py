@@ -1,0 +1,44 @@
+"""The proxy's process: sets up the event loop, signal handlers and open file limit, and runs a proxy."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+
+from balsadb.proxy.server import SPARE_FILES, Proxy, ProxyConfig
+from balsadb.server.runtime import descriptors
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.util.address import format_addresses
+
+
+async def _serve(config: ProxyConfig) -> None:
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    assert task is not None
+    loop.set_exception_handler(
+        lambda _, context: event_log.unexpected(str(context.get("message")), context.get("exception"))
+    )
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, lambda: task.cancelling() or task.cancel())
+    with contextlib.suppress(asyncio.CancelledError):
+        async with Proxy(config) as proxy, contextlib.AsyncExitStack() as stack:
+            if config.http_listen is not None:
+                from balsadb.proxy.http import serving  # aiohttp takes a while to import
+
+                await stack.enter_async_context(serving(proxy, config.http_listen))
+            event_log.say("ready", listen=config.listen, servers=format_addresses(config.servers))
+            await loop.create_future()
+    event_log.say("stopped", status=0)
+
+
+def run(config: ProxyConfig) -> None:
+    """Run a proxy until SIGTERM or SIGINT. Raises UsageError."""
+    descriptors.raise_limit(config.max_clients + SPARE_FILES)
+    try:
+        import uvloop
+
+        runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
+    except ImportError:  # uvloop is not available on every platform
+        runner = asyncio.Runner()
+    with runner:
+        runner.run(_serve(config))

@@ -1,0 +1,302 @@
+"""The proxy's listener, the clients' sockets, and the limits on their buffers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import os
+import random
+import resource
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final, cast
+
+from balsadb.client.aio import Clerk
+from balsadb.client.aio_sockets import AsyncSockets
+from balsadb.client.call import Address, Call, ClerkOptions
+from balsadb.client.core import ClerkCore
+from balsadb.client.tls import TlsSetting, client_context
+from balsadb.errors import AuthenticationError, ClientError, UsageError
+from balsadb.proxy.client import Clients, ProxyClient
+from balsadb.proxy.upstreams import Upstreams
+from balsadb.server import sockets
+from balsadb.server.runtime import descriptors
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.util.address import format_address, format_addresses, is_loopback, parse_address
+
+QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The proxy stops reading from a client whose waiting commands take this much memory."""
+UNSENT_BYTES_MAX: Final = 32 * 1024 * 1024
+"""With this many unread bytes, a client's commands wait, and a subscriber is closed."""
+TOTAL_BYTES_MAX: Final = 1024 * 1024 * 1024
+"""Limit on the buffers of all clients, besides the largest. Beyond it the largest clients are closed."""
+STUCK_SECONDS: Final = 30.0
+"""A client that has reached `UNSENT_BYTES_MAX`, or is being closed, must read something within this time."""
+SWEEP_SECONDS: Final = 0.5
+STOP_SECONDS: Final = 5.0
+"""How long a stopping proxy waits for the commands that it has received."""
+PROBE_SECONDS: Final = 2.0
+SPARE_FILES: Final = 128
+"""File descriptors reserved for shared connections, HTTP and the event loop."""
+
+
+@dataclass(frozen=True)
+class ProxyConfig:
+    """The settings of `balsadb proxy`."""
+
+    servers: list[Address]
+    listen: str
+    """HOST:PORT, or the path of a Unix socket."""
+    http_listen: str | None = None
+    tls: TlsSetting = None
+    timeout: float = 30.0
+    max_clients: int = descriptors.CLIENTS_WANTED
+    insecure: bool = False
+
+    @property
+    def socket_path(self) -> str | None:
+        """The path of the Unix socket; None for TCP."""
+        return self.listen if os.sep in self.listen else None
+
+
+class Proxy:
+    """A running proxy; an asynchronous context manager."""
+
+    def __init__(self, config: ProxyConfig) -> None:
+        self.config = config
+        self.loop = asyncio.get_running_loop()
+        self._tls = client_context(config.tls)
+        self.upstreams = Upstreams(
+            config.servers,
+            config.timeout,
+            self._tls is not None,
+            random.SystemRandom(),
+            self.loop.time,
+            self._drive,
+        )
+        self.clients = Clients(self.upstreams)
+        self.connections: dict[ClientSocket, None] = {}
+        self.dropped = 0
+        """Number of clients that were refused or closed because of a limit."""
+        soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        files = 2 * config.max_clients + SPARE_FILES if soft == resource.RLIM_INFINITY else soft
+        self.clients_max = min(config.max_clients, (files - SPARE_FILES) // 2)  # each may need two sockets
+        self._probe: Clerk[bytes] = Clerk(
+            format_addresses(config.servers),
+            timeout=PROBE_SECONDS,
+            tls=self._tls or False,
+            options=ClerkOptions(fail_fast=False),
+        )
+        self._leader: Address | None = None
+        self._stack = contextlib.AsyncExitStack()
+
+    def _drive(self, core: ClerkCore, deliver: Callable[[list[Call]], None]) -> AsyncSockets:
+        return AsyncSockets(core, self._tls, self.loop, deliver)
+
+    async def __aenter__(self) -> Proxy:
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(self._probe.close)
+            await self._check_protection()
+            stack.push_async_callback(self._drain)
+            stack.callback((await self._listen(stack)).close)
+            stack.callback(self.loop.create_task(self._sweep()).cancel)
+            self._stack = stack.pop_all()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._stack.aclose()
+
+    async def needs_password(self) -> bool:
+        """Ask the cluster for a read, and tell whether it demands a login. Raises ClientError."""
+        try:
+            await self._probe.execute("DBSIZE")
+        except AuthenticationError:
+            return True
+        return False
+
+    async def _check_protection(self) -> None:
+        """Raise UsageError if other machines could use the cluster through this proxy without a password."""
+        config = self.config
+        if config.socket_path is not None or is_loopback([parse_address(config.listen, "--listen")]):
+            return
+        if config.insecure:
+            event_log.caution("--insecure: any program that reaches this proxy is accepted as a client")
+            return
+        while True:
+            try:
+                if await self.needs_password():
+                    return
+            except ClientError as error:
+                event_log.say("waiting", "warning", reason=f"can't tell if a password is needed: {error}")
+                await asyncio.sleep(PROBE_SECONDS)
+                continue
+            raise UsageError(
+                f"--listen {config.listen} is open to other machines, and any of them can read and change "
+                "everything, since the cluster asks for no password; give its nodes --password-file. "
+                "If only clients can reach this network: --insecure"
+            )
+
+    async def _listen(self, stack: contextlib.AsyncExitStack) -> asyncio.AbstractServer:
+        listen, path = self.config.listen, self.config.socket_path
+        try:
+            if path is None:
+                host, port = parse_address(listen, "--listen")
+                server = await self.loop.create_server(lambda: ClientSocket(self), host, port, backlog=1024)
+                for listening in server.sockets:
+                    sockets.keep_alive(listening)
+                return server
+            # asyncio replaces an existing socket file, even one that another process listens on.
+            with socket.socket(socket.AF_UNIX) as other:
+                if other.connect_ex(path) == 0:
+                    raise OSError(errno.EADDRINUSE, "in use")
+            server = await self.loop.create_unix_server(lambda: ClientSocket(self), path, backlog=1024)
+        except OSError as error:
+            reason = os.strerror(error.errno) if error.errno and error.errno > 0 else str(error)
+            raise UsageError(f"--listen {listen}: {reason.lower()}") from None
+        stack.callback(_remove, path)
+        return server
+
+    async def _drain(self) -> None:
+        """Answer the commands received so far, and close all connections."""
+        for connection in list(self.connections):
+            connection.client.end()
+        end = self.loop.time() + STOP_SECONDS
+        while self.connections and self.loop.time() < end:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        for connection in list(self.connections):
+            connection.abort()
+        self.upstreams.close()
+        while self.upstreams.all:  # noqa: ASYNC110  # each ends within the timeout of SESSION CLOSE
+            await asyncio.sleep(0.01)
+
+    async def _sweep(self) -> None:
+        while True:
+            self.upstreams.sweep()
+            self._limit_buffers()
+            members = self.upstreams.topology.members
+            if members and members[0] != self._leader:
+                self._leader = members[0]
+                event_log.say(
+                    "cluster", leader=format_address(*members[0]), members=format_addresses(members)
+                )
+            await asyncio.sleep(SWEEP_SECONDS)
+
+    def _limit_buffers(self) -> None:
+        now = self.loop.time()
+        for connection in [one for one in self.connections if one.is_stuck(now)]:
+            connection.drop("it does not read its replies")
+        sizes = {one: size for one in self.connections if (size := one.memory_bytes)}
+        total = sum(sizes.values())
+        if total > TOTAL_BYTES_MAX:
+            for connection in sorted(sizes, key=sizes.__getitem__, reverse=True):
+                total -= sizes[connection]
+                if total <= TOTAL_BYTES_MAX:
+                    break
+                connection.drop("the buffers of all clients are full")
+
+
+def _remove(path: str) -> None:
+    with contextlib.suppress(OSError):
+        os.unlink(path)
+
+
+class ClientSocket(asyncio.Protocol):
+    """Connects a `ProxyClient` to its socket."""
+
+    _transport: asyncio.Transport
+
+    def __init__(self, proxy: Proxy) -> None:
+        self._proxy = proxy
+        self.client = ProxyClient(proxy.clients, self)
+        self._is_reading = True
+        self._is_lost = False
+        self._unsent = 0
+        self._read_at = 0.0
+        """The last sweep at which the client had read something, or had no need to."""
+
+    @property
+    def memory_bytes(self) -> int:
+        """Approximate memory of the client's commands and unread replies."""
+        return self.client.memory_bytes + (0 if self._is_lost else self._transport.get_write_buffer_size())
+
+    def is_stuck(self, now: float) -> bool:
+        """Tell whether the client has read nothing for `STUCK_SECONDS`, although the proxy waits for that."""
+        if self._is_lost or not (self.client.is_congested or self.client.is_closed):
+            self._read_at = now
+        elif (unsent := self._transport.get_write_buffer_size()) != self._unsent:
+            self._unsent, self._read_at = unsent, now
+        return now >= self._read_at + STUCK_SECONDS
+
+    def drop(self, reason: str) -> None:
+        """Close the client because of a limit."""
+        self._proxy.dropped += 1
+        event_log.say("client-closed", "warning", client=sockets.remote(self._transport), reason=reason)
+        self.abort()
+
+    def abort(self) -> None:
+        """Close the client without sending what is buffered."""
+        self._is_lost = True
+        self._transport.abort()
+        self.client.close()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Admit the client, unless there are too many."""
+        self._transport, proxy = cast(asyncio.Transport, transport), self._proxy
+        self._transport.set_write_buffer_limits(UNSENT_BYTES_MAX, UNSENT_BYTES_MAX // 2)
+        self._read_at = proxy.loop.time()
+        if len(proxy.connections) < proxy.clients_max:
+            proxy.connections[self] = None
+        else:
+            proxy.dropped += 1
+            self.write(b"-ERR max number of clients reached\r\n")
+            self.client.close()
+
+    def data_received(self, data: bytes) -> None:
+        """Pass input to the client."""
+        self.client.feed(data)
+
+    def eof_received(self) -> bool:
+        """Keep the socket open for the remaining replies."""
+        self.client.end()
+        return True
+
+    def connection_lost(self, error: Exception | None) -> None:
+        """Let the commands that were received run to their end."""
+        self._is_lost, self.client.is_congested = True, False
+        if self.client.is_closed:
+            self.close()
+        self.client.end()
+
+    def pause_writing(self) -> None:
+        """Stop running the commands of a client that does not read."""
+        self.client.is_congested = True
+
+    def resume_writing(self) -> None:
+        """Run the client's commands again."""
+        self.client.is_congested = False
+        self._proxy.loop.call_soon(self.client.advance)
+
+    def write(self, data: bytes) -> None:
+        """Send replies. Messages can't wait for a slow subscriber, so it is closed instead."""
+        if self._is_lost or self._transport.is_closing():
+            return
+        if self.client.is_congested and self.client.state.listens:
+            self.drop("it does not read its messages")
+        else:
+            self._transport.write(data)
+
+    def close(self) -> None:
+        """Close the socket once everything has been sent."""
+        if self._is_lost:
+            self._proxy.connections.pop(self, None)
+        else:
+            self._transport.close()
+
+    def progressed(self) -> None:
+        """Pause or resume reading, by the memory of the commands that wait."""
+        reads = self.client.queued_bytes < QUEUED_BYTES_MAX
+        if reads != self._is_reading and not (self._is_lost or self._transport.is_closing()):
+            self._is_reading = reads
+            (self._transport.resume_reading if reads else self._transport.pause_reading)()
