@@ -21,7 +21,7 @@ WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(os.cpu_count() + 1, 8))')
 PYTEST := -m pytest -q -rfE
 USUAL := -n $(WORKERS) --hypothesis-profile=quick -m 'not long and not alone'
 # The tests of the compiled package. The other folders replace compiled classes with test doubles.
-COMPILED := $(addprefix tests/,e2e cli client redis_py compatibility raft wire resp lua kv/*/test_*against_redis.py \
+COMPILED := $(addprefix tests/,e2e cli client proxy redis_py compatibility raft wire resp lua kv/*/test_*against_redis.py \
 	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
 	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py \
 	fuzz/commands)
@@ -80,6 +80,7 @@ test-all: check $(TOOLS) $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -n $(WORKERS) -m 'not alone' $(COMPILED)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
 	$(MAKE) sim mutants programs suites test-pythons
+	$(MAKE) programs suites NAMES=--proxy
 
 # `make test` on the newest Python of this machine, and on the oldest with the lowest versions of all libraries.
 test-pythons: $(TOOLS)

@@ -2,6 +2,7 @@
 
     python tests/programs/run.py [NAME ...]
     python tests/programs/run.py --url redis://HOST:PORT [NAME ...]    on a server of yours, which is emptied
+    python tests/programs/run.py --proxy [NAME ...]                    on three nodes behind `balsadb proxy`
 
 They use the packages of the Python that runs this. `make programs` has the newest in an environment of its
 own, and `make programs PACKAGES="celery==5.3.* redis==4.6.*"` has others.
@@ -84,15 +85,28 @@ def run_on_both(names: list[str]) -> int:
         return sum(done.result() for done in running)
 
 
+def run_through_proxy(names: list[str]) -> int:
+    """Run programs on a cluster through a proxy."""
+    from balsadb.testing import LocalCluster
+    from local_proxy import local_proxy
+
+    with LocalCluster(nodes=3) as cluster, local_proxy(cluster.servers) as proxy:
+        return run_all("proxy", f"redis://127.0.0.1:{proxy.port}", names)
+
+
 def main() -> None:
     """Do what the command line says."""
     parser = argparse.ArgumentParser(description="Run programs that use Redis.")
     parser.add_argument("--url", help="redis://HOST:PORT of a server whose data may be deleted")
+    parser.add_argument("--proxy", action="store_true", help="through balsadb proxy")
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(PROGRAMS))
     options = parser.parse_args()
     names = options.names or PROGRAMS
-    failed = run_all("", options.url, names) if options.url else run_on_both(names)
-    runs = len(names) * (1 if options.url else 2)
+    if options.url:
+        failed = run_all("", options.url, names)
+    else:
+        failed = run_through_proxy(names) if options.proxy else run_on_both(names)
+    runs = len(names) * (1 if options.url or options.proxy else 2)
     print(f"{runs - failed} passed, {failed} failed")
     sys.exit(failed and 1)
 

@@ -2,6 +2,7 @@
 
     make suites NAMES="rq kombu"
     make suites NAMES="--again rq"    only the tests that differed the last time
+    make suites NAMES="--proxy"       through `balsadb proxy`
 
 The status is 1 if a test stops the node, or differs without an entry in differences.toml. Suites, logs and
 results are in .venv-suites/NAME. Redis is the redis-server on the PATH; a suite runs once on each version.
@@ -22,6 +23,7 @@ from pathlib import Path
 
 from balsadb.testing import LocalCluster
 from installed import find
+from local_proxy import local_proxy
 from real_redis import real_redis
 from suites.catalogue import SUITES, Suite
 from suites.differences import known_differences, reason_for
@@ -41,10 +43,14 @@ def redis_server() -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def node(log: Path) -> Iterator[int]:
-    """Run an empty node, and add its log to another."""
+def node(log: Path, proxied: bool = False) -> Iterator[int]:
+    """Run an empty node, perhaps behind a proxy, and add its log to another."""
     with LocalCluster(nodes=1) as cluster:
-        yield int(cluster.servers[0].rpartition(":")[2])
+        if proxied:
+            with local_proxy(cluster.servers) as proxy:
+                yield proxy.port
+        else:
+            yield int(cluster.servers[0].rpartition(":")[2])
         with open(log, "ab") as file:
             file.write(cluster.nodes[1].log_path.read_bytes())
 
@@ -68,13 +74,16 @@ def passing_on_redis(suite: Suite, folder: Path, version: str) -> list[str]:
     return tests
 
 
-def run_on_node(suite: Suite, folder: Path, tests: list[str], again: bool) -> dict[str, Result]:
+def run_on_node(
+    suite: Suite, folder: Path, tests: list[str], again: bool, proxied: bool = False
+) -> dict[str, Result]:
     """Return how tests go on a node."""
-    kept, log, node_log = folder / "balsadb.json", folder / "balsadb.log", folder / "node.log"
+    name = "proxy" if proxied else "balsadb"
+    kept, log, node_log = folder / f"{name}.json", folder / f"{name}.log", folder / f"{name}-node.log"
     log.write_text("")
     node_log.write_text("")
-    run = partial(run_tests, suite, folder, partial(node, node_log), log)
-    known = known_differences(suite.name)
+    run = partial(run_tests, suite, folder, partial(node, node_log, proxied), log)
+    known = known_differences(suite.name, proxied)
     results = {test: result for test, result in load(kept).items() if again and result.outcome == "passed"}
     results |= run([test for test in tests if test not in results])
     for _ in range(RETRIES):
@@ -108,6 +117,7 @@ def main() -> None:
     suites = {suite.name: suite for suite in SUITES}
     parser = argparse.ArgumentParser(description="Run other projects' test suites on a Redis and on a node.")
     parser.add_argument("--again", action="store_true", help="only the tests that differed the last time")
+    parser.add_argument("--proxy", action="store_true", help="through balsadb proxy")
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(suites))
     options = parser.parse_args()
     if strange := set(options.names) - set(suites):
@@ -120,10 +130,12 @@ def main() -> None:
         print(f"{name} {suite.version}; logs are in {folder}", flush=True)
         install(suite, folder)
         try:
-            results = run_on_node(suite, folder, passing_on_redis(suite, folder, version), options.again)
+            results = run_on_node(
+                suite, folder, passing_on_redis(suite, folder, version), options.again, options.proxy
+            )
         except BrokenSuite as error:
             sys.exit(str(error))
-        unknown += report(results, known_differences(name))
+        unknown += report(results, known_differences(name, options.proxy))
         passed = sum(result.outcome == "passed" for result in results.values())
         print(
             f"{name}: {len(results)} tests pass on Redis {version}, {passed} of them on BalsaDB", flush=True

@@ -11,9 +11,10 @@ from suites.session import Result
 FILE = Path(__file__).with_suffix(".toml")
 
 
-def known_differences(suite: str) -> dict[str, str]:
-    """Return the reason for each pattern of tests."""
+def known_differences(suite: str, proxied: bool = False) -> dict[str, str]:
+    """Return the reason for each pattern of tests; with `proxied`, also of those that differ only then."""
     entries = tomllib.loads(FILE.read_text()).get(suite, [])
+    entries = [entry for entry in entries if proxied or not entry.get("proxy")]
     return {pattern: entry["reason"] for entry in entries for pattern in entry["tests"]}
 
 

@@ -1,0 +1,84 @@
+"""Passwords, permissions, TLS, and where the proxy listens."""
+
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from balsadb.testing import LocalCluster
+from local_proxy import local_proxy
+from proxy.wire import Wire, eventually
+
+pytestmark = pytest.mark.slow
+OK = b"+OK\r\n"
+
+
+@pytest.fixture(scope="module")
+def guarded():
+    with LocalCluster(nodes=1, password="secret") as cluster, local_proxy(cluster.servers) as proxy:
+        yield cluster, proxy.port
+
+
+def start(servers, *flags):
+    command = [sys.executable, "-m", "balsadb", "proxy", "--servers", ",".join(servers), *flags]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60)
+
+
+def test_one_clients_login_lets_no_other_in(guarded):
+    with Wire(guarded[1]) as wire, Wire(guarded[1]) as other:
+        assert wire.ask_all("AUTH secret", "SET k v") == [OK, OK]
+        for command in "GET k", "SET k w", "SELECT 1", "HELLO 3", "MULTI", "SUBSCRIBE c", "BLPOP l 0":
+            assert other.ask(command).startswith(b"-NOAUTH"), command
+        assert other.ask("AUTH wrong").startswith(b"-WRONGPASS")
+        assert other.ask_all("AUTH secret", "GET k") == [OK, b"$1\r\nv\r\n"]
+        assert wire.ask_all("RESET", "GET k")[1].startswith(b"-NOAUTH")
+
+
+def test_permissions_and_password_changes_are_the_clusters(guarded):
+    with Wire(guarded[1]) as admin, Wire(guarded[1]) as wire, Wire(guarded[1]) as late:
+        assert admin.ask_all("AUTH secret", "ACL SETUSER ann on >one ~a* +@all") == [OK, OK]
+        assert wire.ask("HELLO 3 AUTH ann one").startswith(b"%")
+        assert wire.ask("SET a 1") == OK
+        assert wire.ask("SET b 1").startswith(b"-NOPERM")
+        assert wire.ask("AUTH ann wrong").startswith(b"-WRONGPASS")
+        assert wire.ask("ACL WHOAMI") == b"$3\r\nann\r\n"
+        assert admin.ask("ACL SETUSER ann resetpass >two") == OK
+        assert late.ask("HELLO 3 AUTH ann one").startswith(b"-WRONGPASS")
+        assert late.ask("GET a").startswith(b"-NOAUTH")
+        late.ask_all("AUTH ann two", "SUBSCRIBE c")
+        admin.ask("ACL DELUSER ann")
+        assert late.read() == b""
+        assert wire.ask("GET a").startswith((b"-WRONGPASS", b"-NOAUTH"))
+        assert wire.read() == b""
+
+
+def test_it_refuses_to_open_a_cluster_without_passwords_to_other_machines(cluster, guarded):
+    # The address belongs to no machine, so nothing is ever exposed; binding it is the step after the check.
+    listen = "--listen", "192.0.2.1:6379"
+    done = start(cluster.servers, *listen)
+    assert done.returncode == 2
+    assert "is open to other machines" in done.stderr
+    for done in start(guarded[0].servers, *listen), start(cluster.servers, *listen, "--insecure"):
+        assert "assign requested address" in done.stderr
+
+
+def test_it_takes_no_password_of_its_own():
+    assert "its own password" in start(["redis://:secret@127.0.0.1:1"]).stderr
+
+
+def test_a_unix_socket_a_limit_on_clients_and_a_clean_stop(cluster, tmp_path_factory):
+    path = tmp_path_factory.mktemp("s") / "s"
+    with local_proxy(cluster.servers, "--listen", str(path), "--max-clients", "1") as proxy:
+        assert "already in use" in start(cluster.servers, "--listen", str(path)).stderr
+        eventually(lambda: proxy.metric("clients") == 0)
+        with Wire(str(path)) as wire:
+            assert wire.ask("PING") == b"+PONG\r\n"
+            with Wire(str(path)) as second:
+                assert second.read() == b"-ERR max number of clients reached\r\n"
+            wire.send(*["INCR stopping"] * 1_000)
+            eventually(lambda: proxy.metric("commands_total") == 1_001)
+            proxy.process.send_signal(signal.SIGTERM)
+            assert len(list(iter(wire.read, b""))) == 1_000
+        assert proxy.process.wait(60) == 0
+    assert not path.exists()
