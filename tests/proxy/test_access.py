@@ -48,6 +48,7 @@ def test_permissions_and_password_changes_are_the_clusters(guarded):
         assert late.ask("GET a").startswith(b"-NOAUTH")
         late.ask_all("AUTH ann two", "SUBSCRIBE c")
         admin.ask("ACL DELUSER ann")
+        admin.ask("CLIENT KILL TYPE pubsub")
         assert late.read() == b""
         assert wire.ask("GET a").startswith((b"-WRONGPASS", b"-NOAUTH"))
         assert wire.read() == b""

@@ -114,7 +114,7 @@ def test_the_state_of_a_connection_is_restored(place):
     info = wire.ask("CLIENT INFO")
     assert all(part in info for part in (b" name=me ", b" db=5 ", b" sub=1 psub=0 ", b" resp=3"))
     relay.cut()
-    eventually(lambda: info.split()[1] not in (now := direct.ask("CLIENT LIST")) and b"sub=1" in now)
+    eventually(lambda: info.split()[2] not in (now := direct.ask("CLIENT LIST")) and b"sub=1" in now)
     direct.ask("PUBLISH c news")
     assert wire.read() == b">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$4\r\nnews\r\n"
 

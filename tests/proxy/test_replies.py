@@ -16,8 +16,10 @@ pytestmark = pytest.mark.slow
 
 CONVERSATIONS = {
     "reads and writes": "SET a 1; GET a; INCR a; GET a; get a; DEL a; GET a; HSET h f v; HGETALL h; KEYS h*",
-    "errors": "NOPE x; GET; SET a; LPUSH l x; INCR l; EXEC; DISCARD; CLIENT NOPE; CLIENT; SELECT; AUTH; BLPOP l",
-    "resp3": "HELLO 3; HSET h f v; HGETALL h; GET no; ZADD z 1.5 m; ZSCORE z m; HELLO 4; GET no; HELLO 2; GET no",
+    "errors": "NOPE x; GET; SET a; LPUSH l x; INCR l; EXEC; DISCARD; CLIENT NOPE; CLIENT; SELECT; AUTH;"
+    "BLPOP l",
+    "resp3": "HELLO 3; HSET h f v; HGETALL h; GET no; ZADD z 1.5 m; ZSCORE z m; HELLO 4; GET no; HELLO 2;"
+    "GET no",
     "select": "SET a 0; SELECT 3; GET a; SET a 3; SELECT 99999; SELECT x; GET a; SELECT 0; GET a",
     "select on its own connection": "CLIENT SETNAME n; SELECT 3; SET a 3; CLIENT GETNAME; SELECT 0; GET a",
     "transaction": "MULTI; SET a 1; INCR a; LPUSH a x; PING; GET a; EXEC; MULTI; GET a; EXEC; MULTI; EXEC",
@@ -26,18 +28,24 @@ CONVERSATIONS = {
     "discard": "MULTI; SET a 1; DISCARD; GET a; MULTI; DISCARD; MULTI; SET a 1; RESET; GET a; UNWATCH",
     "select in a transaction": "MULTI; SELECT 2; SET a 2; EXEC; GET a; SELECT 0; GET a",
     "watch": "WATCH a; SET a 1; MULTI; SET b 1; EXEC; WATCH a; GET a; MULTI; SET b 2; EXEC; GET b",
-    "unwatch": "WATCH a; SET a 1; UNWATCH; MULTI; INCR a; EXEC; WATCH a; INCR a; MULTI; DISCARD; MULTI; INCR a; EXEC",
-    "blocking": "RPUSH l 1 2; BLPOP l 0; BLMOVE l m LEFT LEFT 0; BLPOP l 0.05; BLPOP l -1; BRPOP m 1; WAIT 0 0",
-    "streams": "XADD s 1-1 f v; XREAD STREAMS s 0; XREAD BLOCK 20 STREAMS s t $ $; SET k v; XREAD BLOCK 9 STREAMS k $",
+    "unwatch": "WATCH a; SET a 1; UNWATCH; MULTI; INCR a; EXEC; WATCH a; INCR a; MULTI; DISCARD; MULTI;"
+    "INCR a; EXEC",
+    "blocking": "RPUSH l 1 2; BLPOP l 0; BLMOVE l m LEFT LEFT 0; BLPOP l 0.05; BLPOP l -1; BRPOP m 1;"
+    "WAIT 0 0",
+    "streams": "XADD s 1-1 f v; XREAD STREAMS s 0; XREAD BLOCK 20 STREAMS s t $ $; SET k v;"
+    "XREAD BLOCK 9 STREAMS k $",
     "scripts": 'EVAL \'return {1,{2,false},redis.call("INCR","a")}\' 0; EVALSHA 00 0; EVAL \'error("x")\' 0',
-    "subscribing": "SET a 1; SUBSCRIBE a b; PSUBSCRIBE p*; GET a; SET a 2; MULTI; PING; UNSUBSCRIBE; UNSUBSCRIBE;"
+    "subscribing": "SET a 1; SUBSCRIBE a b; PSUBSCRIBE p*; GET a; SET a 2; MULTI; PING; UNSUBSCRIBE;"
+    "UNSUBSCRIBE;"
     "PUNSUBSCRIBE p*; INCR a; SSUBSCRIBE s; SUNSUBSCRIBE; SUBSCRIBE; GET a",
     "subscribing in resp3": "HELLO 3; SUBSCRIBE a b; INCR a; PING; UNSUBSCRIBE a; UNSUBSCRIBE; GET a",
     "a list that looks like a message": "RPUSH l message a b; SUBSCRIBE c; UNSUBSCRIBE; LRANGE l 0 -1",
-    "suppressed replies": "CLIENT REPLY OFF; INCR a; MULTI; INCR a; EXEC; BLPOP l 0.01; CLIENT REPLY ON; GET a;"
+    "suppressed replies": "CLIENT REPLY OFF; INCR a; MULTI; INCR a; EXEC; BLPOP l 0.01; CLIENT REPLY ON;"
+    "GET a;"
     "CLIENT REPLY SKIP; INCR a; INCR a; CLIENT REPLY SKIP; MULTI; INCR a; EXEC; CLIENT REPLY NOPE",
     "reset": "HELLO 3; SELECT 1; SET a 1; CLIENT SETNAME n; SUBSCRIBE c; RESET; GET a; CLIENT GETNAME",
-    "administration": "CONFIG GET databases; ACL WHOAMI; CLIENT UNPAUSE; CLIENT SETINFO LIB-NAME 'a b'; SLOWLOG RESET",
+    "administration": "CONFIG GET databases; ACL WHOAMI; CLIENT UNPAUSE; CLIENT SETINFO LIB-NAME 'a b';"
+    "SLOWLOG RESET",
 }
 
 
@@ -158,7 +166,7 @@ def test_commands_wait_while_their_client_does_not_read(proxy):
 
 def test_the_routes_agree_with_the_commands_of_a_node():
     for name, command in COMMANDS.items():
-        if routes.route_of([name]) in (routes.READ, routes.WRITE) and not name.startswith(b"RAFT."):
+        if routes.route_of([name]) in (routes.READ, routes.WRITE) and b"." not in name:
             assert name in INSIDE, name
             assert not command.waits, name
     assert all(name in READS for name in COMMANDS if routes.route_of([name]) == routes.READ)

@@ -13,14 +13,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, cast
 
-from balsadb.client.aio import Clerk
 from balsadb.client.aio_sockets import AsyncSockets
-from balsadb.client.call import Address, Call, ClerkOptions
+from balsadb.client.call import Address, Call
 from balsadb.client.core import ClerkCore
+from balsadb.client.encoding import Kind, unchecked
 from balsadb.client.tls import TlsSetting, client_context
-from balsadb.errors import AuthenticationError, ClientError, UsageError
+from balsadb.errors import AuthenticationError, ClientError, NoServer, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
-from balsadb.proxy.upstreams import Upstreams
+from balsadb.proxy.upstreams import ANONYMOUS, Upstreams
 from balsadb.server import sockets
 from balsadb.server.runtime import descriptors
 from balsadb.server.telemetry.event_log import event_log
@@ -61,6 +61,16 @@ class ProxyConfig:
         return self.listen if os.sep in self.listen else None
 
 
+@dataclass
+class _Probe:
+    """Owns a call that the proxy makes for itself."""
+
+    finished: asyncio.Future[None]
+
+    def advance(self) -> None:
+        self.finished.set_result(None)
+
+
 class Proxy:
     """A running proxy; an asynchronous context manager."""
 
@@ -83,12 +93,6 @@ class Proxy:
         soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         files = 2 * config.max_clients + SPARE_FILES if soft == resource.RLIM_INFINITY else soft
         self.clients_max = min(config.max_clients, (files - SPARE_FILES) // 2)  # each may need two sockets
-        self._probe: Clerk[bytes] = Clerk(
-            format_addresses(config.servers),
-            timeout=PROBE_SECONDS,
-            tls=self._tls or False,
-            options=ClerkOptions(fail_fast=False),
-        )
         self._leader: Address | None = None
         self._stack = contextlib.AsyncExitStack()
 
@@ -97,9 +101,8 @@ class Proxy:
 
     async def __aenter__(self) -> Proxy:
         async with contextlib.AsyncExitStack() as stack:
-            stack.push_async_callback(self._probe.close)
-            await self._check_protection()
             stack.push_async_callback(self._drain)
+            await self._check_protection()
             stack.callback((await self._listen(stack)).close)
             stack.callback(self.loop.create_task(self._sweep()).cancel)
             self._stack = stack.pop_all()
@@ -110,11 +113,13 @@ class Proxy:
 
     async def needs_password(self) -> bool:
         """Ask the cluster for a read, and tell whether it demands a login. Raises ClientError."""
-        try:
-            await self._probe.execute("DBSIZE")
-        except AuthenticationError:
-            return True
-        return False
+        probe = _Probe(self.loop.create_future())
+        call = self.upstreams.shared(ANONYMOUS).submit(unchecked(Kind.READ, [b"DBSIZE"]), probe)
+        if not (await asyncio.wait([probe.finished], timeout=PROBE_SECONDS))[0]:
+            raise NoServer(call.reason or f"no answer from {format_addresses(self.config.servers)}")
+        if call.error is None or isinstance(call.error, AuthenticationError):
+            return call.error is not None
+        raise call.error
 
     async def _check_protection(self) -> None:
         """Raise UsageError if other machines could use the cluster through this proxy without a password."""

@@ -370,4 +370,5 @@ def _refuse_once(argv: list[bytes]) -> ErrorReply | None:
         return None
     if len(name) == len(EXEC) and name.upper() == EXEC:
         return EXEC_WITHOUT_MULTI
-    return refuse_once(unwrap_once(argv))
+    inner = unwrap_once(argv)
+    return unknown_command(inner) if lookup(name) is None else refuse_once(inner)
