@@ -228,6 +228,21 @@ def test_the_session_is_renewed_several_times_within_its_time_to_live():
     assert play.sends() == []
 
 
+@pytest.mark.parametrize(
+    "answer", [b"+OK\r\n", b"-ERR wrong number of arguments for 'session|keepalive'\r\n"]
+)
+def test_an_idle_session_acknowledges_a_large_reply_soon_and_once(answer):
+    play = SessionPlay()
+    play.opened()
+    play.sends()
+    play.reply(b"*2\r\n" + bulk(b"jobs") + bulk(bytes(100_000)))
+    play.wait(1.0)
+    assert play.sends() == ["SESSION KEEPALIVE id 2"]
+    play.reply(answer)
+    play.wait(60.0 / RENEWALS)
+    assert play.sends() == ["SESSION KEEPALIVE id"]
+
+
 def test_every_answered_write_renews_the_session_too():
     play = SessionPlay()
     play.opened()

@@ -31,6 +31,9 @@ from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply
 
 _QUEUEING: Final[tuple[object, ...]] = OK, QUEUED, b"+OK\r\n", b"+QUEUED\r\n"
 """The replies to MULTI and to a queued command, decoded and raw."""
+_LARGE_BYTES: Final = 64 * 1024
+_LARGE_ITEMS: Final = 256
+"""A reply with a string of `_LARGE_BYTES`, or a list of this many items, is acknowledged soon."""
 _REJECTED_UNRUN: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
 
 
@@ -187,7 +190,7 @@ class CallQueue:
             self._expired(session)
         elif now >= session.renew_at() and not session.renewing:
             session.renewing = True
-            renewal = command(Kind.READ, b"SESSION", b"KEEPALIVE", session.id)
+            renewal = session.renewal()
             deadline = max(now + self.options.answer_timeout, session.renewed_at + session.ttl)
             self._admit(Call(renewal, Kind.READ, deadline, session, self._renewed), self._waiting)
 
@@ -303,6 +306,8 @@ class CallQueue:
         session = call.session
         if session is not None and call.first_sent > session.renewed_at:
             session.renewed_at = call.first_sent  # every write renews the session
+        if session is not None and _is_large(reply):
+            session.note_large(call.sequence, self._now)
         self._end(call)
 
     def _fail(self, call: Call, error: ClientError) -> None:
@@ -426,6 +431,12 @@ class CallQueue:
         if not minority or minority in reason:
             return reason
         return f"{minority}. Last attempt: {reason}" if reason else minority
+
+
+def _is_large(reply: object) -> bool:
+    if isinstance(reply, bytes):
+        return len(reply) >= _LARGE_BYTES
+    return isinstance(reply, list) and (len(reply) >= _LARGE_ITEMS or any(_is_large(item) for item in reply))
 
 
 def _needs_number(call: Call) -> bool:

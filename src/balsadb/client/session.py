@@ -12,21 +12,26 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.client.encoding import Command, bulk
+from balsadb.client.encoding import Command, Kind, bulk, command
 from balsadb.kv.protocol.limits import SESSION_WINDOW
 
 RENEWALS: Final = 3
 """Number of renewals per session TTL; with three, a session survives one failed renewal."""
+RELEASE_SECONDS: Final = 0.5
+"""A large reply that no write has acknowledged within this time is acknowledged by a renewal."""
 
 
 class Session:
     """The Clerk's side of one session."""
 
     __slots__ = (
+        "_acknowledged",
         "_head",
+        "_large",
         "_lowest",
         "_next",
         "_open",
+        "_release_at",
         "asked_at",
         "id",
         "is_over",
@@ -56,6 +61,11 @@ class Session:
         self._next = 1
         self._lowest = 1
         self._open: set[int] = set()
+        self._acknowledged = 1
+        """The highest `lowest` that was sent."""
+        self._large = 0
+        """The highest sequence number that had a large reply."""
+        self._release_at = 0.0
 
     def opened(self, id: bytes, asked_at: float) -> None:
         """Record the session id that SESSION OPEN returned."""
@@ -80,7 +90,24 @@ class Session:
 
     def renew_at(self) -> float:
         """Return when the session should next be renewed."""
-        return max(self.renewed_at + self.ttl / RENEWALS, self.retry_at)
+        due = self.renewed_at + self.ttl / RENEWALS
+        if self._acknowledged <= self._large < self._lowest:
+            due = min(due, self._release_at)
+        return max(due, self.retry_at)
+
+    def note_large(self, sequence: int, now: float) -> None:
+        """Record that a write had a large reply, which takes up room on the servers until acknowledged."""
+        self._large, self._release_at = max(self._large, sequence), now + RELEASE_SECONDS
+
+    def renewal(self) -> Command:
+        """Return SESSION KEEPALIVE, with an acknowledgement if the servers still keep a large reply.
+
+        Below feature level 4 they reject that form, and the next renewal is a plain one.
+        """
+        if not self._acknowledged <= self._large < self._lowest:
+            return command(Kind.READ, b"SESSION", b"KEEPALIVE", self.id)
+        self._acknowledged = self._lowest
+        return command(Kind.READ, b"SESSION", b"KEEPALIVE", self.id, self._lowest)
 
     def may_be_over(self, now: float) -> bool:
         """Tell whether the session may have expired on the servers."""
@@ -95,6 +122,7 @@ class Session:
 
     def encode(self, command: Command, number: int) -> bytes:
         """Encode a write wrapped in ONCE, with sequence number `number`."""
+        self._acknowledged = self._lowest
         sequence, lowest = b"%d" % number, b"%d" % self._lowest
         return b"%b*%d\r\n%b$%d\r\n%b\r\n$%d\r\n%b\r\n%b" % (
             command.lead,
