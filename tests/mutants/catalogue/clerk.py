@@ -13,6 +13,13 @@ CLERK = (
         ("client.call_queue:CallQueue.refused", "call.is_open and call.kind is not Kind.READ", "False"),
     ),
     mutant(
+        "an ordered pipeline is resent in reverse order",
+        "P9",
+        40,
+        ("client.call_queue:_in_order", "call.serial", "-call.serial"),
+        focus={**LOST_REPLIES, "bulk": False},
+    ),
+    mutant(
         "a retried write gets a new sequence number",
         "S2",
         100,

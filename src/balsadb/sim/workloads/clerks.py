@@ -10,6 +10,7 @@ import asyncio
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any, Protocol
 
 from balsadb.client import operations
@@ -18,9 +19,11 @@ from balsadb.client.core import ClerkCore
 from balsadb.errors import OutcomeUnknown, ReplyLost
 from balsadb.kv.protocol.reply import OK
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
+from balsadb.sim.checkers.witness import AppliedOrder, Effect
 from balsadb.sim.env.connections import Connections, End, Host
 from balsadb.sim.env.scheduler import Scheduler
 from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.faults import FaultPlan
 from balsadb.sim.history import Action, Operation
 
 THINK_US_MAX = 100_000
@@ -37,7 +40,7 @@ OPTIONS = ClerkOptions(
     backoff_max=0.2,
     leader_interval=1.0,
     session_ttl=1.5,
-    heartbeat_timeout=None,
+    heartbeat_timeout=0.45,
 )
 
 
@@ -53,6 +56,8 @@ class Reachable(Protocol):
     configuration: Configuration
     scheduler: Scheduler
     connections: Connections
+    plan: FaultPlan
+    order: AppliedOrder
 
     @property
     def servers(self) -> Mapping[NodeId, Accepting]: ...
@@ -74,6 +79,10 @@ class ClerkClient:
         servers = [_address(node) for node in world.configuration.voters]
         rng.shuffle(servers)
         self._core = ClerkCore(servers, replace(OPTIONS, sessions=rng.random() < 0.7), rng)
+        self._ordered = rng.random() < 0.7 and not world.plan.old_ports
+        """True if the calls must take effect in the order submitted, which needs nodes with heartbeats."""
+        self._done: list[tuple[int, Effect]] = []
+        """The writes that have succeeded, each with its position in the order of submission."""
         self._ends: dict[int, End] = {}
         self._calls: dict[Call, tuple[Action, bytes, bytes, float]] = {}
         self._serial = 0
@@ -106,7 +115,7 @@ class ClerkClient:
             case _:
                 command = operations.append(key, value).command
         now = self._now()
-        call = self._core.submit(command, now + self._rng.choice(PATIENCE_SECONDS))
+        call = self._core.submit(command, now + self._rng.choice(PATIENCE_SECONDS), ordered=self._ordered)
         self._calls[call] = action, key, value, now
 
     # ------------------------------------------------------ the Clerk's frontend
@@ -177,6 +186,8 @@ class ClerkClient:
             result = reply
         elif action is not Action.PUT or not (error or reply == OK):
             raise SafetyViolation("answers", f"{action.value} {key!r} was answered {reply!r}")
+        if action is not Action.GET and error is None:
+            self._done.append((call.serial, (key, value)))
         if action is not Action.GET or returned is not None:
             self.history.append(Operation(self.number, action, key, value, result, called, returned))
 
@@ -194,6 +205,16 @@ class ClerkClient:
             if action is not Action.GET:
                 self.history.append(Operation(self.number, action, key, value, None, called, None))
         self._calls.clear()
+        if self._ordered:
+            self._check_order()
+
+    def _check_order(self) -> None:
+        """Check that the successful writes were first applied in the order of their submission (rule P9)."""
+        serials = {effect: serial for serial, effect in self._done}
+        applied = [effect for effect in dict.fromkeys(self._world.order.effects()) if effect in serials]
+        for first, second in pairwise(applied):
+            if serials[first] > serials[second]:
+                raise SafetyViolation("order", f"{first!r} has overtaken {second!r} in an ordered pipeline")
 
     def _after(self, us_max: int, callback: Callable[..., None], *arguments: object) -> None:
         self._world.scheduler.after(self._rng.randrange(us_max), callback, *arguments)
