@@ -10,7 +10,7 @@ from asyncio import run
 import pytest
 import redis
 
-from balsadb.redis import Redis, asyncio, failover
+from balsadb.redis import Redis, asyncio, failover, sockets
 from balsadb.testing import LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -186,7 +186,8 @@ def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
     connection = r.connection_pool.get_connection(*command_name)
     connection.send_command("BLPOP", "queue", 1)
     time.sleep(0.2)
-    monkeypatch.setattr(failover, "monotonic", lambda: time.monotonic() + 3600)
+    for module in failover, sockets:
+        monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + 3600)
     assert connection.read_response() == [b"queue", b"one"]
     assert r.llen("queue") == 1
 

@@ -498,13 +498,17 @@ class ClerkCore:
         limit = self._silence(link)
         return link.check_at(limit) if link.heartbeat or link.greetings else link.heard_at + limit
 
+    @property
+    def handshake_timeout(self) -> float:
+        """How long a new connection may stay silent. It is short if there is another server to try."""
+        is_last = self.options.fail_fast or len(self.server_selector.servers) == 1
+        return self.options.answer_timeout if is_last else self.server_selector.patience()
+
     def _silence(self, link: Link) -> float:
         """Return how long an established connection may stay silent."""
         options, selector = self.options, self.server_selector
         if link.greetings:
-            # Give up on a handshake early only if there is time to try it again, and another server to try.
-            is_last = options.fail_fast or len(selector.servers) == 1
-            return options.answer_timeout if is_last else selector.patience()
+            return self.handshake_timeout
         if not link.sent:
             return selector.patience() if self.listening and link.heartbeat else inf
         if link.heartbeat:

@@ -18,7 +18,9 @@ except ModuleNotFoundError as error:
         f"balsadb.redis needs redis-py: {shlex.quote(sys.executable)} -m pip install redis"
     ) from error
 
-from balsadb.redis.client import PubSub, Redis
+from redis.client import PubSub
+
+from balsadb.redis.client import Redis
 from balsadb.redis.connection import BlockingConnectionPool, Connection, ConnectionPool, SSLConnection
 from balsadb.redis.errors import NotApplied, OutcomeUnknown, ReplyLost
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from time import monotonic
 from typing import Any
 
-import redis
 import redis.asyncio as plain
-from redis.asyncio.client import PubSub as PlainPubSub
+from redis.asyncio.client import PubSub
 from redis.asyncio.connection import SSLConnection as PlainSSLConnection
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
@@ -44,22 +44,19 @@ class AsyncFailOver(FailOver):
 
     async def connect(self) -> None:
         """Connect to any reachable server of the cluster."""
-        await (super().connect() if self._is_busy else self._ensure())
+        if not self._is_busy:
+            await self._ensure()
 
     async def disconnect(self, *args: Any, **named: Any) -> None:
         """Close the connection, abandoning any commands in flight."""
-        try:
-            await super().disconnect(*args, **named)
-        finally:
-            if not self._is_busy:
-                self._forget("the connection was closed by this program")
-
-    async def check_health(self) -> None:
-        """Do nothing: failover detects dead servers without health checks."""
+        was_open = self._is_open
+        if not self._is_busy:
+            self._closed_by_program(was_open)
+        await super().disconnect(*args, **named)
 
     async def send_command(self, *args: Any, **options: Any) -> None:
         """Send a command; `read_response` returns its reply."""
-        if await self._passes_by(args):
+        if self._is_handshake(args):
             await super().send_command(*args, **options)
         else:
             await self._submit([self._split(args)])
@@ -73,21 +70,36 @@ class AsyncFailOver(FailOver):
 
     def pack_command(self, *args: Any) -> Any:
         """Pack one command for `send_packed_command`."""
-        return super().pack_command(*args) if self._is_past else self.pack_commands([args])
+        return super().pack_command(*args) if self._is_busy else self.pack_commands([args])
 
     def pack_commands(self, commands: Iterable[Any]) -> Any:
         """Pack commands for `send_packed_command`."""
-        return super().pack_commands(commands) if self._is_past else Packed(map(self._split, commands))
+        return super().pack_commands(commands) if self._is_busy else Packed(map(self._split, commands))
 
-    async def read_response(self, disable_decoding: bool = False, *args: Any, **options: Any) -> Any:
-        """Return the next reply, or raise it if it is an error."""
-        if self._is_past:
-            try:
-                return await super().read_response(disable_decoding, *args, **options)
-            finally:
-                self._note_end()
-        reply = await self._next_answer()
-        return reply if disable_decoding else self._decode(reply)
+    async def can_read(self, timeout: float = 0) -> bool:  # noqa: ASYNC109
+        """Tell whether a reply or message is there. A pool asks that before it lends a connection."""
+        if self.is_awaited or self.is_listening:
+            return await self._await_reply(timeout)
+        if self._is_open and (self._reader.at_eof() or self._reader.exception()):
+            await self._leave("the server has closed an idle connection")
+        return False
+
+    can_read_destructive = can_read
+
+    async def read_response(
+        self,
+        disable_decoding: bool = False,
+        timeout: float | None = None,  # noqa: ASYNC109
+        **options: Any,
+    ) -> Any:
+        """Return the next reply, or raise it if it is an error; None if there is none within `timeout`."""
+        if self._is_busy:
+            return await super().read_response(disable_decoding, timeout, **options)
+        if not await self._await_reply(timeout, subscriber=options.get("disconnect_on_error") is False):
+            return None
+        reply = await self._next_reply()
+        reply = reply if disable_decoding else self._decode(reply)
+        return await handler(reply) if (handler := self._push_handler(reply)) else reply
 
     # ------------------------------------------------------------------ for the core
 
@@ -96,37 +108,41 @@ class AsyncFailOver(FailOver):
         return self._writer is not None
 
     async def _dial(self, seconds: float) -> None:
-        lasting, self.socket_timeout = self.socket_timeout, seconds
-        try:
+        with self._dialing(seconds):
             await super().connect()
-        finally:
-            self.socket_timeout = lasting
         feed = self._reader.feed_data
 
         def heard(data: bytes) -> None:
             self._heard = True
+            self._core.heard(self._number, monotonic())  # a large reply may take many reads
             feed(data)
 
         self._reader.feed_data = heard
 
     async def _hang_up(self) -> None:
+        self._shut_down()  # closing would first wait for the unsent bytes
         await self.disconnect(nowait=True)
 
-    async def _write(self, data: bytes) -> None:
-        self._writer.write(data)
-        async with asyncio.timeout(self._patience):
-            await self._writer.drain()
+    def _shut_down(self) -> None:
+        self._writer.transport.abort()
 
-    async def _read(self, seconds: float) -> Any:
+    def _write(self, data: memoryview, seconds: float) -> int:
+        if not self._writer.is_closing():  # otherwise the next read fails
+            self._writer.write(data)
+        return len(data)
+
+    async def _read(self, seconds: float, pushes: bool = False) -> Any:
         while True:
             self._heard = False
             try:
                 async with asyncio.timeout(seconds):
-                    return await self._parser.read_response(disable_decoding=True)
+                    return await self._parser.read_raw(pushes)
             except TimeoutError:
                 # Like a socket timeout, the timeout only expires if no bytes arrived at all.
                 if not self._heard:
                     raise
+
+    _poll = _read
 
     async def _pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -152,24 +168,10 @@ class BlockingConnectionPool(Pool, plain.BlockingConnectionPool):
     kinds = Connection, SSLConnection
 
 
-class PubSub(PlainPubSub):
-    """A redis-py `PubSub` that resubscribes on another server when its server fails."""
-
-    async def _execute(self, conn: Any, command: Any, *args: Any, **named: Any) -> Any:
-        while True:
-            try:
-                return await super()._execute(conn, command, *args, **named)
-            except (redis.ConnectionError, redis.TimeoutError):
-                await conn.disconnect()
-                await conn.connect()  # `connect` resubscribes, or raises if no server is reachable in time
-                if not conn.is_listening:
-                    raise
-
-
 class Redis(Client, plain.Redis):  # type: ignore[misc]  # redis-py's own bases don't agree either
     """A drop-in `redis.asyncio.Redis` with failover. See `balsadb.redis.Redis` for the arguments."""
 
-    plain, pool, messages = plain.Redis, ConnectionPool, PubSub
+    plain, pool = plain.Redis, ConnectionPool
 
 
 from_url = Redis.from_url

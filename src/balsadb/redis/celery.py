@@ -8,24 +8,55 @@ app = Celery(broker="balsadb://db1:7001,db2:7001", backend="balsadb://db1:7001,d
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from celery.app.backends import BACKEND_ALIASES
 from celery.backends.redis import RedisBackend
+from redis.client import PubSub
 
 import balsadb.redis.kombu  # noqa: F401  # the broker
 from balsadb.redis.connection import Connection, SSLConnection
 from balsadb.redis.settings import read_url
 
 
-class Backend(RedisBackend):
-    """Celery's Redis result backend, with failover connections.
+class Results(PubSub):
+    """A subscription to results, which reports when it has moved to another server."""
 
-    It uses redis-py's own `PubSub`, not ours, which would hide a lost connection. Celery must see that error,
-    so that it fetches the results that were published in the meantime.
-    """
+    connection: Any
+
+    def __init__(self, pool: Any, moved: Callable[[], None], **settings: Any) -> None:
+        super().__init__(pool, **settings)
+        self._moved = moved
+
+    def handle_message(self, response: Any, ignore_subscribe_messages: bool = False) -> Any:
+        """Call `moved` once the new server has confirmed the subscription.
+
+        A result that is stored later is also received. Celery's own reconnect reads first and subscribes
+        then, and so would wait forever for a result that is stored in between.
+        """
+        if self.connection is not None and self.connection.take_gap():
+            self._moved()
+        return super().handle_message(response, ignore_subscribe_messages)
+
+
+class Backend(RedisBackend):
+    """Celery's Redis result backend, with failover connections."""
 
     connection_class_ssl = SSLConnection
+
+    def _create_client(self, **params: Any) -> Any:
+        client = super()._create_client(**params)
+        client.pubsub = partial(Results, client.connection_pool, self._fetch_missed)
+        return client
+
+    def _fetch_missed(self) -> None:
+        """Read the awaited results, which may have been published while there was no subscription."""
+        consumer = self.result_consumer
+        keys = list(consumer.subscribed_to)
+        for stored in filter(None, self.client.mget(keys) if keys else ()):
+            consumer.on_state_change(self.decode_result(stored), None)
 
     def _params_from_url(self, url: str, defaults: dict[str, Any]) -> dict[str, Any]:
         found, tls = read_url(url)

@@ -1,28 +1,11 @@
-"""The synchronous `Redis` client and its `PubSub`."""
+"""The synchronous `Redis` client."""
 
 from __future__ import annotations
 
-from typing import Any
-
 import redis
-from redis.client import PubSub as PlainPubSub
 
 from balsadb.redis.connection import ConnectionPool
 from balsadb.redis.making import Client
-
-
-class PubSub(PlainPubSub):
-    """A redis-py `PubSub` that resubscribes on another server when its server fails."""
-
-    def _execute(self, conn: Any, command: Any, *args: Any, **named: Any) -> Any:
-        while True:
-            try:
-                return super()._execute(conn, command, *args, **named)
-            except (redis.ConnectionError, redis.TimeoutError):
-                conn.disconnect()
-                conn.connect()  # `connect` resubscribes, or raises if no server is reachable in time
-                if not conn.is_listening:
-                    raise
 
 
 class Redis(Client, redis.Redis):
@@ -36,4 +19,4 @@ class Redis(Client, redis.Redis):
     other arguments are those of `redis.Redis`.
     """
 
-    plain, pool, messages = redis.Redis, ConnectionPool, PubSub
+    plain, pool = redis.Redis, ConnectionPool

@@ -16,6 +16,9 @@ from balsadb.redis.making import Pool
 
 T = TypeVar("T")
 
+WRITE_BYTES_MAX: Final = 256 * 1024
+"""A TLS socket reports no progress until a whole write has been sent."""
+
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine without an event loop. It must never suspend, which holds with a blocking socket."""
@@ -44,27 +47,20 @@ class Blocking(FailOver):
 
     def connect(self) -> None:
         """Connect to any reachable server of the cluster."""
-        if self._is_busy:
-            super().connect()
-        else:
+        if not self._is_busy:
             run(self._ensure())
 
     def disconnect(self, *args: Any, **named: Any) -> None:
         """Close the connection, abandoning any commands in flight."""
-        super().disconnect(*args, **named)
+        was_open = self._is_open
         if not self._is_busy:
-            self._forget("the connection was closed by this program")
-
-    def check_health(self) -> None:
-        """Do nothing: failover detects dead servers without health checks."""
+            self._closed_by_program(was_open)
+        super().disconnect(*args, **named)
 
     def send_command(self, *args: Any, **options: Any) -> None:
         """Send a command; `read_response` returns its reply."""
-        if run(self._passes_by(args)):
-            self._socket.settimeout(None if self.is_listening else self.socket_timeout)
-            # Encode the arguments here: with hiredis, redis-py 5.0 ignores its `encoding` option, so
-            # SUBSCRIBE would encode a channel name differently from PUBLISH.
-            super().send_command(args[0], *map(self.encoder.encode, args[1:]), **options)
+        if self._is_handshake(args):
+            super().send_command(*args, **options)
         else:
             run(self._submit([self._split(args)]))
 
@@ -77,21 +73,39 @@ class Blocking(FailOver):
 
     def pack_command(self, *args: Any) -> Any:
         """Pack one command for `send_packed_command`."""
-        return super().pack_command(*args) if self._is_past else self.pack_commands([args])
+        return super().pack_command(*args) if self._is_busy else self.pack_commands([args])
 
     def pack_commands(self, commands: Iterable[Any]) -> Any:
         """Pack commands for `send_packed_command`."""
-        return super().pack_commands(commands) if self._is_past else Packed(map(self._split, commands))
+        return super().pack_commands(commands) if self._is_busy else Packed(map(self._split, commands))
+
+    def can_read(self, timeout: float | None = 0) -> bool:
+        """Tell whether a reply or message is there, or arrives within `timeout` seconds."""
+        if self._is_busy:
+            return bool(super().can_read(timeout))
+        if not (self.is_awaited or self.is_listening or timeout != 0):
+            # A pool checks a connection before it lends it. A subscriber connects, and so subscribes again.
+            if self._is_open and self._is_stale():
+                run(self._leave("the server has closed an idle connection"))
+            self.connect()
+            if not self.is_listening:
+                return False
+        return run(self._await_reply(timeout, subscriber=True))
+
+    def _is_stale(self) -> bool:
+        try:
+            return bool(self._parser.can_read(0))
+        except (OSError, redis.RedisError):
+            return True
 
     def read_response(self, disable_decoding: bool = False, **options: Any) -> Any:
         """Return the next reply, or raise it if it is an error."""
-        if self._is_past:
-            try:
-                return super().read_response(disable_decoding, **options)
-            finally:
-                self._note_end()
-        reply = run(self._next_answer())
-        return reply if disable_decoding else self._decode(reply)
+        if self._is_busy:
+            return super().read_response(disable_decoding, **options)
+        run(self._await_reply(None, subscriber=options.get("disconnect_on_error") is False))
+        reply = run(self._next_reply())
+        reply = reply if disable_decoding else self._decode(reply)
+        return handler(reply) if (handler := self._push_handler(reply)) else reply
 
     # ------------------------------------------------------------------ for the core
 
@@ -107,23 +121,28 @@ class Blocking(FailOver):
         return found
 
     async def _dial(self, seconds: float) -> None:
-        lasting, self.socket_timeout = self.socket_timeout, seconds
-        try:
+        with self._dialing(seconds):
             super().connect()
-        finally:
-            self.socket_timeout = lasting
         self._parser.on_connect(self)  # refresh the parser's own copy of `socket_timeout`
 
     async def _hang_up(self) -> None:
         self.disconnect()
 
-    async def _write(self, data: bytes) -> None:
-        self._socket.settimeout(self._patience)
-        self._socket.sendall(data)
+    def _shut_down(self) -> None:
+        self._socket.shutdown(socket.SHUT_RDWR)
 
-    async def _read(self, seconds: float) -> Any:
+    def _write(self, data: memoryview, seconds: float) -> int:
         self._socket.settimeout(seconds)
-        return self._parser.read_response(disable_decoding=True)
+        return self._socket.send(data[:WRITE_BYTES_MAX])
+
+    async def _read(self, seconds: float, pushes: bool = False) -> Any:
+        self._socket.settimeout(seconds)
+        return self._parser.read_raw(pushes)
+
+    async def _poll(self, seconds: float, pushes: bool) -> Any:
+        if not self._parser.can_read(seconds):
+            raise TimeoutError
+        return await self._read(self._core.handshake_timeout, pushes)
 
     async def _pause(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251

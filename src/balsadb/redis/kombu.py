@@ -1,8 +1,7 @@
 """Importing this module registers `balsadb://` as a kombu transport.
 
 It is kombu's Redis transport with failover connections: messages are popped, recorded and acknowledged by
-kombu's own commands. A worker polls its connections' sockets in an event loop. Failover can replace a
-connection's socket during a call, so the new one is registered with the loop.
+kombu's own commands. `kombu_poller.py` lets a worker wait for them.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from kombu.transport import TRANSPORT_ALIASES
 from kombu.transport import redis as theirs
 
 from balsadb.redis.connection import Connection, SSLConnection
+from balsadb.redis.kombu_poller import Poller
 from balsadb.redis.settings import read_url
 
 
@@ -30,9 +30,24 @@ class Channel(theirs.Channel):
     """
     _in_poll: Any
 
-    def _connparams(self, *args: Any, **named: Any) -> dict[str, Any]:
+    def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         options = self.connection.client.transport_options
-        return {**super()._connparams(*args, **named), **options.get("connection", {})}
+        params = {**super()._connparams(asynchronous), **options.get("connection", {})}
+        if asynchronous:
+            poller, kind = self.connection.cycle, params["connection_class"]
+
+            class Polled(kind):  # type: ignore[valid-type, misc]
+                def disconnect(self, *args: Any, **named: Any) -> None:
+                    poller.forget(self)
+                    super().disconnect(*args, **named)
+
+            params["connection_class"] = Polled
+        return params
+
+    def _on_connection_disconnect(self, connection: Any) -> None:
+        """Note that a wait has ended, unless the connection only moves to another server."""
+        if self._in_poll is connection and not connection.is_awaited:
+            self._in_poll = None
 
     def _receive(self) -> bool:
         try:
@@ -43,22 +58,10 @@ class Channel(theirs.Channel):
             self.subclient.connection.disconnect()
             return False
 
-    def _brpop_start(self, *timeout: float) -> None:
-        super()._brpop_start(*timeout)
-        waiting, place = self.client.connection, (self, self.client, "BRPOP")
-        cycle = self.connection.cycle
-        if waiting.is_awaited and cycle._chan_to_sock.get(place) is not waiting._sock:
-            # The connection failed over while sending, and the event loop still polls the old socket.
-            self._in_poll = waiting
-            cycle._register(*place)
-
     def close(self) -> None:
         """Requeue the unacknowledged messages, and close all connections."""
         super().close()
         self._disconnect_pools()  # disconnect again, because requeueing has reopened connections
-
-    def _poll_error(self, type: str, **options: Any) -> None:
-        self.handlers[type]()  # read the reply instead of discarding it, since it may carry a message
 
 
 class Transport(theirs.Transport):
@@ -79,19 +82,12 @@ class Transport(theirs.Transport):
             client.ssl = client.ssl or ({"ssl_check_hostname": True} if tls else None)
             client.transport_options = {**client.transport_options, "connection": found}
         super().__init__(client, **options)
+        self.cycle = Poller()
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
         """Let an event loop wait for messages."""
-        cycle, before = self.cycle, set(loop.on_tick)
         super().register_with_event_loop(connection, loop)
-        ours, forget = loop.on_tick - before, cycle._on_connection_disconnect
-
-        def disconnected(connection: Any) -> None:
-            forget(connection)
-            # Up to version 5.5, kombu stops polling on a disconnect, so register its callbacks again.
-            loop.on_tick.update(ours)
-
-        cycle._on_connection_disconnect = disconnected
+        self.cycle.attach(loop)
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         """Return the URL, with the password masked unless `include_password` is set."""

@@ -1,0 +1,206 @@
+"""What a connection was doing, and its state, carry over to another node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+import time
+
+import pytest
+import redis
+
+from balsadb.redis import NotApplied, Redis
+from balsadb.redis import asyncio as twin
+from balsadb.testing import LocalCluster
+
+pytestmark = pytest.mark.slow
+
+PROTOCOLS = [{}] if redis.VERSION < (5,) else [{"protocol": 2}, {"protocol": 3}]
+
+
+@contextlib.contextmanager
+def frozen(cluster, connection):
+    """Freeze the node of a connection."""
+    node = cluster.servers.index(f"{connection.host}:{connection.port}") + 1
+    cluster.pause(node)
+    try:
+        yield
+    finally:
+        cluster.resume(node)
+        cluster.wait_ready()
+
+
+@contextlib.contextmanager
+def later(seconds, call, *arguments):
+    timer = threading.Timer(seconds, call, arguments)
+    timer.start()
+    yield
+    timer.join()
+
+
+def cut(connection):
+    connection._shut_down()
+
+
+def kinds(messages, count):
+    found = [messages.get_message(timeout=20) for _ in range(count)]
+    return [(one["type"], one["channel"], one["data"]) for one in found]
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_a_subscriber_leaves_a_frozen_node(cluster, url, protocol):
+    with Redis.from_url(url, **protocol) as client, client.pubsub() as messages:
+        messages.subscribe("news", "old")
+        assert len(kinds(messages, 2)) == 2
+        with frozen(cluster, messages.connection):
+            messages.unsubscribe("old")  # only the next node answers this
+            assert kinds(messages, 3)[2] == ("unsubscribe", b"old", 1)
+            assert messages.connection.take_gap()
+            client.publish("old", "no")
+            client.publish("news", "yes")
+            assert kinds(messages, 1) == [("message", b"news", b"yes")]
+
+
+def test_an_asyncio_subscriber_leaves_a_frozen_node(cluster, url):
+    async def listen():
+        async with twin.Redis.from_url(url) as client, client.pubsub() as messages:
+            await messages.subscribe("news")
+            stream = messages.listen()
+            await anext(stream)
+            with frozen(cluster, messages.connection):
+                waiting = asyncio.ensure_future(anext(stream))
+                await asyncio.sleep(0.05)
+                await messages.subscribe("more")  # while another task reads
+                assert [(await waiting)["channel"], (await anext(stream))["channel"]] == [b"news", b"more"]
+                await client.publish("more", "yes")
+                return (await anext(stream))["data"]
+
+    assert asyncio.run(asyncio.wait_for(listen(), 60)) == b"yes"
+
+
+def test_a_cancelled_read_keeps_the_subscription(url):
+    async def listen():
+        async with twin.Redis.from_url(url) as client, client.pubsub() as messages:
+            await messages.subscribe("news")
+            await messages.get_message(timeout=20)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(messages.listen()), 0.05)
+            await client.publish("news", "yes")
+            return (await messages.get_message(timeout=20))["data"]
+
+    assert asyncio.run(listen()) == b"yes"
+
+
+def test_a_quiet_subscriber_outlasts_its_socket_timeout(url):
+    with Redis.from_url(url) as other, Redis.from_url(url, socket_timeout=1) as client:
+        with client.pubsub(ignore_subscribe_messages=True) as messages:
+            messages.subscribe("news")
+            with later(1.5, other.publish, "news", "late"):
+                assert next(messages.listen())["data"] == b"late"
+
+
+def test_a_ping_may_precede_the_subscription(url):
+    with Redis.from_url(url) as client, client.pubsub() as messages:
+        messages.ping()
+        messages.subscribe("news")
+        assert messages.parse_response() == b"PONG"
+        assert kinds(messages, 1) == [("subscribe", b"news", 1)]
+
+
+def test_a_monitor_goes_on(url):
+    with Redis.from_url(url) as client, client.monitor() as monitor:
+        cut(monitor.connection)
+        while not monitor.connection.take_gap():
+            assert not monitor.connection.can_read(0.05)
+        with redis.Redis(monitor.connection.host, monitor.connection.port) as plain:
+            plain.echo("seen")
+        assert any(one["command"] == "ECHO seen" for one in monitor.listen())
+
+
+def test_a_subscriber_without_any_server_gets_an_error():
+    with LocalCluster(1) as cluster, Redis(host=cluster.servers[0], socket_timeout=1) as client:
+        messages = client.pubsub()
+        messages.subscribe("news")
+        cluster.kill()
+        with pytest.raises(NotApplied):
+            list(messages.listen())
+
+
+def select(client):
+    client.select(3)
+
+
+def select_in_pipeline(client):
+    with client.pipeline(transaction=False) as pipe:
+        pipe.connection = client.connection
+        pipe._execute_pipeline(pipe.connection, pipe.set("before", 1).select(3).command_stack, True)
+        pipe.connection = None
+
+
+def select_in_transaction(client):
+    with client.pipeline() as pipe:
+        pipe._execute_transaction(client.connection, pipe.select(3).command_stack, True)
+
+
+def select_in_multi_by_hand(client):
+    for words in ["MULTI"], ["SELECT", 3], ["EXEC"]:
+        client.connection.send_command(*words)
+        client.connection.read_response()
+
+
+@pytest.mark.parametrize("how", [select, select_in_pipeline, select_in_transaction, select_in_multi_by_hand])
+def test_the_selected_database_survives_a_move(url, how):
+    with Redis.from_url(url + "/1") as pooled, pooled.client() as client, Redis.from_url(url + "/3") as third:
+        how(client)
+        client.incr("n")
+        cut(client.connection)
+        client.incr("n")
+        assert (third.mget("n", "before"), pooled.get("n")) == ([b"2", None], None)
+
+
+def test_database_0_and_the_name_survive_in_a_pool(url):
+    with Redis.from_url(url + "/1") as client, Redis.from_url(url) as first:
+        client.select(0)
+        client.client_setname("mine")
+        cut(client.connection_pool._available_connections[0])
+        client.set("n", 1)
+        assert first.get("n") == b"1"
+        assert client.client_getname() in ("mine", b"mine")
+
+
+def test_a_multi_sent_by_hand_fails_rather_than_run_in_part(url):
+    with Redis.from_url(url) as pooled, pooled.client() as client:
+        client.execute_command("MULTI")
+        cut(client.connection)
+        with pytest.raises(redis.ConnectionError):
+            client.execute_command("RPUSH", "part", "x")
+        assert not pooled.exists("part")
+
+
+def test_a_blocking_command_holds_up_the_rest_of_its_pipeline(url):
+    with Redis.from_url(url) as client, client.pipeline(transaction=False) as pipe:
+        client.ping()
+        (connection,) = client.connection_pool._available_connections
+        object.__setattr__(connection._options, "wait_interval", 0.1)  # so that it takes several rounds
+        with later(0.5, client.rpush, "queue", "job"):
+            assert pipe.blmove("queue", "taken", 20).llen("taken").incr("n").execute() == [b"job", 1, 1]
+
+
+def test_a_read_from_the_end_of_a_stream_misses_nothing(cluster, url):
+    with Redis.from_url(url) as pooled, pooled.client() as client:
+        pooled.xadd("events", {"old": 1})
+        client.connection.send_command("XREAD", "BLOCK", 0, "STREAMS", "events", "$")
+        assert not client.connection.can_read(0.3)
+        with frozen(cluster, client.connection):
+            added = pooled.xadd("events", {"new": 1})
+            assert added.decode() in str(client.connection.read_response())
+
+
+def test_a_command_larger_than_the_socket_buffers_leaves_a_frozen_node(cluster, url):
+    with Redis.from_url(url, socket_timeout=60) as pooled, pooled.client() as client:
+        client.set("large", "")
+        with frozen(cluster, client.connection):
+            began = time.monotonic()
+            assert client.append("large", bytes(12 << 20)) == 12 << 20
+            assert time.monotonic() - began < 50  # it has not waited for the timeout
