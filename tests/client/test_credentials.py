@@ -79,7 +79,7 @@ def test_every_new_connection_logs_in():
     let_in(play)
     assert play.actions() == ["send 0 read"]
     play.lost()
-    assert play.actions() == ["connect a"]
+    assert play.actions() == ["connect b"]
     let_in(play)
     assert play.actions() == ["send 1 read"]
 

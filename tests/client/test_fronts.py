@@ -306,7 +306,10 @@ def test_it_moves_to_the_leader(make_clerk):
         clerk = make_clerk([follower.server, leader.server])
         clerk.put("k", "1")
         assert clerk.get("k") == b"1"
-        clerk.put("k", "2")
+        for _ in range(10_000):  # calls go on at the follower until the leader's handshake is complete
+            clerk.put("k", "2")
+            if [b"SET", b"k", b"2"] in leader.commands:
+                break
         clerk.put("k", "3")
         assert leader.commands[-1] == [b"SET", b"k", b"3"]
 

@@ -37,7 +37,7 @@ def test_one_clients_login_lets_no_other_in(guarded):
 
 def test_permissions_and_password_changes_are_the_clusters(guarded):
     with Wire(guarded[1]) as admin, Wire(guarded[1]) as wire, Wire(guarded[1]) as late:
-        assert admin.ask_all("AUTH secret", "ACL SETUSER ann on >one ~a* +@all") == [OK, OK]
+        assert admin.ask_all("AUTH secret", "ACL SETUSER ann on >one ~a* &* +@all") == [OK, OK]
         assert wire.ask("HELLO 3 AUTH ann one").startswith(b"%")
         assert wire.ask("SET a 1") == OK
         assert wire.ask("SET b 1").startswith(b"-NOPERM")

@@ -93,11 +93,11 @@ def test_a_cancelled_read_keeps_the_subscription(url):
 
 
 def test_a_quiet_subscriber_outlasts_its_socket_timeout(url):
-    with Redis.from_url(url) as other, Redis.from_url(url, socket_timeout=1) as client:
-        with client.pubsub(ignore_subscribe_messages=True) as messages:
-            messages.subscribe("news")
-            with later(1.5, other.publish, "news", "late"):
-                assert next(messages.listen())["data"] == b"late"
+    other, client = Redis.from_url(url), Redis.from_url(url, socket_timeout=1)
+    with other, client, client.pubsub(ignore_subscribe_messages=True) as messages:
+        messages.subscribe("news")
+        with later(1.5, other.publish, "news", "late"):
+            assert next(messages.listen())["data"] == b"late"
 
 
 def test_a_ping_may_precede_the_subscription(url):

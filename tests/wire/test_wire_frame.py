@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import time
 import tracemalloc
 from typing import get_args
@@ -193,7 +194,9 @@ def test_the_largest_entry_fits_into_a_frame():
 
 
 @pytest.mark.long
-def test_a_large_frame_in_pieces_and_many_small_ones_in_one_take_linear_time():
+def test_a_large_frame_in_pieces_and_many_small_ones_in_one_take_linear_time(request):
+    gc.disable()  # a full collection of what earlier tests have left takes seconds
+    request.addfinalizer(gc.enable)
     large = encode_messages([Propose(1, 2, 5, (bytes(8 * 1024 * 1024),))])
     small = encode_messages([Heartbeat(1, 2, 5, 9, 9)]) * 50_000
     decoder = connected()

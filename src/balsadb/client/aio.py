@@ -15,7 +15,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
 from balsadb.client import operations
-from balsadb.client.aio_sockets import AsyncSockets
+from balsadb.client.aio_sockets import AsyncSockets, Connection
 from balsadb.client.batch import Batch, as_transaction
 from balsadb.client.call import Call
 from balsadb.client.changes import Changes
@@ -325,12 +325,28 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     async def _run_transaction(self, parts: list[Operation[Any]]) -> list[Any]:
         return await self._run(as_transaction(parts)) if parts else []
 
+    def connection_made(self, connection: Connection) -> None:
+        """Report that a connection is open. The event loop calls this."""
+        assert self._sockets is not None
+        self._sockets.connection_made(connection)
+
+    def data_received(self, number: int, data: bytes) -> None:
+        """Report received bytes. The event loop calls this."""
+        assert self._sockets is not None
+        self._sockets.data_received(number, data)
+
+    def connection_lost(self, number: int, error: Exception | None) -> None:
+        """Report that a connection has closed. The event loop calls this."""
+        assert self._sockets is not None
+        self._sockets.connection_lost(number, error)
+
     def _here(self) -> AsyncSockets:
         """Return the Clerk's sockets, on the event loop of the first call. Raises UsageError on another."""
         sockets = self._sockets
         if sockets is None:
             self._loop, self._thread = asyncio.get_running_loop(), get_ident()
             sockets = self._sockets = AsyncSockets(self._core, self._tls, self._loop, _resolve)
+            sockets.receiver = self
             tell_when_forked(self)
         # Check the thread id instead of calling `get_running_loop`, which before Python 3.12 makes a system
         # call and is too slow for every command.

@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from balsadb.client.call import Address, Call, Close, Connect, Probe, Send
 from balsadb.client.core import ClerkCore
@@ -34,10 +34,11 @@ class AsyncSockets:
     ) -> None:
         self.core = core
         self.loop = loop
+        self.receiver: Receiver = self
         self._tls = tls
         self._deliver = deliver
         self._opening: dict[int, asyncio.Task[None]] = {}
-        self._open: dict[int, _Connection] = {}
+        self._open: dict[int, Connection] = {}
         self._turns = Turns()
         self._timer: asyncio.Handle | None = None
         self._wakes_at = 0.0
@@ -77,7 +78,7 @@ class AsyncSockets:
         """Fail all calls, and return the futures to await until the connections have closed."""
         self.core.close()
         tasks: list[asyncio.Task[None]] = list(self._opening.values())
-        connections: list[_Connection] = list(self._open.values())
+        connections: list[Connection] = list(self._open.values())
         self.turn()
         if self._timer is not None:
             self._timer.cancel()
@@ -94,6 +95,25 @@ class AsyncSockets:
                 number = connection.transport.get_extra_info("socket").fileno()
                 with socket.socket(fileno=os.dup(number)) as duplicate:
                     duplicate.shutdown(socket.SHUT_RDWR)
+
+    def connection_made(self, connection: Connection) -> None:
+        """Tell the core that a connection is open."""
+        self._opening.pop(connection.number, None)
+        self._open[connection.number] = connection
+        self.core.connected(connection.number, self.loop.time())
+        self.turn()
+
+    def data_received(self, number: int, data: bytes) -> None:
+        """Pass received bytes to the core."""
+        self.core.received(number, data, self.loop.time())
+        self.turn()
+
+    def connection_lost(self, number: int, error: Exception | None) -> None:
+        """Tell the core that a connection has closed."""
+        self._open.pop(number, None)
+        reason = describe_failure(error) if isinstance(error, OSError) else "the server closed the connection"
+        self.core.lost(number, reason, self.loop.time())
+        self.turn()
 
     def _tick(self) -> None:
         self._timer = None
@@ -121,7 +141,7 @@ class AsyncSockets:
         failure = OSError("the name has no address")
         for one in hosts:
             try:
-                await self.loop.create_connection(lambda: _Connection(self, number), one, port, **options)
+                await self.loop.create_connection(lambda: Connection(self, number), one, port, **options)
                 return
             except OSError as error:
                 failure = error
@@ -144,33 +164,42 @@ class AsyncSockets:
             connection.transport.abort()
 
 
-class _Connection(asyncio.Protocol):
-    """Reports the events of one connection to the core."""
+class Receiver(Protocol):
+    """Takes the events of all connections: `AsyncSockets`, or a `Clerk` that passes them on to it."""
+
+    def connection_made(self, connection: Connection) -> None:
+        """Report that a connection is open."""
+        ...
+
+    def data_received(self, number: int, data: bytes) -> None:
+        """Report received bytes."""
+        ...
+
+    def connection_lost(self, number: int, error: Exception | None) -> None:
+        """Report that a connection has closed."""
+        ...
+
+
+class Connection(asyncio.Protocol):
+    """Reports the events of one connection to a `Receiver`."""
 
     transport: asyncio.Transport
 
     def __init__(self, sockets: AsyncSockets, number: int) -> None:
-        self._sockets = sockets
-        self._number = number
+        self._receiver = sockets.receiver
+        self.number = number
         self.ended: asyncio.Future[None] = sockets.loop.create_future()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Report that the connection is open."""
         self.transport = cast(asyncio.Transport, transport)
-        sockets = self._sockets
-        sockets._opening.pop(self._number, None)
-        sockets._open[self._number] = self
-        sockets.core.connected(self._number, sockets.loop.time())
-        sockets.turn()
+        self._receiver.connection_made(self)
 
     def data_received(self, data: bytes) -> None:
-        sockets = self._sockets
-        sockets.core.received(self._number, data, sockets.loop.time())
-        sockets.turn()
+        """Report received bytes."""
+        self._receiver.data_received(self.number, data)
 
     def connection_lost(self, error: Exception | None) -> None:
+        """Report that the connection has closed."""
         self.ended.set_result(None)
-        sockets = self._sockets
-        sockets._open.pop(self._number, None)
-        reason = describe_failure(error) if isinstance(error, OSError) else "the server closed the connection"
-        sockets.core.lost(self._number, reason, sockets.loop.time())
-        sockets.turn()
+        self._receiver.connection_lost(self.number, error)

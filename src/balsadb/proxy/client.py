@@ -16,7 +16,14 @@ from typing import Any, Final, Protocol
 from balsadb.client import operations
 from balsadb.client.call import Call
 from balsadb.client.connection_state import SUBSCRIBING, ConnectionState
-from balsadb.client.encoding import CONNECTION_STATE, Command, Kind, unchecked
+from balsadb.client.encoding import (
+    CONNECTION_STATE,
+    TRANSACTION_BYTES_MAX,
+    TRANSACTION_COMMANDS_MAX,
+    Command,
+    Kind,
+    unchecked,
+)
 from balsadb.client.rounds import Rounds
 from balsadb.errors import AuthenticationError, CommandError, UsageError
 from balsadb.proxy import routes
@@ -32,6 +39,9 @@ NEAR_COMMANDS: Final = 16
 """A read runs in the session if a write follows within this many commands. Otherwise that write would have to
 wait for the read's reply, which costs a pipeline of alternating reads and writes a round trip for each
 pair."""
+KILL_SECONDS: Final = 0.25
+"""A dedicated connection that closes this soon after a CLIENT KILL counts as killed, and so does its
+client."""
 _COMMAND_BYTES: Final = 128
 """Memory overhead of a parsed command."""
 _SETINFO_BYTES_MAX: Final = 256
@@ -47,7 +57,10 @@ _MESSAGES: Final[tuple[bytes, ...]] = (
     b"*3\r\n$8\r\nsmessage\r\n",
 )
 """The beginnings of Pub/Sub messages in RESP2."""
-_TOO_LARGE: Final = b"-ERR transaction is too large\r\n"
+_TOO_LARGE: Final = b"-ERR transaction is too large: it may have at most %d commands and %d bytes\r\n" % (
+    TRANSACTION_COMMANDS_MAX,
+    TRANSACTION_BYTES_MAX,
+)
 _ABORTED: Final = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
 
 
@@ -77,6 +90,8 @@ class Clients:
         """Number of commands that the cluster did not answer in time."""
         self.by_id: dict[bytes, ProxyClient] = {}
         """The clients that have asked for their CLIENT ID, by its reply."""
+        self.killed_at = -inf
+        """When a CLIENT KILL was last sent, or reported that it has closed connections."""
 
 
 class ProxyClient:
@@ -201,9 +216,9 @@ class ProxyClient:
         return is_push
 
     def disconnected(self) -> None:
-        """Make a client-side cache safe after its invalidations may have been lost."""
+        """End a client that CLIENT KILL meant, or make its cache safe after invalidations may be lost."""
         self._forget_id()
-        if self._redirects:
+        if self._redirects or self._clients.upstreams.clock() < self._clients.killed_at + KILL_SECONDS:
             self._stop_reading()
         elif self.state.tracking and self.state.resp3:
             self._replies.push(_FLUSH)
@@ -402,10 +417,17 @@ class ProxyClient:
         elif subcommand in routes.OF_CONNECTION:
             then = partial(self._client_answered, subcommand, argv)
             self._run_alone(self._dedicate(), unchecked(_READ, argv), then)
+        elif subcommand == b"KILL":
+            self._clients.killed_at = self._clients.upstreams.clock()
+            self._run_alone(self._dedicate(), unchecked(Kind.PLAIN, argv), self._killed)
         elif subcommand in routes.ON_OTHERS:
             self._replies.expect(self._submit(self._dedicate(), unchecked(Kind.PLAIN, argv)))
         else:
             self._run(argv, ASK)
+
+    def _killed(self, pending: Pending, call: Call) -> None:
+        if call.error is None and call.reply != b":0\r\n":
+            self._clients.killed_at = self._clients.upstreams.clock()
 
     def _client_answered(self, subcommand: bytes, argv: list[bytes], pending: Pending, call: Call) -> None:
         if call.error is None and subcommand == b"ID":

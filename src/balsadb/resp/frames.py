@@ -24,8 +24,10 @@ _LINE: Final = 1
 _BULK: Final = 2
 _AGGREGATE: Final = 3
 _SHAPES: Final = bytes(
-    _LINE if kind in b"+-:_#,(" else _BULK if kind in b"$=!" else _AGGREGATE if kind in b"*~%>" else 0
-    for kind in range(256)
+    [
+        _LINE if kind in b"+-:_#,(" else _BULK if kind in b"$=!" else _AGGREGATE if kind in b"*~%>" else 0
+        for kind in range(256)
+    ]
 )
 """What follows each type byte: nothing but its line, a string, or elements."""
 

@@ -115,7 +115,6 @@ def giants() -> Upgraded:
         ("LRANGE list 0 -1", "smaller ranges"),
         ("SORT list ALPHA", "smaller collections"),
         ("SUNIONSTORE to set", "SSCAN of each set"),
-        ("LREM list 0 x", "a count"),
         ("SINTERSTORE to" + 600 * " some", "fewer keys"),
         ("SDIFFSTORE to some" + 600 * " one", "fewer keys"),
         ("ZINTERSTORE to 600" + 600 * " some", "fewer keys"),

@@ -68,8 +68,8 @@ CLERK = (
         60,
         (
             "client.core:ClerkCore._take",
-            "what = sent.popleft()",
-            "what = sent.popleft()\n"
+            "self._answering = link\n        what = sent.popleft()",
+            "self._answering, what = link, sent.popleft()\n"
             "        while sent and getattr(what, 'done', False): what = sent.popleft()",
         ),
         focus=LOST_REPLIES,

@@ -26,7 +26,7 @@ def test_a_monitor_sees_commands_and_no_passwords(tmp_path):
     async def run():
         async with lone_node(tmp_path) as node, connected(node) as watcher, connected(node) as client:
             assert await watcher("MONITOR") == b"+OK"
-            await client("SELECT 3", 'SET "a b" "x\\n"', "MULTI", "GET a", "EXEC")
+            await client("SELECT 3", 'SET "a b" "x\\n"', "MULTI", "GET a", "EXEC", "ONCE id 1 1 INCR n")
             await client("AUTH default secret", "secret", "secret secret", "CONFIG GET port", "CLIENT ID")
             await client("ACL SETUSER ada on >secret ~app:* +@read", "MEMORY USAGE a", "GET")
             lines = []
@@ -35,6 +35,7 @@ def test_a_monitor_sees_commands_and_no_passwords(tmp_path):
                     lines.append((await watcher.reader.readline()).strip())
             assert [line.partition(b"] ")[2] for line in lines] == [
                 *(b'"SELECT" "3"', b'"SET" "a b" "x\\n"', b'"MULTI"', b'"GET" "a"', b'"EXEC"'),
+                b'"INCR" "n"',
                 *(b'"AUTH" "(redacted)" "(redacted)"', b'"CLIENT" "ID"', b'"MEMORY" "USAGE" "a"'),
             ]
             assert lines[1].split()[1] == b"[3"

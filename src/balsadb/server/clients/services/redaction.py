@@ -12,18 +12,18 @@ from balsadb.kv.commands.spec import Command
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.wrappers import unwrap_run_as
+from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
 from balsadb.server.telemetry.counters import ASKED_AS
 
 REDACTED: Final = b"(redacted)"
 
 
 def disclose(argv: list[bytes]) -> list[bytes] | None:
-    """Return a command as its client sent it, with passwords redacted.
+    """Return a command as its client sent it, without a session's ONCE and with passwords redacted.
 
     Return None for an unknown command or a wrong arity, since any of its words might be a password.
     """
-    words = unwrap_run_as(argv)
+    words = unwrap_once(unwrap_run_as(argv))
     name = words[0]
     if name in (EXEC, ONCE_EXEC):
         return [b"EXEC"]
