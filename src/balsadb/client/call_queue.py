@@ -139,8 +139,8 @@ class CallQueue:
         text = str(refusal)
         for call in self._queued():
             if not call.done:
-                error = self._unanswered(call, text) if call.is_open else type(refusal)(text)
-                self._fail(call, error)
+                may_have_run = call.is_open and call.kind is not Kind.READ
+                self._fail(call, self._unanswered(call, text) if may_have_run else type(refusal)(text))
         self._waiting.clear()
         self._held.clear()
 

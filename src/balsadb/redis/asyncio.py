@@ -54,6 +54,9 @@ class AsyncFailOver(FailOver):
             self._closed_by_program(was_open)
         await super().disconnect(*args, **named)
 
+    async def check_health(self) -> None:
+        """Do nothing: heartbeats replace health checks."""
+
     async def send_command(self, *args: Any, **options: Any) -> None:
         """Send a command; `read_response` returns its reply."""
         if self._is_handshake(args):
@@ -86,15 +89,11 @@ class AsyncFailOver(FailOver):
 
     can_read_destructive = can_read
 
-    async def read_response(
-        self,
-        disable_decoding: bool = False,
-        timeout: float | None = None,  # noqa: ASYNC109
-        **options: Any,
-    ) -> Any:
+    async def read_response(self, disable_decoding: bool = False, *args: Any, **options: Any) -> Any:
         """Return the next reply, or raise it if it is an error; None if there is none within `timeout`."""
         if self._is_busy:
-            return await super().read_response(disable_decoding, timeout, **options)
+            return await super().read_response(disable_decoding, *args, **options)
+        timeout = args[0] if args else options.get("timeout")
         if not await self._await_reply(timeout, subscriber=options.get("disconnect_on_error") is False):
             return None
         reply = await self._next_reply()
@@ -171,7 +170,7 @@ class BlockingConnectionPool(Pool, plain.BlockingConnectionPool):
 class Redis(Client, plain.Redis):  # type: ignore[misc]  # redis-py's own bases don't agree either
     """A drop-in `redis.asyncio.Redis` with failover. See `balsadb.redis.Redis` for the arguments."""
 
-    plain, pool = plain.Redis, ConnectionPool
+    plain, pool, messages = plain.Redis, ConnectionPool, PubSub
 
 
 from_url = Redis.from_url

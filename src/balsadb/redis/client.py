@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import redis
+from redis.client import PubSub
 
 from balsadb.redis.connection import ConnectionPool
 from balsadb.redis.making import Client
@@ -19,4 +20,4 @@ class Redis(Client, redis.Redis):
     other arguments are those of `redis.Redis`.
     """
 
-    plain, pool = redis.Redis, ConnectionPool
+    plain, pool, messages = redis.Redis, ConnectionPool, PubSub

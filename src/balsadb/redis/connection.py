@@ -57,6 +57,9 @@ class Blocking(FailOver):
             self._closed_by_program(was_open)
         super().disconnect(*args, **named)
 
+    def check_health(self) -> None:
+        """Do nothing: heartbeats replace health checks."""
+
     def send_command(self, *args: Any, **options: Any) -> None:
         """Send a command; `read_response` returns its reply."""
         if self._is_handshake(args):

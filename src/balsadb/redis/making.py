@@ -64,6 +64,8 @@ class Client(Base):
     plain: ClassVar[Any]
     """The redis-py client class that this one replaces."""
     pool: ClassVar[Any]
+    messages: ClassVar[Any]
+    """The `PubSub` class."""
 
     def __init__(
         self,
@@ -111,3 +113,7 @@ class Client(Base):
         client = cls(connection_pool=pool, single_connection_client=single_connection_client)
         client.auto_close_connection_pool = True
         return client
+
+    def pubsub(self, **settings: Any) -> Any:
+        """Return a `PubSub` object, whose connection resubscribes after a failover."""
+        return self.messages(self.connection_pool, **settings)
