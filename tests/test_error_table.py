@@ -37,7 +37,7 @@ def is_local(text):
     """True for errors of commands about a node or the cluster, which no session holds."""
     return all(
         name.startswith(
-            ("server/clients/commands/", "server/clients/services/subscriptions", "replica/changes")
+            ("server/clients/commands/", "server/clients/services/subscriptions", "replica/changes", "proxy/")
         )
         for name in sent_errors()[text]
     )

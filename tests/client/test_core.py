@@ -8,14 +8,19 @@ from math import inf
 import pytest
 
 from balsadb.client.call import SPEAKS_TLS, ClerkOptions, Close, Connect, Probe, Send
-from balsadb.client.core import ASK_FOR_MEMBERS, ClerkCore
+from balsadb.client.core import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ClerkCore
 from balsadb.client.encoding import Kind, command
 from balsadb.errors import AuthenticationError, CommandError, NoServer, NotApplied, OutcomeUnknown, UsageError
 
 SERVERS = [("a", 1), ("b", 2), ("c", 3)]
 WRITE = command(Kind.PLAIN, "SET", "k", "v")
 READ = command(Kind.READ, "GET", "k")
-NAMES = {WRITE.encoded(): "write", READ.encoded(): "read", ASK_FOR_MEMBERS: "leader?"}
+NAMES = {
+    WRITE.encoded(): "write",
+    READ.encoded(): "read",
+    ASK_FOR_MEMBERS: "leader?",
+    ASK_FOR_HEARTBEATS: "heartbeats?",
+}
 
 
 class Highest:

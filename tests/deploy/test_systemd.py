@@ -29,17 +29,18 @@ def value(name: str) -> str:
     return found
 
 
-def test_systemd_takes_the_unit_without_a_word(tmp_path):
+@pytest.mark.parametrize("name", ["balsadb.service", "balsadb-proxy.service"])
+def test_systemd_takes_the_unit_without_a_word(tmp_path, name):
     analyze = require("systemd-analyze")
     # It looks for the program and the user too, which are not here.
     program = tmp_path / "balsadb"
     program.write_text("#!/bin/sh\n")
     program.chmod(0o755)
-    text = UNIT.read_text().replace("/opt/balsadb/bin/balsadb", str(program))
+    text = (FOLDER / name).read_text().replace("/opt/balsadb/bin/balsadb", str(program))
     text = text.replace("User=balsadb", "User=daemon").replace("Group=balsadb", "Group=daemon")
-    (tmp_path / "balsadb.service").write_text(text)
+    (tmp_path / name).write_text(text)
     done = subprocess.run(
-        [analyze, "verify", "--man=no", "--recursive-errors=no", str(tmp_path / "balsadb.service")],
+        [analyze, "verify", "--man=no", "--recursive-errors=no", str(tmp_path / name)],
         capture_output=True,
         text=True,
         timeout=60,

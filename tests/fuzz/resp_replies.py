@@ -6,6 +6,7 @@ from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, NullArray, Reply, Status
 from balsadb.resp.decode import DEPTH_MAX, ReplyParser
 from balsadb.resp.encode import encode_reply
+from balsadb.resp.frames import ReplyFramer, decode_frame
 from fuzz.kit import Target, cuttings
 
 _INT64 = range(-(2**63), 2**63)
@@ -21,6 +22,15 @@ def receive(pieces: list[bytes]) -> tuple[list[Reply], bool, int]:
         except ProtocolError:
             return replies, True, 0
     return replies, False, parser.buffered_bytes
+
+
+def frame(pieces: list[bytes]) -> list[Reply] | None:
+    """Return the replies as the proxy splits them; None if it refuses the stream."""
+    framer = ReplyFramer()
+    try:
+        return [one for piece in pieces for one in framer.feed(piece)]
+    except ProtocolError:
+        return None
 
 
 def measure(reply: Reply, depth: int = 0) -> tuple[int, int, bool]:
@@ -47,7 +57,11 @@ def measure(reply: Reply, depth: int = 0) -> tuple[int, int, bool]:
 def target(data: bytes) -> str:
     """Read in one piece and in several, weigh what comes out, and send it back through the encoder."""
     whole, refused, kept = receive([data])
+    frames = frame([data])
+    if frames is not None and not refused:
+        assert repr([decode_frame(one) for one in frames]) == repr(whole)
     for pieces in cuttings(data):
+        assert repr(frame(pieces)) == repr(frames)
         replies, refused_too, kept_too = receive(pieces)
         assert (refused_too, kept_too) == (refused, kept)
         # What precedes nonsense in the same piece is lost with it: the connection is of no use any more.

@@ -19,7 +19,8 @@ SENTINELS = [
     (host, int(port)) for host, port in re.findall(r"([^,:]+):(\d+)", os.environ.get("SENTINELS", ""))
 ]
 """Where `killed/` asks for the master; empty: it has the URL."""
-HOST, PORT = urlsplit(URL).hostname or "127.0.0.1", urlsplit(URL).port or 6379
+_FIRST = urlsplit(URL.partition(",")[0])
+HOST, PORT = _FIRST.hostname or "127.0.0.1", _FIRST.port or 6379
 
 
 @contextlib.contextmanager

@@ -3,8 +3,11 @@
 import pytest
 
 from balsadb.testing import LocalCluster
+from certificates import certificates
 from local_proxy import local_proxy
 from proxy.wire import Wire
+
+__all__ = ["certificates"]
 
 
 @pytest.fixture(scope="session")

@@ -7,11 +7,13 @@ import sys
 import pytest
 
 from balsadb.testing import LocalCluster
+from certificates import client_tls, server_settings
 from local_proxy import local_proxy
 from proxy.wire import Wire, eventually
 
 pytestmark = pytest.mark.slow
 OK = b"+OK\r\n"
+TLS_FILES = {"ca": "ca.pem", "cert": "client.pem", "key": "client.key"}
 
 
 @pytest.fixture(scope="module")
@@ -62,6 +64,26 @@ def test_it_refuses_to_open_a_cluster_without_passwords_to_other_machines(cluste
     assert "is open to other machines" in done.stderr
     for done in start(guarded[0].servers, *listen), start(cluster.servers, *listen, "--insecure"):
         assert "assign requested address" in done.stderr
+
+
+def test_it_speaks_tls_to_the_cluster(certificates):
+    flags = [f"--tls-{flag}={certificates / name}" for flag, name in TLS_FILES.items()]
+    with LocalCluster(
+        nodes=1, settings=server_settings(certificates), tls=client_tls(certificates)
+    ) as cluster:
+        with local_proxy(cluster.servers, *flags) as proxy, Wire(proxy.port) as wire:
+            assert wire.ask_all("SET k v", "GET k") == [OK, b"$1\r\nv\r\n"]
+        with local_proxy(cluster.servers, "--timeout", "1") as proxy, Wire(proxy.port) as wire:
+            assert b"TLS" in wire.ask("GET k")
+
+
+def test_client_kill_closes_a_subscriber_and_spares_others(proxy):
+    with Wire(proxy.port) as admin, Wire(proxy.port) as subscriber, Wire(proxy.port) as other:
+        assert other.ask("CLIENT SETNAME other") == OK
+        subscriber.ask("SUBSCRIBE c")
+        assert admin.ask("CLIENT KILL TYPE pubsub") == b":1\r\n"
+        assert subscriber.read() == b""
+        assert other.ask("CLIENT GETNAME") == b"$5\r\nother\r\n"
 
 
 def test_it_takes_no_password_of_its_own():

@@ -1,6 +1,6 @@
 """Persistence of collections, databases and scripts (rules C1, C2, C4, S4)."""
 
-from mutants.catalogue.mutant import TYPES, mutant, scripted
+from mutants.catalogue.mutant import TYPES, fuzzed, mutant, scripted
 
 COLLECTIONS = (
     scripted(
@@ -9,13 +9,11 @@ COLLECTIONS = (
         "kv/types/test_btree.py::test_frozen_pages_never_change",
         ("kv.store.cached_store:CachedStore.own", "cell.value = page.seal()", "pass"),
     ),
-    mutant(
+    fuzzed(
         "a copy shares its items with the original until a restart",
         "S4",
         100,
         ("kv.state.keyspace:Keyspace.replace", "value = value.copy()", "pass"),
-        focus=TYPES,
-        first=57,
     ),
     mutant(
         "databases are not part of a checkpoint",

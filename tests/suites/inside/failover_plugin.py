@@ -3,7 +3,6 @@
 import functools
 import os
 import random
-import socket
 import sys
 from pathlib import Path
 
@@ -51,11 +50,10 @@ def _break_sockets(kind, share):
     """Lose some replies. Most tests are too short to meet a change of leader."""
     write, dice = kind._write, random.Random(0)
 
-    async def write_and_break(connection, data, seconds):
-        count = await write(connection, data, seconds)
+    def write_and_break(connection, data, seconds):
+        count = write(connection, data, seconds)
         if b"ONCE" in bytes(data[:4096]) and dice.random() < share:
-            writer = getattr(connection, "_writer", None)
-            (writer.get_extra_info("socket") if writer else connection._sock).shutdown(socket.SHUT_RDWR)
+            connection._shut_down()
         return count
 
     kind._write = write_and_break
