@@ -15,7 +15,7 @@ from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
 from balsadb.raft.types import NodeId
-from balsadb.sim.bugs import DRIFTS, Bugs, PlantedError
+from balsadb.sim.bugs import Bugs, PlantedError
 from balsadb.sim.checkers.verdicts import EqualVerdicts
 from balsadb.sim.checkers.witness import AppliedOrder
 
@@ -144,7 +144,8 @@ class WatchedMachine(StateMachine):
             raise PlantedError
         if self.level >= ROBUST and self._bugs.drifts(self._ran):
             self._reference.drifted = True
-            space.write(DRIFTS, b"another value")
+            # No command uses this key. Otherwise its size could end an entry early on this server alone.
+            space.write(b"drifted", b"another value")
         return outcome
 
     def _join_parts(self, argv: list[bytes]) -> list[list[bytes]]:

@@ -217,6 +217,11 @@ class CommandGenerator:
             argv[place] = key if fitting else argv[place]
         return argv
 
+    def stream_tail(self) -> list[bytes] | None:
+        """Return a read that is certain to block, if the most recently chosen key is meant for a stream."""
+        key = self._recent
+        return [b"XREAD", b"BLOCK", b"100", b"STREAMS", key, b"$"] if key.startswith(b"stream") else None
+
     # ------------------------------------------------------------ wrapped calls
 
     def in_script(self, argv: list[bytes], name: bytes = b"EVAL") -> list[bytes]:

@@ -87,7 +87,9 @@ class AnyCommandClient(Visitor):
 
     def _wait_at(self, server: ServerView) -> None:
         if server in self.reachable():
-            self.submit(server, self._request([self._generator.blocking()]))
+            generator = self._generator
+            argv = generator.stream_tail() if self._rng.random() < 0.5 else None
+            self.submit(server, self._request([argv or generator.blocking()]))
         else:
             self.begin()
 
