@@ -66,6 +66,9 @@ ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
 """Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
 
+CUT_OFF: Final = b"cut off"
+"""A part of the error replies of a node that has lost contact with the majority."""
+
 TLS_ALERT: Final = b"\x15\x03"
 """The first bytes of a TLS alert, which a TLS server may send in reply to plaintext."""
 
@@ -383,6 +386,9 @@ class ClerkCore:
                 verdict = call_queue.refused(what, reply.text)
                 if verdict in _TRY_ELSEWHERE:
                     failed = True
+                    if link.heartbeat and CUT_OFF in reply.text:
+                        # The server may not receive anything, so its idle connections would only be silent.
+                        self.topology.fell_silent(link.address, self._now)
                 else:
                     answered = True
                 if not what.done:
@@ -510,7 +516,12 @@ class ClerkCore:
         if link.greetings:
             return self.handshake_timeout
         if not link.sent:
-            return selector.patience() if self.listening and link.heartbeat else inf
+            if not (self.listening and link.heartbeat):
+                return inf
+            # A listener reads old heartbeats late. If another connection has met silence, a short one
+            # confirms it.
+            is_suspect = self.topology.silent_at(link.address, self._now) > -inf
+            return selector.patience() / (2 if is_suspect else 1)
         if link.heartbeat:
             return max(options.answer_timeout, selector.patience()) if link.has_plain else selector.patience()
         first = link.sent[0]

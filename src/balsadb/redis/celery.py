@@ -13,11 +13,12 @@ from functools import partial
 from typing import Any
 
 from celery.app.backends import BACKEND_ALIASES
-from celery.backends.redis import RedisBackend
+from celery.backends.redis import RedisBackend, ResultConsumer
 from redis.client import PubSub
 
 import balsadb.redis.kombu  # noqa: F401  # the broker
 from balsadb.redis.connection import Connection, SSLConnection
+from balsadb.redis.kombu_poller import CHECK_SECONDS
 from balsadb.redis.settings import read_url
 
 
@@ -41,9 +42,18 @@ class Results(PubSub):
         return super().handle_message(response, ignore_subscribe_messages)
 
 
+class Consumer(ResultConsumer):
+    """Waits for results."""
+
+    def drain_events(self, timeout: float | None = None) -> None:
+        """Wait only briefly. Celery polls the socket itself, and meanwhile no silence would be noticed."""
+        super().drain_events(CHECK_SECONDS if timeout is None else min(timeout, CHECK_SECONDS))
+
+
 class Backend(RedisBackend):
     """Celery's Redis result backend, with failover connections."""
 
+    ResultConsumer = Consumer
     connection_class_ssl = SSLConnection
 
     def _create_client(self, **params: Any) -> Any:

@@ -46,6 +46,9 @@ class Direct:
         """Number of replies still due to the first of `_unanswered`; 0 before its first reply."""
         self._restoring = 0
         """Number of commands at the start of `_unanswered` that restore the subscriptions."""
+        self._has_moved = False
+        self._until_gap = 0
+        """Number of commands that the new server must answer before `has_gap` is set."""
         self._write: Callable[[bytes], None] | None = None
         self._lock = Lock()
 
@@ -69,7 +72,7 @@ class Direct:
     def attach(self, write: Callable[[bytes], None]) -> None:
         """Start using a socket, and send it all unanswered commands."""
         with self._lock:
-            self._write = write
+            self._write, self._until_gap = write, len(self._unanswered) if self._has_moved else 0
             write(b"".join(map(encode_command, self._unanswered)))
 
     def detach(self, deadline: float) -> None:
@@ -84,7 +87,7 @@ class Direct:
             restore += [[b"MONITOR"]] * self._state.monitors
             self._state = ConnectionState()
             self._unanswered.extendleft(restore)
-            self._restoring += len(restore)
+            self._restoring, self._has_moved = self._restoring + len(restore), True
 
     def take(self, reply: Any) -> None:
         """Take a reply or a message from the server."""
@@ -104,9 +107,8 @@ class Direct:
         self._follow(name, argv, reply, failed)
         with self._lock:
             self._unanswered.popleft()
-        if self._restoring:
-            self._restoring -= 1
-            self.has_gap = self.has_gap or not self._restoring
+        self.has_gap = self.has_gap or self._until_gap == 1
+        self._restoring, self._until_gap = max(0, self._restoring - 1), max(0, self._until_gap - 1)
 
     def _is_message(self, reply: Any) -> bool:
         if isinstance(reply, bytes):

@@ -20,9 +20,9 @@ import redis
 from balsadb.client.call import Address, ClerkOptions, Close, Connect, Send
 from balsadb.client.core import ClerkCore
 from balsadb.client.servers import describe_failure, is_lasting
-from balsadb.client.topology import Topology
 from balsadb.redis.parsers import adapted
 from balsadb.redis.settings import read_servers
+from balsadb.redis.shared_topology import SharedTopology
 
 Base: Any = object  # typed as Any, because `Driver` uses attributes of redis-py's connection classes
 
@@ -33,7 +33,7 @@ WAKE_SECONDS: Final = 60.0
 WRITE_SECONDS: Final = 0.05
 """How long a write may block before heartbeats are read. They tell a busy server from a vanished one."""
 
-topologies: dict[tuple[Address, ...], Topology] = {}
+topologies: dict[tuple[Address, ...], SharedTopology] = {}
 """What this process knows of each cluster, keyed by the configured addresses."""
 _unmanaged: ContextVar[object] = ContextVar("unmanaged", default=None)
 """The connection whose socket this thread or task is opening or closing."""
@@ -77,7 +77,7 @@ class Driver(Base):
     def _begin(self) -> None:
         """Reset this object to have no session and no socket. Called on creation and after a fork."""
         self.pid = os.getpid()
-        topology = topologies.setdefault(self._servers, Topology())
+        topology = self._topology = topologies.setdefault(self._servers, SharedTopology())
         # If this cluster was reachable before, retry until the deadline even when no server is reachable.
         options = replace(self._options, fail_fast=False if topology.members else None)
         # `secure=True` keeps `ClerkCore` from probing whether a server needs TLS: redis-py handles TLS.
@@ -103,6 +103,7 @@ class Driver(Base):
         core, end = self._core, monotonic() + seconds
         while not is_so():
             now = monotonic()
+            self._topology.refresh()
             wake_at = self._proceed(now)
             core.tick(now)
             if await self._perform(now) or is_so():  # `core.tick` may have timed out a call

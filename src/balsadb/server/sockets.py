@@ -83,6 +83,14 @@ def give_up_after(connection: Socket, milliseconds: int) -> None:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
 
 
+def is_retransmitting(connection: Socket) -> bool:
+    """Tell whether the kernel has timed out waiting for an acknowledgement, and backs off (Linux only)."""
+    try:
+        return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 8)[4] > 0  # tcpi_backoff
+    except (AttributeError, OSError):
+        return False
+
+
 def keep_unsent(connection: Socket, size: int) -> None:
     """Limit the unsent bytes that the kernel buffers, where the system supports it.
 

@@ -226,6 +226,8 @@ class Peers:
         """The address of each other member; changed by `follow`."""
         self._links: dict[NodeId, asyncio.Transport] = {}
         self._diallers: dict[NodeId, asyncio.Task[None]] = {}
+        self._attempts: dict[NodeId, asyncio.Timeout] = {}
+        """The attempts to connect that are in progress. `called_by` gives one a short deadline."""
         self._nudges: dict[NodeId, asyncio.Event] = {}
         """One event per node. Setting it ends the pause before the next attempt to dial that node."""
         self._server: asyncio.Server | TlsListener | None = None
@@ -275,6 +277,12 @@ class Peers:
         node = hello.node_id
         if self._book.called(node, hello.peer_address):
             self.follow(alone=self._alone)
+        # The network works again, so don't wait until the kernel's backoff ends.
+        link, attempt = self._links.get(node), self._attempts.get(node)
+        if link is not None and sockets.is_retransmitting(link.get_extra_info("socket")):
+            link.abort()
+        elif attempt is not None and attempt.when() is None:
+            attempt.reschedule(asyncio.get_running_loop().time() + REDIAL_SECONDS_MAX)
         # Wake the task that dials this peer. Create its wake-up event if that task has not started yet.
         self._nudges.setdefault(node, asyncio.Event()).set()
 
@@ -391,14 +399,18 @@ class Peers:
         loop = asyncio.get_running_loop()
         host, port = self._addresses[node]
         hello = self.admission.hello(node)
-        transport, protocol = await names.connect(
-            host,
-            port,
-            CONNECT_SECONDS_MAX,
-            lambda address, port: loop.create_connection(
-                lambda: _Outbound(hello, self.trust), address, port, **self.trust.calling()
-            ),
-        )
+        try:
+            async with asyncio.timeout(None) as self._attempts[node]:
+                transport, protocol = await names.connect(
+                    host,
+                    port,
+                    CONNECT_SECONDS_MAX,
+                    lambda address, port: loop.create_connection(
+                        lambda: _Outbound(hello, self.trust), address, port, **self.trust.calling()
+                    ),
+                )
+        finally:
+            self._attempts.pop(node, None)
         sockets.give_up_after(transport.get_extra_info("socket"), UNACKNOWLEDGED_MS_MAX)
         try:
             self.trust.check_target(node, certificate_of(transport))

@@ -1,0 +1,38 @@
+"""Tells the processes that were forked from one another about a silent server.
+
+A Celery task passes through a worker's main process and one of its children. Each would otherwise wait for
+the same server, one after the other.
+"""
+
+from __future__ import annotations
+
+import struct
+from mmap import mmap
+from typing import Final
+
+from balsadb.client.call import Address
+from balsadb.client.topology import Topology
+
+_SILENCE: Final = struct.Struct("dH255p")
+_latest: Final = mmap(-1, _SILENCE.size)
+"""The time, port and host of the latest silence, in memory that a fork shares. It has no lock: a torn read
+only makes a process avoid a server needlessly, or find the silence by itself."""
+
+
+class SharedTopology(Topology):
+    """A `Topology` that exchanges the latest silent server with its forks."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._seen = _latest[:]
+
+    def fell_silent(self, address: Address, now: float) -> None:
+        """Record that a server did not answer in time, for the other processes too."""
+        super().fell_silent(address, now)
+        self._seen = _latest[:] = _SILENCE.pack(now, address[1], address[0].encode())
+
+    def refresh(self) -> None:
+        """Learn what another process has recorded."""
+        if (latest := _latest[:]) != self._seen:
+            self._seen, (at, port, host) = latest, _SILENCE.unpack(latest)
+            super().fell_silent((host.decode(errors="replace"), port), at)
