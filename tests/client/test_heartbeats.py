@@ -6,6 +6,7 @@ from balsadb.client.call import ClerkOptions
 from balsadb.client.core import ClerkCore
 from balsadb.client.link import GRACE_SECONDS
 from balsadb.errors import OutcomeUnknown
+from balsadb.replica.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
 
 ACCEPTED, BEAT = b"$11\r\nHEARTBEAT x\r\n", b"-HEARTBEAT x\r\n"
 
@@ -113,3 +114,10 @@ def test_a_read_behind_a_refused_write_is_repeated_after_it():
     assert play.actions() == ["send 1 write read"]
     play.reply(b"+OK\r\n$1\r\nv\r\n")
     assert (play.ended(), calls[1].reply) == (calls, b"v")
+
+
+def test_a_server_that_is_cut_off_is_avoided_by_other_connections():
+    for refusal, is_avoided in (CUT_OFF, True), (CUT_OFF_OPEN, True), (BUSY, False):
+        play, _ = started(READ)
+        play.reply(b"-%b\r\n" % refusal.text)
+        assert (SERVERS[0] in play.core.topology.silent) == is_avoided
