@@ -81,6 +81,7 @@ class Rig:
         self.replica.node, self.replica.boot = SimpleNamespace(id=1), 1
         self.replica.track = self.replica.listen = bool
         self.replica.time_commands = lambda stopwatch: None
+        self.replica.machine = SimpleNamespace(settings=DEFAULT_SETTINGS)
         self.wakes = 0
         self.settings = Settings()
         self.events = 0

@@ -47,6 +47,7 @@ _BY_CODE: Final = {
     b"INVALIDOBJ": Verdict.ANSWERED,
     b"BUSYGROUP": Verdict.ANSWERED,
     b"NOGROUP": Verdict.ANSWERED,
+    b"OOM": Verdict.ANSWERED,
     b"NOSCRIPT": Verdict.ANSWERED,
     b"EXECABORT": Verdict.ANSWERED,
 }

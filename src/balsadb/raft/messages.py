@@ -20,6 +20,8 @@ CHECKSUM_BYTES_MAX = 16 * 1024
 """Size limit of the checksums in one `ApplyReport`."""
 CHANNEL_BYTES_MAX = 64 * 1024
 """Size limit of a name in a `SubscriberReport`. Subscribers of longer names count only on their own node."""
+USED_KEYS_MAX = 8_192
+"""The most keys in one `KeyUses`."""
 
 
 class _Base(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -269,6 +271,16 @@ class SubscriberReport(_Base, frozen=True, tag=18, kw_only=True):
     counts: tuple[ChannelCount, ...] = ()
 
 
+class KeyUses(_Base, frozen=True, tag=19):
+    """Tells the leader which keys a follower's reads have used, for the eviction policies.
+
+    Raft ignores this message. It is sent only while there is a memory limit, which needs feature level 4.
+    """
+
+    names: Annotated[tuple[bytes, ...], Meta(max_length=USED_KEYS_MAX)]
+    """Storage keys."""
+
+
 Message: TypeAlias = (
     VoteRequest
     | VoteResponse
@@ -288,4 +300,5 @@ Message: TypeAlias = (
     | ChangeResponse
     | ApplyReport
     | SubscriberReport
+    | KeyUses
 )

@@ -23,6 +23,7 @@ from balsadb.raft.messages import (
     ChangeResponse,
     CommitAdvance,
     Heartbeat,
+    KeyUses,
     Message,
     Propose,
     ProposeRejected,
@@ -556,5 +557,6 @@ _HANDLERS: Final[Mapping[type[Message], Callable[[Core, Any], None]]] = {
     ChangeResponse: membership.handle_response,
     ApplyReport: _ignore,
     SubscriberReport: _ignore,
+    KeyUses: _ignore,
 }
 """The function that handles each kind of message."""

@@ -273,10 +273,10 @@ class Executor:
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
         """Replay an entry after a rollback. Clients have already seen its effects."""
         machine, observed = self._machine, self._observed
-        expired = observed.expired
+        expired, evicted = observed.expired, observed.evicted
         observed.stopwatch = None
         apply_entry(machine, entry, skips)
-        observed.expired = expired
+        observed.expired, observed.evicted = expired, evicted
         self.spent_bytes += machine.spent if entry.kind is _COMMANDS else 0
         self._forget_observed()
         if not self._gate.replaying and entry.index - self._checkpoints.durable_index > REPLAYED_MAX:

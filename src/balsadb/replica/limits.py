@@ -107,6 +107,10 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """Index of an entry that must not run, because an operator wants it skipped (rule S9); 0 for none."""
     trust_node: NodeId = 0
     """The node whose state wins when states differ and no majority agrees (rule S10); 0 for none."""
+    cluster_settings: tuple[tuple[bytes, bytes], ...] = ()
+    """(name, value) of the cluster-wide settings in this node's flags."""
+    eviction_bytes_max: int = 128 * 1024 * 1024
+    """Limit on the memory in which the leader tracks the use of keys, for the eviction policies."""
 
 
 def staggered(options: ReplicaOptions, node: NodeId) -> ReplicaOptions:

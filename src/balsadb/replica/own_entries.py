@@ -1,10 +1,15 @@
-"""Entries that nodes propose without a client: member identities, the feature level and log time."""
+"""Entries that nodes propose without a client: identities, the feature level, log time, settings."""
 
 from __future__ import annotations
 
+from zlib import crc32
+
+from balsadb.kv.apply.eviction import MEASURE
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
+from balsadb.kv.state.cluster_settings import FLAGS_APPLIED
 from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.node import Node, Role
@@ -29,6 +34,7 @@ class OwnEntries:
         membership: Membership,
         levels: FeatureLevels,
         fresh_cluster_id: bytes,
+        settings: tuple[tuple[bytes, bytes], ...],
     ) -> None:
         self._node = node
         self._machine = machine
@@ -37,15 +43,21 @@ class OwnEntries:
         self._membership = membership
         self._levels = levels
         self._fresh_cluster_id = fresh_cluster_id
+        self._settings = [word for pair in settings for word in pair]
+        self._checksum = b"%d" % (1 + crc32(b" ".join(self._settings)))
 
     @property
     def idle(self) -> bool:
         """Tell whether no internal command is in flight."""
         return not self._requests.own_order.in_flight
 
-    def write(self, command: Command) -> None:
-        """Propose an internal command."""
-        self._proposals.add(self._requests.own(command))
+    def write(self, command: Command, first: bool = False) -> None:
+        """Propose an internal command; with `first`, ahead of the clients' commands."""
+        request = self._requests.own(command, sum([len(word) for word in command]) if first else 0)
+        if first:
+            self._proposals.add_first(request)
+        else:
+            self._proposals.add(request)
 
     def tick(self) -> None:
         """As leader, propose the internal entries that are due."""
@@ -53,6 +65,7 @@ class OwnEntries:
             if self._machine.applied_term == self._node.term:
                 self._bind_members()
                 self._raise_level()
+                self._configure()
             self._move_clock()
 
     def _bind_members(self) -> None:
@@ -71,6 +84,19 @@ class OwnEntries:
             if common > self._machine.level:
                 self._proposals.level = common
                 self.write([RAISE_LEVEL, b"%d" % common])
+
+    def _configure(self) -> None:
+        """Apply the cluster-wide settings in this node's flags, and count the keys that are not counted yet.
+
+        Flags that were applied before are not applied again, so a later CONFIG SET survives a restart.
+        """
+        machine = self._machine
+        if machine.level < ROBUST or not self.idle:
+            return
+        if self._settings and machine.settings.shown[FLAGS_APPLIED] != self._checksum:
+            self.write([CONFIG_SET, FLAGS_APPLIED, self._checksum, *self._settings])
+        elif machine.databases.unmeasured is not None:
+            self.write([MEASURE])
 
     def _move_clock(self) -> None:
         """Append a CLOCK entry when an expiry is due and no other entry would advance log time.

@@ -99,6 +99,10 @@ class Proposals:
         self._queued_commands += len(request.commands)
         self.batching.came(request.order)
 
+    def add_first(self, request: Request) -> None:
+        """Queue a request ahead of all others."""
+        self._requeue([request])
+
     @property
     def waiting(self) -> bool:
         """Tell whether requests are queued that are not yet in a payload."""

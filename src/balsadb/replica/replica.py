@@ -14,7 +14,7 @@ from balsadb.kv.state.side_effects import Stopwatch
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
-from balsadb.raft.messages import ApplyReport, Message
+from balsadb.raft.messages import ApplyReport, KeyUses, Message
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
@@ -26,6 +26,7 @@ from balsadb.replica.checksums import Checksums
 from balsadb.replica.contact import Contact
 from balsadb.replica.disk import DiskPace
 from balsadb.replica.effects import Effects
+from balsadb.replica.eviction import Evictor
 from balsadb.replica.executor import Executor
 from balsadb.replica.gate import ApplyGate
 from balsadb.replica.large_writes import LargeWrites
@@ -136,7 +137,9 @@ class Replica:
             self.membership,
             self._levels,
             fresh_cluster_id,
+            options.cluster_settings,
         )
+        self._evictor = Evictor(node, machine, self._own_entries, options.eviction_bytes_max)
         self.gate = ApplyGate(node, machine, boot)
         checksums = Checksums(machine.applied_index, machine.checksum)
         reports = Reports(node, machine, boot, self.gate, checksums, self._levels.by_node)
@@ -404,6 +407,8 @@ class Replica:
         """Handle a peer's message. Raises ProtocolError, changing nothing, if it is malformed."""
         if type(message) is ApplyReport:
             self.repair.due |= self.repair.reports.take(message)
+        elif type(message) is KeyUses:
+            self._evictor.take(message)
         else:
             self.node.step(message, self.wall_ms, self.now_ms)
 
@@ -524,6 +529,7 @@ class Replica:
         self.repair.tick()
         if is_usable:
             self._own_entries.tick()
+            self._evictor.may_send = True
             self._executor.blocked.wake_passed()
         elif not is_busy:
             told = self.repair.refusal
@@ -614,6 +620,7 @@ class Replica:
             self._resume()
         for _ in range(READY_ROUNDS_MAX):
             self._recover(effects)
+            self._evict(effects)
             self._pass_requests(disk_idle)
             before = machine.applied_index
             if executor.handed:
@@ -625,6 +632,7 @@ class Replica:
                 executor.due.extend(reads.runnable(machine.applied_index))
             if executor.due:
                 executor.answer_reads()
+            self._evict(effects)
             take_committed = not (executor.handed or executor.installing or node.stateless)
             if not node.has_ready(disk_idle, take_committed):
                 # A payload may just have been applied. Loop again to propose the commands that queued behind
@@ -690,6 +698,14 @@ class Replica:
         elif repair.has_work:
             repair.review(effects, self.now_ms)
             executor.suspects.clear_up_to(repair.applied_elsewhere)
+
+    def _evict(self, effects: Effects) -> None:
+        """Pass on which keys were used and, as leader, propose evictions."""
+        is_needed = self._observed.uses is not None or len(self.machine.settings.memory.pools) > 0
+        if is_needed and self._executor.is_usable and not self._executor.is_busy:
+            report = self._evictor.turn(self.now_ms)
+            if report is not None:
+                effects.messages.append(report)
 
     def _pass_requests(self, disk_idle: bool) -> None:
         """Pass the queued requests to Raft, and answer those whose wait is over."""

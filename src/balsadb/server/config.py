@@ -19,6 +19,8 @@ from typing import Any
 import msgspec
 
 from balsadb.errors import UsageError
+from balsadb.kv.protocol.setting_types import BadSettingError
+from balsadb.kv.state.memory_limits import MEMORY_SETTINGS
 from balsadb.raft.types import NUMBER_MAX
 from balsadb.server.telemetry.event_log import FORMATS, TEXT
 from balsadb.util.address import format_address, parse_address
@@ -127,6 +129,10 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How many backups stay in the directory."""
     master_names: tuple[str, ...] = ("mymaster",)
     """The master names under which Sentinel clients find this cluster."""
+    maxmemory: str = ""
+    maxmemory_policy: str = ""
+    """The cluster's memory limits and eviction policies: values separated by commas, of which those for
+    single databases have the form `db1=VALUE`."""
     log_format: str = TEXT
     """How the lines of the event log are written: `text` (key=value) or `json`."""
     watchdog_ms: int = 30_000
@@ -164,6 +170,14 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         """`cache_bytes` as (the first 256 MiB, the rest); the caches get different shares of the two."""
         few = min(self.cache_bytes, 256 * MIB)
         return few, self.cache_bytes - few
+
+    @property
+    def memory_settings(self) -> tuple[tuple[bytes, bytes], ...]:
+        """`maxmemory` and `maxmemory_policy` as the names and values of CONFIG SET."""
+        return (
+            *_by_database(self.maxmemory, "maxmemory"),
+            *_by_database(self.maxmemory_policy, "maxmemory_policy"),
+        )
 
     @property
     def cluster_text(self) -> str:
@@ -229,6 +243,9 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
             others[name] = _number(given[name], name, low, high)
     others |= {name: _bytes(given[name], name) for name in SIZES if name in given}
     others |= {name: _text(given[name], name) for name in FILES if name in given}
+    for name in ("maxmemory", "maxmemory_policy"):
+        others[name] = str(given.get(name, ""))
+        _by_database(others[name], name)
     if "backup_every" in given:
         others["backup_every_ms"] = _duration_ms(given["backup_every"], "backup_every")
     if (asked := given.get("tls_client_cert")) is not None:
@@ -254,6 +271,21 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
     if config.backup_dir is None and (idle := [n for n in ("backup_every", "backup_keep") if n in given]):
         raise UsageError(f"{_flag(idle[0])} is of no use without --backup-dir")
     return config
+
+
+def _by_database(text: str, name: str) -> list[tuple[bytes, bytes]]:
+    """Parse a value such as `2gb,db1=500mb` into the names and values of CONFIG SET."""
+    found: dict[bytes, bytes] = {}
+    for part in filter(None, text.lower().replace(" ", "").split(",")):
+        database, _, value = part.rpartition("=")
+        setting = f"{_flag(name)[2:]}-{database}".rstrip("-").encode()
+        if setting not in MEMORY_SETTINGS:
+            raise UsageError(f"{_flag(name)}: {database!r} is no database; they are db0 to db15")
+        try:
+            found[setting] = MEMORY_SETTINGS[setting].parse(re.sub("ib$", "b", value).encode())
+        except BadSettingError as error:
+            raise UsageError(f"{_flag(name)} {part}: {error.args[0].decode()}") from None
+    return sorted(found.items())
 
 
 FILES = (

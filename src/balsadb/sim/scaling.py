@@ -16,7 +16,7 @@ def draw_limits(rng: random.Random) -> Limits:
 
     Entries then often end early, and their origin must propose the remaining commands again.
     """
-    return Limits(entry_bytes=rng.choice((15, 60, 400)), entry_work=rng.choice((1, 1_000)))
+    return Limits(entry_bytes=rng.choice((15, 60, 400)), entry_work=rng.choice((1, 1_000)), measured_keys=2)
 
 
 def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) -> ReplicaOptions:

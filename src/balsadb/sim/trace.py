@@ -12,6 +12,7 @@ from balsadb.raft.messages import (
     ApplyReport,
     CommitAdvance,
     Heartbeat,
+    KeyUses,
     Message,
     Propose,
     ProposeRejected,
@@ -76,6 +77,7 @@ _ROUTINE = frozenset(
     {
         ApplyReport,
         Heartbeat,
+        KeyUses,
         RoundAck,
         ReadIndexRequest,
         ReadIndexResponse,

@@ -5,6 +5,8 @@ from __future__ import annotations
 import tracemalloc
 from collections.abc import Callable
 
+from msgspec import structs
+
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
@@ -16,9 +18,13 @@ from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
+from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.headers import is_header
+from balsadb.kv.store.key_encoding import generation_of, is_page
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.kv.store.records import deadline_of
+from balsadb.kv.store.usage import key_bytes
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
 from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
@@ -27,6 +33,8 @@ from balsadb.sim.commands import is_repeatable
 from balsadb.storage.state.reading import KEYS_AT_ONCE
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
+LIMITS = structs.replace(LEGACY, measured_keys=3)
+"""The current limits allow inputs that take seconds."""
 CACHE_BYTES = 2_000
 PREFETCH_BYTES = 50_000
 REQUEST_STEPS_MAX = 8 * SCRIPT_STEPS
@@ -59,8 +67,8 @@ class Machines:
         self.warm = StateMachine([1])
         self._base = MemoryBackend()
         self.cold = StateMachine([1], self._base, None, CACHE_BYTES)
-        self.warm.scale_limits(LEGACY)  # the current limits allow inputs that take seconds
-        self.cold.scale_limits(LEGACY)
+        self.warm.scale_limits(LIMITS)
+        self.cold.scale_limits(LIMITS)
         self._log: list[tuple[int, bytes, object]] = []
         """Time and payload of each entry, and all that the warm machine has shown of it."""
 
@@ -77,6 +85,9 @@ class Machines:
                 self._write()
             case Do.RESTART:
                 self._restart()
+            case Do.RECOUNT:
+                counted, found = self.warm.databases.usage()[:2], recount(self.warm)
+                require(counted == found, "exact sizes", counted, found)
             case Do.AUDIT:
                 require(self.warm.digest() == self.cold.digest(), "equal digests")
                 for key in step.commands[0]:
@@ -197,9 +208,21 @@ class Machines:
     def _restart(self) -> None:
         metadata = decode_metadata(self._base.data) if self._base.data else None
         self.cold = StateMachine([1], self._base, metadata, CACHE_BYTES)
-        self.cold.scale_limits(LEGACY)
+        self.cold.scale_limits(LIMITS)
         for index in range(self.cold.applied_index + 1, len(self._log) + 1):
             self._follow(index)
+
+
+def recount(machine: StateMachine) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """Return each database's size and number of keys with a TTL, from its records."""
+    databases = machine.databases
+    sizes, volatile = [0] * DATABASES, [0] * DATABASES
+    for name, record in machine.store.sorted_items():
+        number = databases.find(generation_of(name))
+        if number is not None and not is_page(name) and databases.is_measured(name):
+            sizes[number] += key_bytes(name, record[0]) * databases.counts_bytes
+            volatile[number] += deadline_of(record) > 0
+    return tuple(sizes), tuple(volatile)
 
 
 def _apply(machine: StateMachine, index: int, time_ms: int, payload: bytes) -> tuple[list[Reply], dict]:

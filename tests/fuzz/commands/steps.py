@@ -7,10 +7,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from balsadb.kv.apply.eviction import EVICT, MEASURE
+from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
+from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.sim.commands import CommandGenerator
 
 START_MS = 1_700_000_000_000
@@ -41,6 +45,8 @@ class Do(Enum):
     """It makes one and writes all."""
     RESTART = "restart"
     """It starts from what is written, and applies the rest of the log again."""
+    RECOUNT = "recount"
+    """The databases' sizes and counts of keys with a TTL are compared with their records."""
     AUDIT = "audit"
     """Digests are compared, and MEMORY USAGE of the keys in the one command."""
 
@@ -84,6 +90,7 @@ class Plan:
         self._rng = rng = random.Random(f"commands {seed}")
         self.generator = CommandGenerator(rng, DATABASES)
         self._level = TYPES if seed % 3 == 2 else NEWEST
+        self._limits_memory = seed % 4 == 3
         self._time_ms = START_MS
         self._database = rng.choice(DATABASES)
 
@@ -101,9 +108,11 @@ class Plan:
             self._time_ms += rng.choice((0, 0, 1, 20, 20, 1_500))
             self.generator.values.now_ms = self._time_ms
             yield from self._draw()
+            if self._limits_memory and rng.random() < 0.15:
+                yield from (Step(Do.ENTRY, (self._about_memory(),), 0, self._time_ms), Step(Do.RECOUNT))
             if remedies := self.generator.remedies():
                 yield self._step(Do.ENTRY, *remedies)
-        yield from (Step(Do.WRITE), Step(Do.RESTART), self._audit())
+        yield from (Step(Do.WRITE), Step(Do.RESTART), self._audit(), Step(Do.RECOUNT))
 
     def _draw(self) -> Iterator[Step]:
         rng, generator = self._rng, self.generator
@@ -126,6 +135,19 @@ class Plan:
             )
         if rng.random() < 0.2:
             yield self._alone(generator.blocking())
+
+    def _about_memory(self) -> list[bytes]:
+        """Return one of the internal commands that limit, measure and evict."""
+        rng, dice = self._rng, self._rng.random()
+        if dice < 0.2:
+            name, limit = (
+                rng.choice((LIMIT, of_database(LIMIT, 1))),
+                rng.choice((b"0", b"5kb", b"1gb", b"1gb")),
+            )
+            return [CONFIG_SET, name, limit, POLICY, rng.choice(POLICIES)]
+        prefix = rng.choice((b"", key_prefix(1)))
+        names = [prefix + key for key in rng.sample(self.generator.keys, 3)]
+        return [MEASURE] if dice < 0.8 else [EVICT, b"1000000", *names]
 
     def _on_large_keys(self) -> Iterator[Step]:
         """Put many large values on the disk, name them all in one command, and let them go."""

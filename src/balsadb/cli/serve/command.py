@@ -235,6 +235,22 @@ def serve(
             help="File with any of these settings, named like the flags. Flags and variables win.",
         ),
     ] = None,
+    maxmemory: Annotated[
+        str | None,
+        typer.Option(
+            metavar="SIZE,dbN=SIZE",
+            envvar="BALSADB_MAXMEMORY",
+            help="Limit on the size of the data, or of single databases: 2gb,db1=500mb.  [default: none]",
+        ),
+    ] = None,
+    maxmemory_policy: Annotated[
+        str | None,
+        typer.Option(
+            metavar="POLICY,dbN=POLICY",
+            envvar="BALSADB_MAXMEMORY_POLICY",
+            help="What to evict at the limit, as in Redis: db1=allkeys-lru.  [default: noeviction]",
+        ),
+    ] = None,
     watchdog_ms: Annotated[
         int | None,
         typer.Option(
@@ -314,6 +330,8 @@ def serve(
         "password_file": password_file,
         "insecure": insecure,
         "log_format": log_format,
+        "maxmemory": maxmemory,
+        "maxmemory_policy": maxmemory_policy,
         "watchdog_ms": watchdog_ms,
         "skip_entry": skip_entry,
         "trust_node": trust_node,

@@ -17,6 +17,7 @@ from balsadb.kv.apply.runners import (
     call,
     charged_size,
     fitting,
+    refuse_growth,
     run_inside,
 )
 from balsadb.kv.commands.sessions import Attempt
@@ -170,10 +171,12 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
     meter = space.meter
     while position < stop and position < space.stop:
         argv, space.position = commands[position], position
-        spent = space.spent
+        spent, sizes = space.spent, space.databases.sizes
         runner = _LOGGED.get(argv[0]) if argv else None
         if skipping and _skips(space, position):
             reply, position = _skip(space, commands, position)
+        elif space.full and (denied := refuse_growth(space, argv)) is not None:
+            reply = denied
         elif runner is not None and runner[1] <= len(argv) <= runner[2] and space.spent <= space.spent_max:
             try:
                 reply = runner[0](space, argv)
@@ -211,6 +214,10 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             space.spent_max = space.spent + limits.change_bytes
             if space.spent > limits.entry_bytes or space.looked + space.tree_looked > space.work_max:
                 space.stop = min(position, len(commands))
+            if len(space.resized) > 0 or space.databases.sizes is not sizes:
+                space.check_memory()
+                if space.settings.memory.outruns_eviction(sizes, space.databases):
+                    space.stop = min(position, len(commands))  # let the leader's RAFT.EVICT go first
         meter.commands += 1  # `WorkMeter.add_command`, inlined for SET
         meter.left -= _COMMAND_UNITS + (space.spent - spent) // _UNIT_BYTES
         if meter.left < 0:
@@ -291,7 +298,8 @@ def _run_transaction(
     """Run the transaction whose header is at `position`, atomically.
 
     As in Redis, a failing command does not stop the others. The whole transaction is rejected, without any
-    change, if it is malformed, its reply would be too long, or it exceeds the write budget (rule S5).
+    change, if it is malformed, adds data to a full database, has too long a reply, or exceeds the write
+    budget (rule S5).
     """
     if count is None:
         return BAD_TRANSACTION  # the rest of the batch is skipped too, since the transaction's end is unknown
@@ -316,6 +324,8 @@ def _run_queued(
         reply = run_inside(inner, commands[inner.position], NOT_IN_TRANSACTION)
         if isinstance(reply, Blocked):
             reply = reply.otherwise  # commands don't block inside a transaction
+        if inner.full and reply is not None and reply is inner.no_room():
+            return reply
         if reply is OVER_BUDGET:
             space.spent = space.spent_max + 1  # the discarded transaction still uses up the write budget
             return transaction_too_large(space.limits.change_bytes)

@@ -83,6 +83,7 @@ class ExpiringKeys:
         space = self._space
         collection = space.own_page(name)
         assert isinstance(collection, Collection)
+        space.resizing(name, collection)
         space.observed.note(name, UNOWNED)
         space.effects.append((space.database, space.key(name), collection.kind))
         fields = collection.count

@@ -42,7 +42,7 @@ from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.census import Share, count_types
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
-from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.databases import DATABASES, Databases
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.expiry_index import split_expiry_entry
 from balsadb.kv.store.key_encoding import NAMED, followed, is_followed, key_prefix, unquoted
@@ -231,6 +231,7 @@ class StateMachine:
         self._space.history.begin(metadata.index)
         self._space.choose_events(metadata.events)
         self._space.databases.load(metadata.databases, metadata.births, metadata.kinds)
+        self._space.databases.load_usage(metadata.usage, bool(self.settings.memory.pools))
         self._space.effects.clear()
         self.sessions = load_sessions(base, metadata) if sessions is None else sessions
         self._space.sessions, self._space.parts = (
@@ -238,6 +239,7 @@ class StateMachine:
             Parts(() if self._space.streams and sessions is not None else base.parts()),
         )
         self._space.recover()
+        self._space.check_memory()
         self._expiring = (self.sessions, *self._expiring[1:])
         self._pass_time()
 
@@ -283,12 +285,18 @@ class StateMachine:
             appliers=self.appliers,
             expiry_paused_ms=self._expiry_paused_ms,
             settings=self.settings.changed,
+            usage=databases.usage() if level >= ROBUST else None,
         )
 
     @property
     def settings(self) -> ClusterSettings:
         """The settings that CONFIG SET changes for the whole cluster."""
         return self._space.settings
+
+    @property
+    def databases(self) -> Databases:
+        """The generation, size and counts of each database. Callers must not change them."""
+        return self._space.databases
 
     @property
     def programs(self) -> tuple[int, int, int]:
@@ -642,6 +650,8 @@ class StateMachine:
                 self._expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
             elif self.log_time_ms >= self._expiry_paused_ms:
                 active_expiry.expire(self._expiring, index, self.log_time_ms)
+                if len(self._space.resized) > 0:
+                    self._space.check_memory()
         except Exception as error:
             raise self._failed(error, EXPIRY, "expiry") from error
         self.observed.disown()
@@ -744,6 +754,8 @@ class StateMachine:
         if self.events:
             header = (*header, self.events)
         header = (*header, *self.settings.changed)
+        if self.level >= ROBUST:
+            header = (*header, self._space.databases.usage())
         if parts := self._space.parts.counts():
             header = (*header, parts)
         items = chain(_plain_records(self._all_records(meter), meter), self.sessions.sorted_items())

@@ -16,6 +16,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
+from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.commands.prefetch import Need
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
@@ -115,6 +116,8 @@ def cold_names(
 
 def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[list[bytes], Need]:
     store = space.store
+    if argv and argv[0] == EVICT:
+        return [name for name in argv[2:] if not store.has_header(name)], _HEADER
     chosen = database
     if argv and argv[0] == RUN_AS:
         chosen, argv = run_as_database(argv), unwrap_run_as(argv)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, TypeAlias
 
+from balsadb.kv.apply import eviction
 from balsadb.kv.commands import acl, scripting
-from balsadb.kv.commands.config import CONFIG_SET, set_for_cluster
+from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
-from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, add_part, raise_level, say_ahead
+from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, add_part, say_ahead
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
@@ -95,10 +96,12 @@ for _name in INSIDE:
 
 LOGGED.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in acl.WRITES.items()})
 READS.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in acl.READS.items()})
-LOGGED[RAISE_LEVEL] = _of_nodes(raise_level), 2, 2
+LOGGED[RAISE_LEVEL] = _of_nodes(eviction.raise_level_and_measure), 2, 2
 LOGGED[PART] = _of_nodes(add_part), 1, 3
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
-LOGGED[CONFIG_SET] = set_for_cluster, 3, ANY_COUNT
+LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1
+LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
+LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT
 # The internal commands added above are not in the command table, so no client can send them,
 # even in a transaction or a ONCE.
 
@@ -146,11 +149,27 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
         return denied
     if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
         return denied
+    # As in Redis, a script that has begun to write may finish.
+    if (
+        space.full
+        and not (space.scripting and space.effects)
+        and (denied := refuse_growth(space, argv)) is not None
+    ):
+        return denied
     runner = runners.get(argv[0]) if argv else None
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
         return call(runner[0], space, argv)
     handler = _find_inside(runners, argv, refusal)
     return handler if isinstance(handler, ErrorReply) else call(handler, space, argv)
+
+
+def refuse_growth(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
+    """Return the error reply if a command may add data, and the selected database is full."""
+    command = lookup(argv[0]) if argv else None
+    if command is None or not command.check_arity(len(argv)):
+        return None
+    named = [one.flags for one in command.subcommands if argv[1:] and argv[1].upper() == one.name]
+    return space.no_room() if b"denyoom" in (named[0] if named else command.flags) else None
 
 
 def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:

@@ -66,6 +66,15 @@ _generic.command(
     tips="request_policy:multi_shard response_policy:agg_sum",
     prefetch=Headers(),
 )
+
+
+def touch(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run TOUCH, which differs from EXISTS only for eviction."""
+    for key in argv[1:]:
+        space.observed.used(space.name(key))
+    return exists(space, argv)
+
+
 _generic.command(
     "TOUCH",
     -2,
@@ -73,8 +82,8 @@ _generic.command(
     "readonly fast",
     "1..-1:RO",
     "key [key ...]",
-    "Return how many of the keys are present, as EXISTS does",
-    handler=exists,
+    "Count the keys as used, and return how many of them are present",
+    handler=touch,
     tips="request_policy:multi_shard response_policy:agg_sum",
     prefetch=Headers(),
 )

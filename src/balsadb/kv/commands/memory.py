@@ -14,14 +14,11 @@ from balsadb.kv.protocol.reply import Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
+from balsadb.kv.store.usage import ASSUMED_PAGE_BYTES, RECORD_BYTES
 from balsadb.kv.types.sizes import LEAVES_MAX, LEAVES_MIN, size_of
 
 _server = Family("server")
 
-_RECORD_BYTES: Final = 64
-"""The approximate overhead of a key, beyond its name and value."""
-_LEGACY_PAGE_BYTES: Final = 4_096
-"""The size that MEMORY USAGE assumes for each B+-tree page below feature level `features.ROBUST`."""
 MEMORY: Final = (
     sub("DOCTOR", 2, "", "Say what takes more of the node's memory than it should", level=UNSHARED),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
@@ -70,10 +67,10 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
     if record is None:
         return None
     value = record[VALUE]
-    size = _RECORD_BYTES + len(argv[2])
+    size = RECORD_BYTES + len(argv[2])
     if isinstance(value, Collection):
         if is_legacy:
-            return size + value.size + value.pages * _LEGACY_PAGE_BYTES
+            return size + value.size + value.pages * ASSUMED_PAGE_BYTES
         leaves = (take_integer(argv[4]) or LEAVES_MAX) if len(argv) > 3 else LEAVES_MIN
         return size + size_of(space, value, leaves)
     assert isinstance(value, bytes)

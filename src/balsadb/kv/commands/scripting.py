@@ -102,10 +102,10 @@ class _Commands(Host):
         self._known = known
         self._space = space
         self._inner = inner
-        is_watched = inner.caller is not None or inner.observed.tracking
+        is_watched = inner.caller is not None or inner.observed.tracking or inner.full != 0
         self._is_direct = inner.scripting == WRITES and inner.level >= _TYPES and not is_watched
-        """True if commands in `DIRECT` can skip all checks: the script may write, and neither ACL permissions
-        nor client tracking apply."""
+        """True if commands in `DIRECT` can skip all checks: the script may write, and no ACL permissions,
+        client tracking or full database apply."""
 
     def forms(self) -> Forms:
         return _FORMS
@@ -211,7 +211,16 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
     if program.flags is not None and b"no-writes" not in program.flags and reads_only:
         return _WRITES_IN_READ
     reads_only = reads_only or (program.flags is not None and b"no-writes" in program.flags)
+    ignores_limit = program.flags is not None and b"allow-oom" in program.flags
+    if (
+        program.flags is not None
+        and not (reads_only or ignores_limit)
+        and (refusal := space.no_room()) is not None
+    ):
+        return refusal
     inner = space.begin()
+    if ignores_limit:
+        inner.full = 0
     inner.scripting = READS if reads_only else WRITES
     try:
         return _run_inside(space, inner, program, argv, number)

@@ -48,8 +48,9 @@ OVER_BUDGET: Final = ErrorReply(
 """A handler's result if its command exceeds the write budget (rule S5). Clients get it only below feature
 level 4, where all commands of an entry share that budget."""
 NOT_IN_TRANSACTION: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
+OUT_OF_MEMORY: Final = ErrorReply(b"OOM command not allowed when used memory > 'maxmemory'.")
 USES_NOT_COUNTED: Final = ErrorReply(
-    b"ERR An LFU maxmemory policy is not selected, access frequency not tracked. BalsaDB evicts no keys"
+    b"ERR An LFU maxmemory policy is not selected, access frequency not tracked."
 )
 NOT_A_READ: Final = ErrorReply(b"ERR command changes data or belongs to one node and can't be read")
 NOT_LOGGED: Final = ErrorReply(b"ERR command belongs to one node and can't go through the log")

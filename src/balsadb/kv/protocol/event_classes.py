@@ -16,7 +16,6 @@ HASH: Final = 1 << 6
 SORTED_SET: Final = 1 << 7
 EXPIRED: Final = 1 << 8
 EVICTED: Final = 1 << 9
-"""Never emitted, because BalsaDB evicts no keys."""
 STREAM: Final = 1 << 10
 FOLLOWED: Final = 1 << 11
 """Not a class of keyspace events: this bit enables the change feed (`kv.state.change_feed`). Its letter is

@@ -101,6 +101,8 @@ class Limits(msgspec.Struct, frozen=True, gc=False):
     of writes and replies, its remaining commands don't run, and the origin proposes them again (rule S5)."""
     digest_records: int = 16_384
     """RAFT DIGEST of a state with more records than this is computed in the background (rule S8)."""
+    measured_keys: int = 256
+    """The keys that one RAFT.MEASURE counts (`kv.apply.eviction`)."""
 
 
 CURRENT: Final = Limits()

@@ -10,10 +10,15 @@ from collections.abc import Mapping
 from typing import Final
 
 from balsadb.kv.protocol.setting_types import Number, Setting, default_of
+from balsadb.kv.state.memory_limits import MEMORY_SETTINGS, MemoryLimits
 from balsadb.lua.runtime.limits import SCRIPT_STEPS, SCRIPT_STEPS_MAX, SCRIPT_STEPS_MIN
 
+FLAGS_APPLIED: Final = b"flags-applied"
+"""A checksum of the settings that a leader last took from its flags. Clients can't see or change it."""
 CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
     b"script-max-steps": Number(SCRIPT_STEPS, SCRIPT_STEPS_MIN, SCRIPT_STEPS_MAX),
+    FLAGS_APPLIED: Number(0),
+    **MEMORY_SETTINGS,
 }
 """The settings by name. Changing a name, a default or a range needs a new feature level."""
 
@@ -28,6 +33,7 @@ class ClusterSettings:
         """All values by name, as CONFIG GET shows them."""
         self.script_steps = int(self.shown[b"script-max-steps"])
         """The step budget of a script or function."""
+        self.memory = MemoryLimits(self.shown)
 
     def updated(self, values: Mapping[bytes, bytes]) -> ClusterSettings:
         """Return a copy with new values, which their settings' `parse` has validated."""

@@ -15,6 +15,7 @@ import google_crc32c
 
 from balsadb.kv.protocol.errors import (
     KEY_TOO_LONG,
+    OUT_OF_MEMORY,
     OVER_BUDGET,
     VALUE_TOO_LONG,
     WRONG_TYPE,
@@ -42,10 +43,11 @@ from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
-from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, end_of, pages_of
+from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, end_of, generation_of, pages_of
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
+from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.types.hashes import Hash, has_deadlines
 
 if TYPE_CHECKING:
@@ -77,8 +79,9 @@ def _noted(value: Value) -> object:
     return value.kind, value.count
 
 
-def _is_collection(cell: Cell | None) -> bool:
-    return cell is not None and isinstance(cell.value, Collection)
+def _is_counted(cell: Cell | None) -> bool:
+    """Tell whether overwriting a record with a string changes a count of its database."""
+    return cell is not None and (cell.deadline_ms != 0 or isinstance(cell.value, Collection))
 
 
 class Keyspace(RecordSpace):
@@ -92,6 +95,7 @@ class Keyspace(RecordSpace):
         "cursors",
         "digests",
         "events",
+        "full",
         "halted",
         "history",
         "inside",
@@ -102,6 +106,7 @@ class Keyspace(RecordSpace):
         "random_reads",
         "read_bytes",
         "read_seed",
+        "resized",
         "scripting",
         "scripts",
         "sessions",
@@ -175,6 +180,12 @@ class Keyspace(RecordSpace):
         writes). Not replicated."""
         self.steps: i64 = 0
         """Lua steps used by all scripts of the current transaction."""
+        self.resized: dict[bytes, int] = {}
+        """The storage keys that have changed since `settle_usage`, each with its size before. Collections are
+        modified in place, so their new size is known only after the command."""
+        self.full = 0
+        """A bit for each database that refuses commands which add data. It changes only between the commands
+        of a log entry, so never within a transaction or script."""
 
     def __len__(self) -> int:
         """Return the number of keys in the selected database."""
@@ -182,6 +193,8 @@ class Keyspace(RecordSpace):
 
     def begin(self) -> Keyspace:
         """Begin a transaction, and return the keyspace that buffers its writes until `end`."""
+        if len(self.resized) > 0:
+            self.settle_usage()
         inner = self._inner
         if inner is None:
             inner = self._inner = self.within(OverlayStore(self.records))
@@ -198,7 +211,7 @@ class Keyspace(RecordSpace):
 
     def _follow(self, outer: Keyspace) -> None:
         self.sessions, self.scripts, self.libraries = outer.sessions, outer.scripts, outer.libraries
-        self.settings = outer.settings
+        self.settings, self.full = outer.settings, outer.full
         self.databases.take(outer.databases)
         self.observed.follow(outer.observed)
         self.select(outer.database)
@@ -214,6 +227,8 @@ class Keyspace(RecordSpace):
         inner = self._inner
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
+        if len(inner.resized) > 0:
+            inner.settle_usage()
         inner.records.merge(self.meter)
         self.effects += inner.effects
         if len(self.effects) >= EFFECTS_MAX:
@@ -232,6 +247,7 @@ class Keyspace(RecordSpace):
         inner.records.discard()
         inner.observed.discard()
         inner.effects.clear()
+        inner.resized.clear()
 
     def fold_effects(self) -> None:
         """Replace the log entry's list of changes so far (`effects`) by its checksum, to bound its memory."""
@@ -242,6 +258,7 @@ class Keyspace(RecordSpace):
         self._inner = self.caller = None
         self.sessions.caller = b""
         self.scripting = self.read_seed = 0
+        self.resized.clear()
         self.select(0)
 
     @property
@@ -257,10 +274,11 @@ class Keyspace(RecordSpace):
     def get(self, key: bytes) -> Record | None:
         """Return the record of a key of any type; None if the key does not exist."""
         self.meter.add(1)
-        record = self.records.get(self.name(key))
+        name = self.name(key)
+        record = self.records.get(name)
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             record = None
-        self.observed.count(record is not None)
+        self.observed.found(name, record is not None)
         return record
 
     def header(self, key: bytes) -> Record | None:
@@ -276,10 +294,11 @@ class Keyspace(RecordSpace):
     def stored(self, key: bytes) -> Record | None:
         """Like `get`, but a long string may be an `EditedString`, which saves joining its pieces."""
         self.meter.add(1)
-        cell = self.records.cell(self.name(key))
+        name = self.name(key)
+        cell = self.records.cell(name)
         if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
             cell = None
-        self.observed.count(cell is not None)
+        self.observed.found(name, cell is not None)
         return None if cell is None else cell.stored()
 
     def string(self, key: bytes) -> StringRecord | None:
@@ -293,7 +312,7 @@ class Keyspace(RecordSpace):
         """Return the value of a string, or None. Raises CommandFailed when the key holds something else."""
         if not self._overdue and not self._prefix and key < FIRST_OTHER:
             value = self.records.value(key)
-            self.observed.count(value is not None)
+            self.observed.found(key, value is not None)
         else:
             record = self.get(key)
             value = None if record is None else record[VALUE]
@@ -320,8 +339,11 @@ class Keyspace(RecordSpace):
         if (
             direct is not None
             and key < FIRST_OTHER
-            # The fast path updates no key or page counts, so it must not overwrite a collection.
-            and (self._plain or (not self._prefix and not _is_collection(direct.peek(key))))
+            # The fast path updates none of the database's counts.
+            and (
+                self._plain
+                or not (self._prefix or self.databases.counts_bytes or _is_counted(direct.peek(key)))
+            )
         ):
             observed = self.observed
             if observed.every or observed.awaited:
@@ -353,17 +375,21 @@ class Keyspace(RecordSpace):
     def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
         """Set a key's record, update the database's key and type counts, and free the old value's pages."""
         self.meter.add(1)
+        was_volatile = False
         if not self._plain and not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
+            self.resizing(name, None if cell is None else cell.value)
             if cell is None:
                 self.databases.count_keys(self.database, 1)
             else:
-                former = cell.value
+                former, was_volatile = cell.value, cell.deadline_ms != 0
                 self._release(former, value)
                 if isinstance(former, Collection):
                     self.count_kind(former.kind, -1)
         if isinstance(value, Collection):
             self.count_kind(value.kind, 1)
+        if was_volatile != (deadline_ms != 0):
+            self.count_volatile(name, -1 if was_volatile else 1)
         self.observed.note(name, self.position)
         self.records.write(name, value, self.index, self.position, deadline_ms)
         self.effects.append((self.database, self.key(name), _noted(value), deadline_ms))
@@ -506,6 +532,7 @@ class Keyspace(RecordSpace):
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
         """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
         self.meter.add(1)
+        self.resizing(name, record[VALUE])
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
         if len(self.effects) >= EFFECTS_MAX:
@@ -518,6 +545,7 @@ class Keyspace(RecordSpace):
                 self._release(value)
         self.databases.count_keys(self.database, -1)
         if deadline_ms := deadline_of(record):
+            self.count_volatile(name, -1)
             self.records.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
 
     # -------------------------------------------------------------- collections
@@ -552,8 +580,9 @@ class Keyspace(RecordSpace):
         """Return a key's collection for reading, or None. Raises CommandFailed if the key has another
         type."""
         if not self._overdue:
-            value = self.records.value(self.name(key))
-            self.observed.count(value is not None)
+            name = self.name(key)
+            value = self.records.value(name)
+            self.observed.found(name, value is not None)
         else:
             record = self.get(key)
             value = None if record is None else record[VALUE]
@@ -597,6 +626,8 @@ class Keyspace(RecordSpace):
 
     def _note_owned(self, key: bytes, collection: Collection) -> None:
         """Add a collection's key to the running checksum's input, ahead of the changes to its items."""
+        if self.databases.counts_bytes:
+            self.resizing(self.name(key), collection)
         if len(self.effects) >= EFFECTS_MAX:
             # Hash `effects` before the collection is appended, not after: a newly created stream has no
             # metadata yet, so it can't be encoded.
@@ -648,6 +679,7 @@ class Keyspace(RecordSpace):
         self.records.clear()
         self.effects.append("clear")
         self.databases.clear()
+        self.resized.clear()
         self.observed.database_replaced = True
         self.select(self.database)
 
@@ -661,6 +693,33 @@ class Keyspace(RecordSpace):
         self.records.drop(ranges, count)
         self.observed.database_replaced = True
         self.select(self.database)
+
+    # ------------------------------------------------------------ memory limits
+
+    def resizing(self, name: bytes, value: Value | None) -> None:
+        """Remember a key's size before it changes; `value` is its current value, or None."""
+        if self.databases.counts_bytes and name not in self.resized:
+            self.resized[name] = 0 if value is None else key_bytes(name, value)
+
+    def settle_usage(self) -> None:
+        """Update the databases' sizes after keys have changed."""
+        databases = self.databases
+        for name, before in self.resized.items():
+            self.meter.add(1)
+            number = databases.find(generation_of(name))
+            if number is not None and databases.is_measured(name):
+                databases.count_bytes(number, self.bytes_of(name) - before)
+            self.observed.used(name)
+        self.resized.clear()
+
+    def check_memory(self) -> None:
+        """Update the databases' sizes, and decide which databases are full."""
+        self.settle_usage()
+        self.full = self.settings.memory.full(self.databases)
+
+    def no_room(self) -> ErrorReply | None:
+        """Return the error reply for a command that adds data to the selected database, if that is full."""
+        return OUT_OF_MEMORY if self.full >> self.database & 1 else None
 
     # ------------------------------------------------------------------- events
 

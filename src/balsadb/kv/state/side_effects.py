@@ -69,16 +69,19 @@ class SideEffects:
         "changes",
         "database_replaced",
         "every",
+        "evicted",
         "expired",
         "failed_reads",
         "following",
         "hits",
         "messages",
         "misses",
+        "notes_writes",
         "reading",
         "reads",
         "stopwatch",
         "tracking",
+        "uses",
     )
 
     def __init__(self) -> None:
@@ -102,14 +105,19 @@ class SideEffects:
         """Reads that have raised an exception."""
         self.reading = True
         """False during lookups that must not count as keyspace hits or misses."""
-        self.hits = self.misses = self.expired = 0
-        """Totals since the node started: keyspace hits, keyspace misses, and expired keys."""
+        self.hits = self.misses = self.expired = self.evicted = 0
+        """Totals since the node started: keyspace hits, keyspace misses, expired keys and evicted keys."""
+        self.uses: list[bytes] | None = None
+        """The storage keys that were used, for the eviction policies; None while no policy needs them."""
+        self.notes_writes = False
+        """True on the leader, whose `uses` also has the keys of logged commands."""
         self.stopwatch: Stopwatch | None = None
         """Times commands for the slow log. None if timing is off, and in a transaction's `SideEffects`."""
 
     def follow(self, outer: SideEffects) -> None:
         """Configure a transaction's `SideEffects` to record the same things as the enclosing `outer`."""
         self.awaited = outer.awaited
+        self.uses = outer.uses if outer.reading or outer.notes_writes else None
         self.want(outer.tracking, outer.following)
 
     def discard(self) -> None:
@@ -128,6 +136,18 @@ class SideEffects:
         if self.every or (len(self.awaited) > 0 and name in self.awaited):
             first = self.changes.get(name)
             self.changes[name] = (position if first is None else first[0]), position
+
+    def used(self, name: bytes) -> None:
+        """Record that a key was read or changed."""
+        uses = self.uses
+        if uses is not None and (self.reading or self.notes_writes):
+            uses.append(name)
+
+    def found(self, name: bytes, exists: bool) -> None:
+        """Record a lookup of a key's value. Unlike one of its type or TTL, that counts as a use."""
+        self.count(exists)
+        if exists and self.uses is not None:
+            self.used(name)
 
     def count(self, found: bool) -> None:
         """Count a keyspace hit or miss, if the lookup is a client's read."""

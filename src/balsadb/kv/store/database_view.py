@@ -17,6 +17,7 @@ from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import key_prefix, quoted, unquoted
 from balsadb.kv.store.pages import Page, Value
+from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.store.work_meter import WorkMeter
 
 if TYPE_CHECKING:
@@ -140,7 +141,7 @@ class RecordSpace:
 
     def _see_counts(self) -> None:
         # SET must read the old value only if it may replace a collection, or must update a database's own
-        # key count. The total number of keys is corrected later, at a checkpoint.
+        # counts. The total number of keys is corrected later, at a checkpoint.
         self._plain = self._direct is not None and self.databases.is_plain(self.database)
 
     @property
@@ -210,6 +211,17 @@ class RecordSpace:
         """Add `count`, which may be negative, to the database's page count."""
         self.databases.count_pages(self.database, count)
         self._see_counts()
+
+    def count_volatile(self, name: bytes, count: int) -> None:
+        """Count a key that has gained a TTL (1), or has lost it (-1)."""
+        if self.databases.is_measured(name):
+            self.databases.count_volatile(self.database, count)
+            self._see_counts()
+
+    def bytes_of(self, name: bytes) -> int:
+        """Return what a storage key counts towards a memory limit; 0 if it does not exist."""
+        cell = self.records.peek(name)
+        return 0 if cell is None else key_bytes(name, cell.value)
 
     def count_kind(self, kind: int, count: int) -> None:
         """Add `count`, which may be negative, to the database's count of collections of one type."""

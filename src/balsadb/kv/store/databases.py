@@ -6,6 +6,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from balsadb.kv.store.key_encoding import Range, names_of
 from balsadb.kv.store.pages import TYPE_NAMES
+from balsadb.kv.store.usage import PlainUsage
 
 DATABASES: Final = 16
 """Number of databases."""
@@ -39,7 +40,17 @@ class Databases:
     The lists are copy-on-write, so a transaction can share them.
     """
 
-    __slots__ = ("generations", "keys", "kinds", "last_id", "pages")
+    __slots__ = (
+        "counts_bytes",
+        "generations",
+        "keys",
+        "kinds",
+        "last_id",
+        "pages",
+        "sizes",
+        "unmeasured",
+        "volatile",
+    )
 
     def __init__(self) -> None:
         self.generations: list[int] = list(range(DATABASES))
@@ -53,11 +64,20 @@ class Databases:
         """Collection counts by database and type, for statistics only."""
         self.last_id: int = DATABASES
         """The last id allocated to a generation or to a collection with pages."""
+        self.unmeasured: bytes | None = b""
+        """The storage key from which on keys are not in `volatile` and `sizes` yet; None once all are."""
+        self.volatile: list[int] = [0] * DATABASES
+        """Number of keys with a TTL in each database."""
+        self.counts_bytes = False
+        self.sizes: list[int] = [0] * DATABASES
+        """Size of each database (`kv.store.usage`); 0 unless `counts_bytes` is set."""
 
     def take(self, other: Databases) -> None:
         """Replace the generations, key and page counts and all other fields with those of `other`."""
         self.generations, self.keys = other.generations, other.keys
         self.pages, self.kinds, self.last_id = other.pages, other.kinds, other.last_id
+        self.unmeasured, self.volatile = other.unmeasured, other.volatile
+        self.counts_bytes, self.sizes = other.counts_bytes, other.sizes
 
     def count_keys(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's key count."""
@@ -74,9 +94,29 @@ class Databases:
         counts[kind] = max(0, counts[kind] + count)
         self.kinds = _with(self.kinds, database, tuple(counts) if any(counts) else ())
 
+    def count_volatile(self, database: int, count: int) -> None:
+        """Add `count`, which may be negative, to a database's count of keys with a TTL."""
+        self.volatile = _with(self.volatile, database, self.volatile[database] + count)
+
+    def count_bytes(self, database: int, count: int) -> None:
+        """Add `count`, which may be negative, to a database's size."""
+        self.sizes = _with(self.sizes, database, self.sizes[database] + count)
+
+    def is_measured(self, name: bytes) -> bool:
+        """Tell whether a storage key is included in `volatile` and `sizes`."""
+        unmeasured = self.unmeasured
+        return unmeasured is None or name < unmeasured
+
+    def choose_counting(self, counts_bytes: bool) -> None:
+        """Begin or stop counting bytes. To begin, all keys must be measured again."""
+        self.counts_bytes, self.sizes = counts_bytes, [0] * DATABASES
+        if counts_bytes:
+            self.unmeasured, self.volatile = b"", [0] * DATABASES
+
     def is_plain(self, database: int) -> bool:
-        """Tell whether SET can skip reading old values: the database has no key count and only strings."""
-        return not (self.generations[database] or self.pages[database] or self.kinds[database])
+        """Tell whether SET can skip reading old values, because no count of a database depends on them."""
+        has_others = self.pages[database] or self.kinds[database] or self.volatile[database]
+        return not (self.generations[database] or has_others or self.counts_bytes)
 
     def by_type(self, records: int) -> dict[str, int]:
         """Return the number of keys of each type in all databases; `records` is the number of all records."""
@@ -113,22 +153,34 @@ class Databases:
         self.generations = _with(self.generations, database, self.allocate_id())
         self.keys, self.pages = _with(self.keys, database, 0), _with(self.pages, database, 0)
         self.kinds = _with(self.kinds, database, ())
+        self.volatile, self.sizes = _with(self.volatile, database, 0), _with(self.sizes, database, 0)
         return ranges, count
 
     def swap(self, one: int, other: int) -> None:
         """Exchange two databases."""
         self.generations, self.keys = _swapped(self.generations, one, other), _swapped(self.keys, one, other)
         self.pages, self.kinds = _swapped(self.pages, one, other), _swapped(self.kinds, one, other)
+        self.volatile, self.sizes = _swapped(self.volatile, one, other), _swapped(self.sizes, one, other)
 
     def clear(self) -> None:
         """Flush all databases. Database 0 returns to generation 0, whose keys have no prefix."""
-        last_id = self.last_id
-        self.take(Databases())
-        self.last_id = last_id
+        empty = Databases()
+        empty.last_id, empty.unmeasured, empty.counts_bytes = self.last_id, self.unmeasured, self.counts_bytes
+        self.take(empty)
 
     def plain(self) -> Plain:
         """Return (generation, key count, page count) for each database, as `load` takes them."""
         return tuple(zip(self.generations, self.keys, self.pages, strict=True))
+
+    def usage(self) -> PlainUsage:
+        """Return the sizes and the counts of keys with a TTL, as `load_usage` takes them."""
+        return tuple(self.sizes), tuple(self.volatile), self.unmeasured
+
+    def load_usage(self, usage: PlainUsage | None, counts_bytes: bool) -> None:
+        """Load what `usage` has returned. With None, all keys are still to be measured."""
+        self.counts_bytes = counts_bytes
+        if usage is not None:
+            self.sizes, self.volatile, self.unmeasured = list(usage[0]), list(usage[1]), usage[2]
 
     def load(self, plain: Plain, last_id: int, kinds: Kinds) -> None:
         """Load each database's generation and counts. If `plain` is empty, only database 0 was ever used."""

@@ -1,7 +1,7 @@
 """Records without their values, for commands that only check a key's existence or type, or delete it.
 
 A *header* is a record whose long value is replaced by a small placeholder. It keeps the revision, expiry
-time, type and length, and for a collection the id and number of its pages. Headers are never written.
+time, type and length, and for a collection the id, number and size of its pages. Headers are never written.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def _stand_in(value: Value) -> Value:
     if not isinstance(value, Collection):
         return LongString(len(value))
     empty = Collection(value.kind, [], value.size)
-    empty.collection_id, empty.pages = value.collection_id, value.pages
+    empty.collection_id, empty.pages, empty.item_bytes = value.collection_id, value.pages, value.item_bytes
     return empty
 
 

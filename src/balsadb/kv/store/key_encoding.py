@@ -54,6 +54,11 @@ def page_name(generation: int, collection_id: int, number: int) -> bytes:
     return _PAGE_NAME.pack(NAMED, generation, _PAGE, collection_id, number)
 
 
+def is_key(name: bytes) -> bool:
+    """Tell whether some bytes are the storage key of a user key."""
+    return name < NAMED or (len(name) > _KIND_AT and name[_KIND_AT] == _KEY[0] and name.startswith(NAMED))
+
+
 def is_page(name: bytes) -> bool:
     """Tell whether a storage key belongs to a page."""
     return len(name) == _PAGE_NAME_BYTES and name[_KIND_AT] == _PAGE[0] and name.startswith(NAMED)
@@ -114,6 +119,11 @@ def names_of(generation: int) -> list[Range]:
     """Return the ranges that hold all records of a generation."""
     rest = NAMED + _GENERATION.pack(generation), NAMED + _GENERATION.pack(generation + 1)
     return [rest] if generation else [(b"", NAMED), rest]
+
+
+def keys_of(generation: int) -> Range:
+    """Return the range that holds the user keys of a generation."""
+    return (key_prefix(generation), end_of(key_prefix(generation))) if generation else (b"", NAMED)
 
 
 def generation_of(name: bytes) -> int:

@@ -8,6 +8,7 @@ import msgspec
 
 from balsadb.errors import LocalFault
 from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.store.usage import PlainUsage
 from balsadb.lua import Kept
 from balsadb.util.messagepack import Decoder
 
@@ -72,6 +73,8 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Log time until which active expiry is paused because it raised an exception (rule S9)."""
     settings: tuple[tuple[bytes, bytes], ...] = ()
     """(name, value) of each cluster-wide setting that was set (`kv.state.cluster_settings`)."""
+    usage: PlainUsage | None = None
+    """The size of each database and its number of keys with a TTL; None if they were never counted."""
 
 
 _DECODER: Final = Decoder(StateMetadata)

@@ -398,7 +398,7 @@ class Tree:
         self.count_looked(max(0, count) // _REMOVED_A_LOOK)
         self._note((_REMOVE, position, count), 0)
         by_pages = count > LEAF_ITEMS and self.space.level >= ROBUST
-        if by_pages and self._estimate(count) > _MEASURED_BYTES:
+        if by_pages and self._estimate(count) > _MEASURED_BYTES and not self.space.databases.counts_bytes:
             self._collection.item_bytes = UNKNOWN
         while count > 0:
             path, name, leaf, at = self._path_at(position)

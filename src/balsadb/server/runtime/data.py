@@ -139,6 +139,8 @@ class NodeData:
             release_bytes=config.snapshot_log_bytes // 2,
             skip_entry=config.skip_entry,
             trust_node=config.trust_node,
+            cluster_settings=config.memory_settings,
+            eviction_bytes_max=config.cache_bytes // 2,
         )
         presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))
         return Replica(

@@ -215,6 +215,7 @@ class Introspection:
             "rejected_connections": parts.registry.connections_refused,
             "total_error_replies": sum(parts.registry.counts.codes.values()),
             "expired_keys": observed.expired,
+            "evicted_keys": observed.evicted,
             "keyspace_hits": observed.hits,
             "keyspace_misses": observed.misses,
             "pubsub_channels": subscriptions.count(Kind.CHANNEL),

@@ -208,6 +208,18 @@ class NodeCollector(Collector):
         yield _histogram("apply_wait", "From a batch's commit until it is applied.", stages.apply)
         yield _histogram("cut_duration", "Writing one checkpoint to RocksDB.", checkpoints.took)
 
+    def _memory_limits(self) -> Iterator[Metric]:
+        machine = self._introspection.parts.replica.machine
+        memory = machine.settings.memory
+        used = _family("maxmemory_used_bytes", "Size of the data under each memory limit.", "databases")
+        limits = _family("maxmemory_bytes", "Each memory limit.", "databases")
+        for pool in memory.pools:
+            label = "shared" if pool is memory.shared else f"db{pool.numbers[0]}"
+            used.add_metric([label], pool.used(machine.databases))
+            limits.add_metric([label], pool.limit)
+        yield from (used, limits)
+        yield _counter("evicted_keys", "Keys evicted because of a memory limit.", machine.observed.evicted)
+
     def _sizes(self, status: NodeStatus) -> Iterator[Metric]:
         parts = self._introspection.parts
         registry, replica, checkpoints = parts.registry, parts.replica, parts.checkpoints
@@ -216,6 +228,7 @@ class NodeCollector(Collector):
         for number, keys in enumerate(status.keys_by_database):
             by_database.add_metric([str(number)], keys)
         yield by_database
+        yield from self._memory_limits()
         by_type = _family("type_keys", "Keys of each type, roughly.", "type")
         for name, keys in status.keys_by_type.items():
             by_type.add_metric([name], keys)

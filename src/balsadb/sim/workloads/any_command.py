@@ -10,10 +10,12 @@ import random
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
+from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.sim.commands import CommandGenerator, is_repeatable
@@ -47,9 +49,17 @@ class AnyCommandClient(Visitor):
         generator.values.now_ms = self._world.reference.log_time_ms
         if remedies := generator.remedies():
             return self._request(remedies[:1])
+        if dice < 0.02:
+            return Request(ConnectionOrder(self), RequestKind.WRITE, [self._memory_limit()], (), 1, 0)
         if dice < 0.4:
             return self._request(generator.transaction())
         return self._request([generator.in_script(generator.call()) if dice < 0.5 else generator.call()])
+
+    def _memory_limit(self) -> Command:
+        """Return a command that sets or lifts the memory limit of one of this workload's databases."""
+        database, limit = self._rng.choice(DATABASES), self._rng.choice((b"0", b"2000", b"10000"))
+        policy = self._rng.choice(POLICIES)
+        return [CONFIG_SET, of_database(LIMIT, database), limit, of_database(POLICY, database), policy]
 
     def _request(self, commands: list[Command]) -> Request:
         command = COMMANDS[commands[0][0]]

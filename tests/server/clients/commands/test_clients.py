@@ -185,7 +185,7 @@ class TestRedisPy:
             assert r.role()[0] in (b"master", "master")
             assert len(r.time()) == 2
             with pytest.raises(redis.ResponseError, match="immutable"):
-                r.config_set("maxmemory", 1)
+                r.config_set("appendonly", "no")
 
     def test_reads_the_command_table(self, servers, protocol):
         with connect(servers[0], protocol=protocol) as r:

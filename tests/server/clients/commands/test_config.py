@@ -50,8 +50,8 @@ def test_patterns_are_limited_and_names_are_not(ask):
     ("words", "refusal"),
     [
         (
-            "SET maxmemory 1",
-            "-ERR CONFIG SET failed (possibly related to argument 'maxmemory') - can't set immutable config",
+            "SET databases 1",
+            "-ERR CONFIG SET failed (possibly related to argument 'databases') - can't set immutable config",
         ),
         ("SET foo bar", "-ERR Unknown option or number of arguments for CONFIG SET - 'foo'"),
         ("SET save a port", "-ERR syntax error"),
@@ -99,7 +99,7 @@ def test_settings_without_effect_are_kept(ask):
 
 
 def test_a_refused_setting_leaves_the_others_alone(ask):
-    assert ask("CONFIG", "SET", "hz", "50", "maxmemory", "1gb").startswith("-ERR CONFIG SET failed")
+    assert ask("CONFIG", "SET", "hz", "50", "maxmemory", "much").startswith("-ERR CONFIG SET failed")
     assert ask("CONFIG", "GET", "hz") == {b"hz": b"10"}
 
 
@@ -111,6 +111,13 @@ def test_what_is_so_can_be_set_and_nothing_else(ask):
 def test_all_settings_take_their_own_values(ask):
     for name, value in ask("CONFIG", "GET", "*").items():
         assert ask("CONFIG", "SET", name, value) == "+OK"
+
+
+def test_below_feature_level_4_there_is_no_limit_and_each_node_keeps_its_policy(ask, node):
+    node.level = 3
+    assert "needs feature level 4" in ask("CONFIG", "SET", "maxmemory", "1gb")
+    assert ask("CONFIG", "SET", "maxmemory", "0", "maxmemory-policy", "allkeys-lfu") == "+OK"
+    assert ask("CONFIG", "GET", "maxmemory-policy") == {b"maxmemory-policy": b"allkeys-lfu"}
 
 
 def test_the_documentation_names_all_settings_without_effect():

@@ -1,7 +1,7 @@
 """CONFIG: the Redis settings that tools read and set.
 
 The settings that control this server are fixed at startup. They can be read here, and "set" to their current
-value: `appendonly yes` succeeds, and `maxmemory 1gb` fails. Settings without any effect are stored by
+value: `appendonly yes` succeeds, and `appendonly no` fails. Settings without any effect are stored by
 `server.clients.context.settings`, and those of the whole cluster by `kv.state.cluster_settings`.
 """
 
@@ -17,7 +17,8 @@ from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
-from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, FLAGS_APPLIED
+from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import split_address
@@ -42,7 +43,7 @@ _FIXED: Final[Mapping[bytes, bytes]] = {
     b"appendonly": b"yes",
     b"cluster-enabled": b"yes",
     b"databases": b"%d" % DATABASES,
-    b"maxmemory": b"0",
+    b"maxmemory": b"0",  # below feature level 4
     b"proto-max-bulk-len": b"8388608",
     b"save": b"",
 }
@@ -83,10 +84,15 @@ _LIVE: Final[Mapping[bytes, _Live]] = {
         lambda view, value: view.registry.tracking.limit(value),
     ),
 }
-_REPLICATED: Final = frozenset({EVENTS, *CLUSTER_SETTINGS})
+_REPLICATED: Final = frozenset({EVENTS, *CLUSTER_SETTINGS} - {FLAGS_APPLIED})
 """The cluster-wide settings, which CONFIG SET replicates through the log."""
 _TOO_MANY: Final = ErrorReply(b"ERR too many patterns in one CONFIG GET, at most %d" % GLOBS_MAX)
 _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change it, or the flags, and restart")
+
+
+def _replicated(view: NodeView) -> frozenset[bytes]:
+    """Return the names of the settings that are cluster-wide at the cluster's feature level."""
+    return _REPLICATED if view.level >= ROBUST else frozenset({EVENTS})
 
 
 def _parameters(view: NodeView) -> dict[bytes, bytes]:
@@ -94,7 +100,7 @@ def _parameters(view: NodeView) -> dict[bytes, bytes]:
     return {
         **_FIXED,
         **view.settings.shown(),
-        **(view.cluster_settings.shown if view.level >= ROBUST else {}),
+        **{name: value for name, value in view.cluster_settings.shown.items() if name in _replicated(view)},
         EVENTS: show_classes(view.events),
         **{name: b"%d" % live.get(view) for name, live in _LIVE.items()},
         b"maxclients": b"%d" % view.registry.clients_max,
@@ -117,7 +123,9 @@ def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         globs += 1
         if globs > GLOBS_MAX:
             return _TOO_MANY
-        wanted.update(filter(Glob(pattern).matches, parameters))
+        # Leave out the 32 settings of single databases, unless they were set.
+        unset = DATABASE_SETTINGS.keys() - dict(view.cluster_settings.changed).keys()
+        wanted.update(filter(Glob(pattern).matches, parameters.keys() - unset))
     return MapReply([(name, parameters[name]) for name in sorted(parameters) if name in wanted])
 
 
@@ -128,7 +136,8 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     values: dict[bytes, bytes] = {}
     for written, value in zip(argv[2::2], argv[3::2], strict=True):
         name = written.lower() if len(written) <= WORD_BYTES_MAX else b""
-        if name in CLUSTER_SETTINGS and view.level < ROBUST:
+        # Below feature level 4 `maxmemory` is 0, and its policy is a setting of each node.
+        if name in _REPLICATED - _replicated(view) and name != POLICY and (name, value) != (LIMIT, b"0"):
             return _failed(written, b"it needs feature level %d; upgrade all members" % ROBUST)
         if name not in parameters:
             return ErrorReply(
@@ -151,12 +160,12 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             values[name] = value
         elif value.lower() != parameters[name]:
             return _failed(written, b"can't set immutable config")
-    for name in _REPLICATED:
+    for name in {LIMIT, *_replicated(view)}:
         values.pop(name, None)  # the dispatcher sends cluster-wide settings through the log
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
-    if b"maxmemory-policy" in values:
-        view.registry.key_frequency.choose(values[b"maxmemory-policy"])
+    if POLICY in values:
+        view.registry.key_frequency.choose([values[POLICY]])
     view.settings.update(values)
     return OK
 
@@ -166,7 +175,7 @@ def logged_form(view: NodeView, argv: list[bytes]) -> list[bytes] | None:
     if argv[1].upper() != b"SET":
         return None
     pairs = zip(argv[2::2], argv[3::2], strict=False)
-    values = {name.lower(): value for name, value in pairs if name.lower() in _REPLICATED}
+    values = {name.lower(): value for name, value in pairs if name.lower() in _replicated(view)}
     if EVENTS in values and view.events & FOLLOWED:
         # Keep class `d` in `notify-keyspace-events`: it enables the change feed, which a CONFIG SET must not
         # turn off.

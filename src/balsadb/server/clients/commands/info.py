@@ -7,10 +7,12 @@ import platform
 import resource
 import sys
 from collections.abc import Callable, Mapping
+from itertools import zip_longest
 from typing import Final, TypeAlias
 
 from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.reply import Reply, Verbatim
+from balsadb.kv.state.memory_limits import POLICY
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
 from balsadb.server.clients.commands.topology import Site, head, sites, split_address
@@ -28,6 +30,7 @@ _TALLIES: Final = (
     "instantaneous_ops_per_sec",
     "rejected_connections",
     "expired_keys",
+    "evicted_keys",
     "keyspace_hits",
     "keyspace_misses",
     "pubsub_channels",
@@ -110,21 +113,41 @@ def _memory(status: NodeStatus, view: NodeView) -> Fields:
     resident = resident_bytes() or peak_bytes()
     peak = max(peak_bytes(), resident)
     scripts, libraries, functions = status.programs
+    # `used_memory` is the figure that `maxmemory` limits. Without that limit it is the process's RSS, because
+    # Python does not report how much of its memory holds data.
+    shared, sizes = view.cluster_settings.memory.shared, status.bytes_by_database
+    used = sum(sizes[number] for number in shared.numbers) if shared.limit and sizes else resident
     return [
-        # `used_memory` is the process's RSS, like `used_memory_rss`, because Python does not report how much
-        # of its memory holds data.
-        ("used_memory", resident),
-        ("used_memory_human", _human(resident)),
+        ("used_memory", used),
+        ("used_memory_human", _human(used)),
         ("used_memory_rss", resident),
         ("used_memory_peak", peak),
         ("used_memory_peak_human", _human(peak)),
         ("mem_clients_normal", view.tallies()["mem_clients_normal"]),
-        ("maxmemory", 0),
-        ("maxmemory_policy", "noeviction"),
+        *_memory_limits(status, view),
         ("number_of_cached_scripts", scripts),
         ("number_of_functions", functions),
         ("number_of_libraries", libraries),
     ]
+
+
+def _memory_limits(status: NodeStatus, view: NodeView) -> Fields:
+    memory, sizes = view.cluster_settings.memory, status.bytes_by_database
+    fields: Fields = [
+        ("maxmemory", memory.shared.limit),
+        ("maxmemory_human", _human(memory.shared.limit)),
+        ("maxmemory_policy", view.cluster_settings.shown[POLICY].decode()),
+    ]
+    if sizes:
+        fields += [("used_memory_dataset", sum(sizes)), ("used_memory_measuring", int(status.is_measuring))]
+    for number, size in enumerate(sizes):
+        has_limit = memory.pool_of[number] is not memory.shared
+        if size or has_limit:
+            fields.append((f"used_memory_db{number}", size))
+            fields.append((f"maxmemory_policy_db{number}", memory.policies[number].decode()))
+        if has_limit:
+            fields.append((f"maxmemory_db{number}", memory.pool_of[number].limit))
+    return fields
 
 
 def peak_bytes() -> int:
@@ -184,7 +207,6 @@ def _statistics(status: NodeStatus, view: NodeView) -> Fields:
         ("total_connections_received", status.connections_received),
         ("total_commands_processed", status.commands_processed),
         *((name, tallies[name]) for name in _TALLIES),
-        ("evicted_keys", 0),
         ("tracking_total_keys", view.registry.tracking.keys),
         ("tracking_total_items", view.registry.tracking.items),
         ("tracking_total_prefixes", view.registry.tracking.prefixes),
@@ -236,8 +258,10 @@ def _cluster(status: NodeStatus, view: NodeView) -> Fields:
 
 def _keyspace(status: NodeStatus, view: NodeView) -> Fields:
     return [
-        (f"db{number}", f"keys={keys},expires=0,avg_ttl=0")
-        for number, keys in enumerate(status.keys_by_database)
+        (f"db{number}", f"keys={keys},expires={expiring},avg_ttl=0")
+        for number, (keys, expiring) in enumerate(
+            zip_longest(status.keys_by_database, status.expiring_by_database, fillvalue=0)
+        )
         if keys
     ]
 

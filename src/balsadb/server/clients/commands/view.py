@@ -83,6 +83,12 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     old value."""
     keys_by_database: tuple[int, ...] = ()
     """Number of keys in each database."""
+    expiring_by_database: tuple[int, ...] = ()
+    """Number of keys with a TTL in each database; 0 below feature level 4."""
+    bytes_by_database: tuple[int, ...] = ()
+    """Size of each database as `maxmemory` counts it; empty while the cluster has no memory limit."""
+    is_measuring: bool = False
+    """True while some keys are missing from those two."""
     keys_by_type: Mapping[str, int] = {}
     """Number of keys of each type."""
     programs: tuple[int, int, int] = (0, 0, 0)

@@ -1,8 +1,8 @@
 """Settings of Redis that have no effect here, but that programs set and read back.
 
 Most of them tune Redis' memory layout or background work. Each node validates them and keeps them in memory
-for CONFIG GET; nothing else reads them. Settings that would promise something untrue, such as a memory limit
-or no persistence, are not stored here; `commands.config` rejects changes to those.
+for CONFIG GET; nothing else reads them. Settings that would promise something untrue, such as no
+persistence, are not stored here; `commands.config` rejects changes to those.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from balsadb.kv.protocol.setting_types import Choice, Number, Setting, default_of
+from balsadb.kv.state.memory_limits import POLICIES
 
 _INT_MAX: Final = 2**31 - 1
 
@@ -20,11 +21,6 @@ SLOWER_THAN_US: Final = Number(10_000, least=-1)
 """Default and range of `slowlog-log-slower-than`."""
 SLOW_COMMANDS: Final = Number(128)
 """Default and range of `slowlog-max-len`."""
-
-_POLICIES: Final = (
-    *(b"volatile-lru", b"volatile-lfu", b"volatile-random", b"volatile-ttl"),
-    *(b"allkeys-lru", b"allkeys-lfu", b"allkeys-random", b"noeviction"),
-)
 
 WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     # Settings that tune how Redis lays out values in memory.
@@ -51,11 +47,11 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"lazyfree-lazy-server-del": Choice(b"no"),
     b"lazyfree-lazy-user-del": Choice(b"no"),
     b"lazyfree-lazy-user-flush": Choice(b"no"),
-    # Redis' eviction at `maxmemory`. BalsaDB never evicts keys, but an LFU policy enables the access counts
-    # of OBJECT FREQ (`server.clients.services.hotkeys`).
+    # Settings that tune Redis' eviction. The policy is stored here only below feature level 4, where it
+    # enables the access counts of OBJECT FREQ (`server.clients.services.hotkeys`).
     b"lfu-decay-time": Number(1, most=_INT_MAX),
     b"lfu-log-factor": Number(10, most=_INT_MAX),
-    b"maxmemory-policy": Choice(b"noeviction", _POLICIES),
+    b"maxmemory-policy": Choice(b"noeviction", POLICIES),
     b"maxmemory-samples": Number(5, least=1, most=64),
     # In Redis, this setting enables the per-command timing that LATENCY HISTOGRAM reports.
     b"latency-tracking": Choice(b"no"),

@@ -10,6 +10,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, Publication, Reply
+from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.messages import SubscriberReport
 from balsadb.raft.types import NodeId
 from balsadb.replica.refusals import removed_refusal
@@ -113,6 +114,8 @@ class ClientRegistry:
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
         self.key_frequency = KeyFrequency()
+        self._settings = DEFAULT_SETTINGS
+        """The cluster's settings when `key_frequency` was last told their policies."""
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
         self.pause = Pause(self._replica)
         driver.on_turn_end = self.flush
@@ -337,6 +340,10 @@ class ClientRegistry:
 
     def finished(self, requests: list[Request]) -> None:
         """Schedule a flush for the connections whose requests were answered in this turn."""
+        machine = self._replica.machine
+        if machine.settings is not self._settings:
+            self._settings = machine.settings
+            self.key_frequency.choose(machine.settings.memory.policies)
         to_flush = self._to_flush
         if self.slow_log.stopwatch.slow:
             self.slow_log.look(requests)

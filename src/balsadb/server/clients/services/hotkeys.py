@@ -31,9 +31,9 @@ class KeyFrequency:
         self._young: dict[int, int] = {}
         self._old: dict[int, int] = {}
 
-    def choose(self, policy: bytes) -> None:
-        """Forget all counts, and count from now on if `policy` is an LFU one."""
-        self.counting = policy.endswith(b"-lfu")
+    def choose(self, policies: Sequence[bytes]) -> None:
+        """Forget all counts, and count from now on if any of the policies is an LFU one."""
+        self.counting = any(policy.endswith(b"-lfu") for policy in policies)
         self._young, self._old = {}, {}
 
     def count(self, database: int, commands: Sequence[list[bytes]]) -> None:

@@ -1,0 +1,100 @@
+"""The internal commands that measure the databases and evict keys. Only the leader proposes them.
+
+The leader chooses the keys (`replica.eviction`), because which keys were used is not replicated state.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.commands.config import set_for_cluster
+from balsadb.kv.commands.raft import raise_level
+from balsadb.kv.protocol.event_classes import EVICTED
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.key_encoding import generation_of, is_key, keys_of
+
+MEASURE: Final = b"RAFT.MEASURE"
+EVICT: Final = b"RAFT.EVICT"
+MEASURED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""One RAFT.MEASURE ends after keys of this total size, since their values may have to be read from disk."""
+
+
+def measure(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run RAFT.MEASURE, which adds the next uncounted keys to their databases' counts (`kv.store.usage`)."""
+    unmeasured = space.databases.unmeasured
+    if space.level >= ROBUST and unmeasured is not None:
+        space.databases.unmeasured = _count_from(space, unmeasured)
+        space.select(space.database)  # whether SET must read the old record may have changed
+        space.check_memory()
+    return OK
+
+
+def _count_from(space: Keyspace, unmeasured: bytes) -> bytes | None:
+    """Count some keys from a storage key on; return the first that is left, if any."""
+    databases, keys, room = space.databases, space.limits.measured_keys, MEASURED_BYTES_MAX
+    for generation in sorted(databases.generations):
+        number = databases.generations.index(generation)
+        first, end = keys_of(generation)
+        start: bytes | None = max(first, unmeasured)
+        while start is not None and start < end:
+            # Where a slice ends differs between replicas, so only the keys themselves may decide anything.
+            found, start = space.records.slice(start, keys + 1)
+            for name, deadline_ms in found:
+                if name >= end:
+                    break
+                if not keys or room <= 0:
+                    return name
+                size = space.bytes_of(name) if databases.counts_bytes else 0
+                databases.count_bytes(number, size)
+                databases.count_volatile(number, int(deadline_ms > 0))
+                keys, room = keys - 1, room - size
+    return None
+
+
+def raise_level_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run RAFT.LEVEL, and begin to count the keys that have a TTL. A small state is done at once."""
+    raise_level(space, argv)
+    return measure(space, argv)
+
+
+def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run CONFIG.SET. If it sets the first memory limit, begin to measure the data."""
+    reply = set_for_cluster(space, argv)
+    is_limited = bool(space.settings.memory.pools)
+    if is_limited != space.databases.counts_bytes:
+        space.databases.choose_counting(is_limited)
+        space.select(space.database)
+        measure(space, argv)
+    space.check_memory()
+    return reply
+
+
+def evict(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `RAFT.EVICT index name [name ...]`: evict these storage keys in turn, as far as necessary.
+
+    A key is spared if it has changed after the log index at which the leader chose it.
+    """
+    memory, databases, chosen_at = space.settings.memory, space.databases, integer(argv[1]) or 0
+    for name in filter(is_key, argv[2:]):
+        number = databases.find(generation_of(name))
+        pool = None if number is None else memory.pool_of[number]
+        if pool is not None and (not pool.limit or pool.used(databases) <= pool.target):
+            break
+        space.observed.used(name)  # so that the leader looks at the key again, and forgets it if it is gone
+        cell = space.records.peek(name)
+        if (
+            number is not None
+            and cell is not None
+            and cell.index <= chosen_at
+            and memory.allows(number, cell.deadline_ms)
+        ):
+            space.select(number)
+            space.remove(name, cell.stored())
+            space.settle_usage()
+            space.observed.evicted += 1
+            space.notify(EVICTED, b"evicted", space.key(name))
+    space.select(0)
+    return OK

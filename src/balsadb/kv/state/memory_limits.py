@@ -1,0 +1,112 @@
+"""The limits and policies of `maxmemory`, and which databases share one.
+
+A database with a limit of its own is a *pool* by itself. All others form one pool under `maxmemory`. Keys are
+evicted only from a pool that is over its limit, so no database can push out the keys of another pool.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from balsadb.kv.protocol.setting_types import Choice, Number, Setting
+from balsadb.kv.store.databases import DATABASES, Databases
+
+LIMIT: Final = b"maxmemory"
+POLICY: Final = b"maxmemory-policy"
+NO_EVICTION: Final = b"noeviction"
+INHERIT: Final = b"inherit"
+"""As a database's policy: use `maxmemory-policy`."""
+POLICIES: Final[tuple[bytes, ...]] = (
+    *(b"volatile-lru", b"volatile-lfu", b"volatile-random", b"volatile-ttl"),
+    *(b"allkeys-lru", b"allkeys-lfu", b"allkeys-random", NO_EVICTION),
+)
+_TARGET_PERCENT: Final = 97
+_CEILING_PERCENT: Final = 105
+
+
+def of_database(name: bytes, database: int) -> bytes:
+    """Return the name of one database's `LIMIT` or `POLICY`, such as `maxmemory-db1`."""
+    return b"%b-db%d" % (name, database)
+
+
+DATABASE_SETTINGS: Final[Mapping[bytes, Setting]] = {
+    **{of_database(LIMIT, number): Number(0, memory=True) for number in range(DATABASES)},
+    **{of_database(POLICY, number): Choice(INHERIT, (*POLICIES, INHERIT)) for number in range(DATABASES)},
+}
+MEMORY_SETTINGS: Final[Mapping[bytes, Setting]] = {
+    LIMIT: Number(0, memory=True),
+    POLICY: Choice(NO_EVICTION, POLICIES),
+    **DATABASE_SETTINGS,
+}
+
+
+class Pool:
+    """The databases that share a limit."""
+
+    def __init__(self, limit: int, numbers: list[int]) -> None:
+        self.limit = limit
+        self.numbers = numbers
+        self.target = limit * _TARGET_PERCENT // 100
+        """Eviction begins above `limit` and ends here, so that one log entry evicts many keys."""
+        self.ceiling = limit * _CEILING_PERCENT // 100
+        """Above this, writes wait for eviction to catch up."""
+
+    def used(self, databases: Databases) -> int:
+        """Return the size of the pool's data."""
+        sizes, total = databases.sizes, 0
+        for number in self.numbers:
+            total += sizes[number]
+        return total
+
+
+class MemoryLimits:
+    """The parsed values of `MEMORY_SETTINGS`."""
+
+    def __init__(self, values: Mapping[bytes, bytes]) -> None:
+        own = [values[of_database(POLICY, number)] for number in range(DATABASES)]
+        self.policies = [values[POLICY] if policy == INHERIT else policy for policy in own]
+        """The policy in force in each database."""
+        self.shared = Pool(int(values[LIMIT]), [])
+        """The databases without a limit of their own."""
+        self.pools = [self.shared] if self.shared.limit else []
+        """The pools that have a limit."""
+        self.pool_of: list[Pool] = []
+        """The pool of each database."""
+        for number in range(DATABASES):
+            if limit := int(values[of_database(LIMIT, number)]):
+                self.pools.append(Pool(limit, [number]))
+            else:
+                self.shared.numbers.append(number)
+            self.pool_of.append(self.pools[-1] if limit else self.shared)
+
+    def allows(self, database: int, deadline_ms: int) -> bool:
+        """Tell whether a database's policy allows evicting a key with this expiry time; 0 for none."""
+        policy = self.policies[database]
+        return policy.startswith(b"allkeys") or (deadline_ms > 0 and policy != NO_EVICTION)
+
+    def evictable_bytes(self, database: int, databases: Databases) -> int:
+        """Return a database's size if it may hold a key that can be evicted, and else 0."""
+        may_expire = databases.volatile[database] > 0 or databases.unmeasured is not None
+        return databases.sizes[database] if self.allows(database, int(may_expire)) else 0
+
+    def can_evict(self, pool: Pool, databases: Databases) -> bool:
+        """Tell whether a pool may hold a key that can be evicted."""
+        return any(self.evictable_bytes(number, databases) > 0 for number in pool.numbers)
+
+    def full(self, databases: Databases) -> int:
+        """Return a bit for each database whose pool is over its limit and has nothing to evict."""
+        bits = 0
+        for pool in self.pools:
+            if pool.used(databases) > pool.limit and not self.can_evict(pool, databases):
+                for number in pool.numbers:
+                    bits |= 1 << number
+        return bits
+
+    def outruns_eviction(self, before: list[int], databases: Databases) -> bool:
+        """Tell whether a pool has grown past its ceiling since its databases had the sizes `before`."""
+        for pool in self.pools:
+            used = pool.used(databases)
+            if used > pool.ceiling and used > sum([before[number] for number in pool.numbers]):
+                return self.can_evict(pool, databases)
+        return False

@@ -1,0 +1,140 @@
+"""Chooses the keys to evict when a database is over its memory limit.
+
+Every node collects the keys that its reads use, and a follower sends them to the leader outside the log. The
+leader keeps the order of use, and proposes RAFT.EVICT with the keys that the policy ranks lowest. Nothing
+here is replicated: a lost message or a new leader only makes the choice worse for a while.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.apply.eviction import EVICT
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.state.memory_limits import NO_EVICTION, MemoryLimits, Pool
+from balsadb.kv.store.key_encoding import generation_of, is_key
+from balsadb.raft.messages import USED_KEYS_MAX, KeyUses, Message
+from balsadb.raft.node import Node, Role
+from balsadb.raft.types import NO_NODE
+from balsadb.replica.eviction_queue import EvictionQueue
+from balsadb.replica.own_entries import OwnEntries
+
+EVICTED_MIN: Final = 8
+EVICTED_MAX: Final = 1_024
+"""The fewest and the most keys that one RAFT.EVICT names."""
+NAMES_BYTES_MAX: Final = 256 * 1024
+"""Limit on the keys in one RAFT.EVICT or `KeyUses`."""
+_LEADER: Final = Role.LEADER
+
+
+def _fitting(names: list[bytes]) -> list[bytes]:
+    size = 0
+    for at, name in enumerate(names):
+        size += len(name)
+        if size > NAMES_BYTES_MAX:
+            return names[:at]
+    return names
+
+
+class Evictor:
+    """One node's part in eviction."""
+
+    def __init__(self, node: Node, machine: StateMachine, own_entries: OwnEntries, bytes_max: int) -> None:
+        """`bytes_max` limits the memory of all queues together."""
+        self._node = node
+        self._machine = machine
+        self._own_entries = own_entries
+        self._bytes_max = bytes_max
+        self._memory: MemoryLimits | None = None
+        self._generations: list[int] = []
+        self._leads = False
+        self._queues: dict[tuple[bytes, tuple[int, ...]], EvictionQueue] = {}
+        """The leader's queues, by policy and generations."""
+        self._by_generation: dict[int, EvictionQueue] = {}
+        self._reported: list[bytes] = []
+        """The keys that followers have used since the last turn."""
+        self.may_send = False
+        """Set once per tick, so that a follower reports its uses in batches."""
+
+    def take(self, message: KeyUses) -> None:
+        """Take a follower's report."""
+        if self._by_generation and len(self._reported) < 4 * USED_KEYS_MAX:
+            self._reported += [name for name in message.names if is_key(name)]
+
+    def turn(self, now_ms: int) -> Message | None:
+        """Process the recent uses; return the report to send, if any. No entry may be partly applied."""
+        machine, node = self._machine, self._node
+        memory, leads = machine.settings.memory, node.role is _LEADER
+        generations = machine.databases.generations
+        if memory is not self._memory or leads != self._leads or generations is not self._generations:
+            self._memory, self._leads, self._generations = memory, leads, generations
+            self._regroup(memory)
+        uses = machine.observed.uses
+        if uses is None:
+            return None
+        if leads:
+            if uses or self._reported:
+                self._note([*uses, *self._reported], now_ms)
+                uses.clear()
+                self._reported = []
+            if self._own_entries.idle and machine.applied_term == node.term:
+                self._evict(memory, now_ms)
+        elif uses and (self.may_send or len(uses) >= USED_KEYS_MAX):
+            names = _fitting(list(dict.fromkeys(uses[-USED_KEYS_MAX:])))
+            uses.clear()
+            self.may_send = False
+            if node.leader != NO_NODE:
+                return KeyUses(node.id, node.leader, node.term, tuple(names))
+        return None
+
+    def _regroup(self, memory: MemoryLimits) -> None:
+        """Make a queue for each pool and policy. One whose databases and policy are unchanged stays."""
+        groups: dict[tuple[int, bytes], list[int]] = {}
+        for at, pool in enumerate(memory.pools):
+            for number in pool.numbers:
+                if memory.policies[number] != NO_EVICTION:
+                    groups.setdefault((at, memory.policies[number]), []).append(number)
+        observed = self._machine.observed
+        observed.uses, observed.notes_writes = (observed.uses or []) if groups else None, self._leads
+        former, self._queues, self._by_generation, self._reported = self._queues, {}, {}, []
+        for (_, policy), numbers in groups.items() if self._leads else ():
+            generations = [self._generations[number] for number in numbers]
+            key = policy, tuple(generations)
+            queue = former.get(key) or EvictionQueue(policy, generations, self._bytes_max // len(groups))
+            self._queues[key] = queue
+            self._by_generation |= dict.fromkeys(generations, queue)
+
+    def _note(self, names: list[bytes], now_ms: int) -> None:
+        store = self._machine.store
+        for name in dict.fromkeys(names):
+            queue = self._by_generation.get(generation_of(name))
+            if queue is None:
+                continue
+            if not store.has_header(name):
+                queue.use(name, -1, now_ms)  # only a follower has the key in its cache
+            elif (cell := store.peek(name)) is None:
+                queue.forget(name)
+            else:
+                queue.use(name, cell.deadline_ms, now_ms)
+
+    def _evict(self, memory: MemoryLimits, now_ms: int) -> None:
+        """Propose evictions for the pool that is the furthest over its limit, if there is one."""
+        databases = self._machine.databases
+        worst: Pool | None = None
+        for pool in memory.pools:
+            used = pool.used(databases)
+            if (
+                used > pool.limit
+                and memory.can_evict(pool, databases)
+                and (worst is None or used * worst.limit > worst.used(databases) * pool.limit)
+            ):
+                worst = pool
+        if worst is None:
+            return
+        # The scores of different policies can't be compared, so the largest database decides the policy.
+        size, number = max([(memory.evictable_bytes(one, databases), one) for one in worst.numbers])
+        keys = databases.size(number, self._machine.store.key_count.estimate)
+        count = (worst.used(databases) - worst.target) * keys // size + EVICTED_MIN
+        queue = self._by_generation[databases.generations[number]]
+        if names := _fitting(queue.choose(min(count, EVICTED_MAX), self._machine.store, now_ms)):
+            self._own_entries.write([EVICT, b"%d" % self._machine.applied_index, *names], first=True)

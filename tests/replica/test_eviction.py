@@ -1,0 +1,180 @@
+"""Memory limits: what each policy evicts, what is refused, and that databases leave one another alone."""
+
+import pytest
+
+from balsadb.kv.apply.acl import DEFAULT
+from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.errors import OUT_OF_MEMORY
+from balsadb.kv.protocol.reply import OK
+from balsadb.raft.messages import KeyUses
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from replica.rig import Rig
+
+VALUE = "v" * 931
+KEY_BYTES = 1_000
+"""What a key of five bytes counts with `VALUE`."""
+
+
+class Leader(Rig):
+    def __init__(self, **options):
+        super().__init__(1, (1,), **options)
+        self.lead()
+        self.do("RAFT.LEVEL 4")
+
+    def do(self, *lines, database=0):
+        commands = [line.encode().split() if isinstance(line, str) else line for line in lines]
+        answers = 1 if commands[0][0] == b"EXEC" else len(commands)
+        request = Request(ConnectionOrder(), RequestKind.WRITE, commands, [], answers, 1)
+        request.asker = (DEFAULT, 0, database) if database else None
+        return self._answer(request)
+
+    def get(self, key, database=0):
+        read = [RUN_AS, DEFAULT, b"0", b"%d" % database, b"GET", key.encode()]
+        return self._answer(Request(ConnectionOrder(), RequestKind.READ, [read], [], 1, 1))
+
+    def _answer(self, request):
+        self.replica.submit(request)
+        self.turn()
+        while request.replies is None:
+            self.tick()
+        return request.replies[-1]
+
+    def fill(self, numbers, option="", database=0):
+        for number in numbers:
+            assert self.do(f"SET k{number:04} {VALUE} {option}", database=database) == OK
+
+    def numbers(self, database=0):
+        return [int(key[1:]) for key in self.machine.keys(database)]
+
+    def size(self, database=0):
+        return self.machine.databases.sizes[database]
+
+
+def limited(policy, keys=100, **options):
+    rig = Leader(**options)
+    assert rig.do(f"CONFIG.SET maxmemory {keys * KEY_BYTES} maxmemory-policy {policy}") == OK
+    return rig
+
+
+@pytest.mark.parametrize("policy", ["lru", "lfu"])
+@pytest.mark.parametrize("scope", ["allkeys", "volatile"])
+def test_keys_that_are_read_outlast_the_others(scope, policy):
+    rig = limited(f"{scope}-{policy}")
+    rig.fill(range(5), "EX 1000")
+    for number in range(5, 400):
+        rig.fill([number], "EX 1000")
+        assert rig.get(f"k{number % 5:04}") == VALUE.encode()
+    assert 90 * KEY_BYTES <= rig.size() <= 100 * KEY_BYTES
+    assert rig.machine.observed.evicted == 400 - len(rig.numbers())
+
+
+def test_lfu_keeps_what_was_often_used_through_a_scan_and_lru_does_not():
+    for policy, kept in ("allkeys-lfu", True), ("allkeys-lru", False):
+        rig = limited(policy)
+        rig.fill([0] * 10 + list(range(1, 300)))
+        assert (0 in rig.numbers()) == kept
+
+
+def test_random_eviction_is_not_first_in_first_out():
+    rig = limited("allkeys-random")
+    rig.fill(range(200))
+    assert 15 < sum(number < 100 for number in rig.numbers()) < 60
+
+
+def test_volatile_ttl_evicts_what_expires_first():
+    rig = limited("volatile-ttl")
+    for number in range(200):
+        rig.fill([number], f"EX {100_000 if number % 4 == 0 else 1_000 + number}")
+    assert set(range(0, 200, 4)) <= set(rig.numbers())
+
+
+@pytest.mark.parametrize("policy", ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"])
+def test_a_volatile_policy_refuses_writes_once_only_persistent_keys_are_left(policy):
+    rig = limited(policy)
+    rig.fill(range(1000, 1050), "EX 1000")
+    rig.fill(range(101))
+    assert rig.do("SET more v") is OUT_OF_MEMORY
+    assert rig.numbers() == list(range(101))
+
+
+def test_a_full_database_refuses_only_what_adds_data():
+    rig = limited("noeviction", keys=2)
+    rig.fill(range(3))
+    for line in "SET k v", "set k v", "RPUSH l e", "XGROUP CREATE s g $ MKSTREAM":
+        assert rig.do(line) is OUT_OF_MEMORY
+    assert rig.do("EXEC 2", "DEL k0000", "SET k v") is OUT_OF_MEMORY
+    assert b"OOM" in rig.do([b"EVAL", b"return redis.call('SET', 'k', 'v')", b"0"]).text
+    assert rig.do([b"EVAL", b"#!lua\nreturn 1", b"0"]) is OUT_OF_MEMORY
+    assert rig.numbers() == [0, 1, 2]
+    assert rig.do([b"EVAL", b"#!lua flags=allow-oom\nreturn redis.call('SET', 'k3', 'v')", b"0"]) == OK
+    assert rig.do([b"EVAL", b"redis.call('DEL', 'k3') return redis.call('SET', 'k4', 'v')", b"0"]) == OK
+    assert rig.do("PEXPIRE k0000 20", "DEL k4 k0001") == 2
+    assert rig.do(f"SET k0001 {VALUE}") == OK
+    assert rig.do("SET k v") is OUT_OF_MEMORY
+    rig.tick(5)
+    assert rig.do("SET k v") == OK
+
+
+def test_a_database_with_its_own_limit_pushes_out_no_other():
+    rig = limited("allkeys-lru", keys=20)
+    rig.do(f"CONFIG.SET maxmemory-db1 {50 * KEY_BYTES}", "CONFIG.SET maxmemory-policy-db2 noeviction")
+    rig.fill(range(10))
+    rig.fill(range(5), database=2)
+    rig.fill(range(200), database=1)
+    assert rig.numbers() == list(range(10))
+    assert 45 <= len(rig.numbers(1)) <= 50
+    rig.fill(range(10, 100))
+    assert rig.numbers(2) == list(range(5))
+    assert len(rig.numbers()) <= 15
+
+
+def test_a_pipeline_waits_for_eviction_instead_of_outgrowing_the_limit():
+    rig, sizes = limited("allkeys-lru"), []
+    turn = rig.replica.turn
+    rig.replica.turn = lambda *arguments: (sizes.append(rig.size()), turn(*arguments))[1]
+    assert rig.do(*[f"SET k{number:04} {VALUE}" for number in range(1_000)]) == OK
+    assert 100 * KEY_BYTES < max(sizes) <= 107 * KEY_BYTES
+    assert rig.numbers()[-1] == 999
+
+
+def test_keys_from_before_the_limit_are_measured_and_evicted_first():
+    rig = Leader()
+    rig.fill(range(700))
+    rig.do("RPUSH list " + f"{VALUE} " * 200, "SET lease v EX 1000")
+    rig.do("CONFIG.SET maxmemory 1gb maxmemory-policy allkeys-lru")
+    assert rig.machine.databases.unmeasured is not None
+    rig.do("DEL k0000 k0699")
+    rig.tick(5)
+    assert 890 * KEY_BYTES < rig.size() < 920 * KEY_BYTES
+    assert rig.machine.databases.volatile[0] == 1
+    rig.get("k0001")
+    rig.do(f"CONFIG.SET maxmemory {KEY_BYTES + 100}")
+    rig.tick(5)
+    assert list(rig.machine.keys()) == [b"k0001"]
+
+
+def test_a_queue_that_holds_few_keys_still_protects_the_latest():
+    rig = limited("allkeys-lru", eviction_bytes_max=4_000)
+    for number in range(500):
+        rig.fill([number])
+        assert rig.get("k0000") is not None
+    assert set(range(490, 500)) <= set(rig.numbers())
+    assert rig.size() <= 100 * KEY_BYTES
+
+
+def test_a_followers_reads_count_as_use_and_evictions_are_published():
+    rig = limited("allkeys-lru", keys=10)
+    rig.do("CONFIG.EVENTS Ee")
+    rig.fill(range(10))
+    rig.replica.step(KeyUses(2, 1, rig.node.term, (b"k0000", b"no such key", b"\xff\x01")))
+    rig.fill([10])
+    assert rig.published == [b"k0001", b"k0002"]
+
+
+def test_flags_are_applied_once_so_that_config_set_prevails():
+    rig = Leader(cluster_settings=((b"maxmemory", b"5000"),))
+    rig.tick(3)
+    assert rig.machine.settings.memory.shared.limit == 5000
+    rig.do("CONFIG.SET maxmemory 7000")
+    rig.tick(3)
+    assert rig.machine.settings.memory.shared.limit == 7000
