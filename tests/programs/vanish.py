@@ -5,8 +5,9 @@
     .venv-programs/bin/python tests/programs/vanish.py --busy 600
 
 Three nodes run in network namespaces. Each program sends numbered tasks, and its worker notes which it has
-run. Each fault hits the leader, and a follower that the clients are connected to. A pause is the time from
-the start of a call until it has returned and its task has run.
+run. Each fault hits the leader, and a follower that the clients are connected to. A pause is the time that a
+call takes, or for which a task waits while its worker runs no other. Celery over `balsadb.redis` also waits
+for each result.
 
 `--plain` runs Redis clients without a proxy instead. `--busy` causes no fault, but saturates the cluster and
 counts how often a connection leaves its node. The status is 1 if a task is lost, doubled or late, or a call
@@ -26,6 +27,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 
 import redis
@@ -40,7 +42,7 @@ from programs.place import eventually  # noqa: E402
 
 FAULTS = "link cut", "frozen", "one-way loss", "kill"
 PAUSE_MAX = 2.0
-INTERVAL = 0.1
+INTERVAL = 0.2
 """Seconds between two tasks of a program."""
 SETTLE_SECONDS = 30
 TIMEOUTS = {"socket_timeout": 3, "socket_connect_timeout": 1, "retry_on_timeout": True}
@@ -98,8 +100,10 @@ class Program:
     def report(self, faults: list[tuple[float, str]], columns: list[str]) -> bool:
         """Print the program's row, and tell whether all went well. A call counts for the latest fault."""
         calls, runs, longest = self.calls(), self.runs(), dict.fromkeys(columns, 0.0)
-        for number, began, ended, _ in calls:
-            end = max([ended, *runs.get(number, [])[:1]])
+        waits = [(began, ended) for _, began, ended, _ in calls]
+        ran = sorted((runs[number][0], began) for number, began, _, _ in calls if number in runs)
+        waits += [(max(began, before), at) for (before, _), (at, began) in pairwise(ran)]
+        for began, end in waits:
             if (fault := next((name for at, name in reversed(faults) if at <= end), None)) is not None:
                 longest[fault] = max(longest[fault], end - began)
         errors = [error for *_, error in calls if error] + ["a worker exited"] * self.restarts

@@ -12,7 +12,7 @@ from sim.test_failure_scenarios import replica, settled
 from tiers import few
 
 CUT_OFF_MS = 1_350
-"""A node notices within this simulated time: 2.4 election timeouts and a few heartbeats."""
+"""A node notices within this simulated time: 2.1 election timeouts and a few heartbeats."""
 
 
 def send(cluster: LabCluster, node: int, text: str, *, gapless: bool = True) -> Request:

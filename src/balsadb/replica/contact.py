@@ -9,7 +9,7 @@ from typing import Final
 
 from balsadb.raft.node import Node
 
-CUT_OFF_TIMEOUTS: Final = 2.4
+CUT_OFF_TIMEOUTS: Final = 2.1
 """A node is cut off after this many election timeouts without contact. An election takes one to two."""
 LONG_TIMEOUTS: Final = 6
 """Clients that may know no other node are disconnected only after this many election timeouts, so that they

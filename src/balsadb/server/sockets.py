@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import resource
 import socket
+import struct
 from typing import Final, Protocol
 
 from balsadb.util.address import format_address
@@ -19,6 +20,9 @@ HIGH_DESCRIPTOR: Final = 65_536
 """Upper bound of the descriptor number to which `hold_high` duplicates a listening socket. It is higher than
 the descriptors in use in most processes, yet keeps the kernel's descriptor table small."""
 _SPARE_DESCRIPTORS: Final = 16
+_TCP_INFO: Final = struct.Struct("24xI28xI")
+"""`tcpi_unacked` and `tcpi_last_ack_recv` of Linux' `struct tcp_info`."""
+_STALLED_MS: Final = 500
 
 
 class Transport(Protocol):
@@ -83,12 +87,14 @@ def give_up_after(connection: Socket, milliseconds: int) -> None:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
 
 
-def is_retransmitting(connection: Socket) -> bool:
-    """Tell whether the kernel has timed out waiting for an acknowledgement, and backs off (Linux only)."""
+def is_stalled(connection: Socket) -> bool:
+    """Tell whether sent data is unacknowledged, and no acknowledgement has come lately (Linux only)."""
     try:
-        return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 8)[4] > 0  # tcpi_backoff
-    except (AttributeError, OSError):
+        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+        unacknowledged, silent_ms = _TCP_INFO.unpack(info)
+    except (AttributeError, OSError, struct.error):
         return False
+    return bool(unacknowledged and silent_ms >= _STALLED_MS)
 
 
 def keep_unsent(connection: Socket, size: int) -> None:

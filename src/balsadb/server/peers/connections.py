@@ -277,9 +277,9 @@ class Peers:
         node = hello.node_id
         if self._book.called(node, hello.peer_address):
             self.follow(alone=self._alone)
-        # The network works again, so don't wait until the kernel's backoff ends.
+        # The network works again, so don't wait until the kernel retransmits, which can take seconds.
         link, attempt = self._links.get(node), self._attempts.get(node)
-        if link is not None and sockets.is_retransmitting(link.get_extra_info("socket")):
+        if link is not None and sockets.is_stalled(link.get_extra_info("socket")):
             link.abort()
         elif attempt is not None and attempt.when() is None:
             attempt.reschedule(asyncio.get_running_loop().time() + REDIAL_SECONDS_MAX)
