@@ -169,3 +169,20 @@ def test_memory_usage_is_that_of_the_stream_as_it_is_read_from_disk(fed):
         assert stream.size == decode_page(stream.encode()).size, command
         sizes.add(fed.read("MEMORY USAGE s"))
     assert len(sizes) == 8
+
+
+@pytest.mark.parametrize(
+    ("change", "lag", "legacy"),
+    [
+        ("XGROUP SETID s g 0 ENTRIESREAD 7", 5, -2),
+        ("XGROUP SETID s g 3-0 ENTRIESREAD 7", None, -2),
+        ("XGROUP SETID s g $ ENTRIESREAD 7", 0, -2),
+        ("XGROUP SETID s g 3-0 ENTRIESREAD 3", 2, 2),
+    ],
+)
+def test_a_lag_is_never_negative_from_level_4_on(fed, change, lag, legacy):
+    fill(fed, "s", 5)
+    fed.batch("RAFT.LEVEL 3", "XGROUP CREATE s g 0", change)
+    assert fed.read("XINFO GROUPS s")[0][b"lag"] == legacy
+    fed.do("RAFT.LEVEL 4")
+    assert fed.read("XINFO GROUPS s")[0][b"lag"] == described(fed)[b"lag"] == lag

@@ -11,6 +11,7 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.streams import find, show_stored
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_lists import release
@@ -53,7 +54,7 @@ def xinfo(space: Keyspace, argv: list[bytes]) -> Reply:
         return NO_SUCH_KEY
     if name == b"GROUPS":
         groups = sorted(stream.groups, key=lambda one: one.name)
-        return [_describe_group(stream, one) for one in groups]
+        return [_describe_group(space, stream, one) for one in groups]
     if name == b"CONSUMERS":
         group = stream.find_group(argv[3])
         if group is None:
@@ -107,26 +108,32 @@ def _describe_fully(space: Keyspace, stream: Stream, count: int) -> Reply:
     return MapReply([*_figures(stream), (b"entries", entries), (b"groups", groups)])
 
 
-def _lag(stream: Stream, group: Group) -> Reply:
+def _lag(space: Keyspace, stream: Stream, group: Group) -> Reply:
     """Return how many entries a group has not read, or None if deletions make that unknown."""
-    if group.entries_read >= 0 and not stream.has_gaps(group.delivered):
+    is_counted = group.entries_read >= 0
+    if space.level >= ROBUST:
+        if max(group.delivered, stream.deleted) < stream.first:
+            return len(stream)
+        # ENTRIESREAD and ENTRIESADDED can make a group claim to have read more than was ever added.
+        is_counted = is_counted and group.entries_read <= stream.added
+    if is_counted and not stream.has_gaps(group.delivered):
         return stream.added - group.entries_read
     read = stream.count_up_to(group.delivered)
     return None if read < 0 else stream.added - read
 
 
-def _progress(stream: Stream, group: Group) -> list[tuple[Reply, Reply]]:
+def _progress(space: Keyspace, stream: Stream, group: Group) -> list[tuple[Reply, Reply]]:
     return [
         (b"last-delivered-id", show_id(group.delivered)),
         (b"entries-read", group.entries_read if group.entries_read >= 0 else None),
-        (b"lag", _lag(stream, group) if len(stream) else 0),
+        (b"lag", _lag(space, stream, group) if len(stream) else 0),
     ]
 
 
-def _describe_group(stream: Stream, group: Group) -> Reply:
+def _describe_group(space: Keyspace, stream: Stream, group: Group) -> Reply:
     pending = sum([consumer.pending_count for consumer in group.consumers])
     pairs: list[tuple[Reply, Reply]] = [(b"name", group.name), (b"consumers", group.consumer_count)]
-    return MapReply([*pairs, (b"pending", pending), *_progress(stream, group)])
+    return MapReply([*pairs, (b"pending", pending), *_progress(space, stream, group)])
 
 
 def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: int) -> Reply:
@@ -150,7 +157,7 @@ def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: 
                 ]
             )
         )
-    pairs = [*_progress(stream, group), (b"pel-count", len(group.pending))]
+    pairs = [*_progress(space, stream, group), (b"pel-count", len(group.pending))]
     return MapReply([(b"name", group.name), *pairs, (b"pending", pending), (b"consumers", consumers)])
 
 
