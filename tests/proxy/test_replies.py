@@ -23,6 +23,8 @@ CONVERSATIONS = {
     "select": "SET a 0; SELECT 3; GET a; SET a 3; SELECT 99999; SELECT x; GET a; SELECT 0; GET a",
     "select on its own connection": "CLIENT SETNAME n; SELECT 3; SET a 3; CLIENT GETNAME; SELECT 0; GET a",
     "transaction": "MULTI; SET a 1; INCR a; LPUSH a x; PING; GET a; EXEC; MULTI; GET a; EXEC; MULTI; EXEC",
+    "local commands in a transaction": "MULTI; SET a 1; INFO keyspace; ACL WHOAMI; CLIENT GETNAME; EXEC;"
+    "MULTI; COMMAND COUNT; CLUSTER KEYSLOT a; EXEC",
     "aborted transaction": "MULTI; SET a 1; NOPE; GET; EXEC; GET a; MULTI; SET a 1; EXEC x; GET a",
     "nested transaction": "MULTI; MULTI; WATCH a; SET a 1; EXEC; MULTI; SUBSCRIBE c; HELLO 3; EXEC; GET no",
     "discard": "MULTI; SET a 1; DISCARD; GET a; MULTI; DISCARD; MULTI; SET a 1; RESET; GET a; UNWATCH",

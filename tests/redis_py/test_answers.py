@@ -169,3 +169,14 @@ def test_redis_py_gets_of_the_types_what_it_gets_from_a_redis(form, tmp_path):
             with redis.Redis("127.0.0.1", port, db=1, **form) as client:
                 found.append({name: outcome(CALLS[name], client) for name in names})
     assert found[0] == found[1]
+
+
+def test_commands_about_the_node_work_in_a_transaction(url):
+    with Redis.from_url(url, client_name="me", decode_responses=True) as client:
+        pipeline = client.pipeline().set("a", 1).info("keyspace").client_getname().acl_whoami().incr("a")
+        done, keyspace, name, user, count = pipeline.execute()
+        assert (done, keyspace["db0"]["keys"], name, user, count) == (True, 1, "me", "default", 2)
+        pipeline.info("server").role().memory_stats().command_count().execute_command("RAFT STATUS")
+        server, *others = pipeline.execute()
+        assert "redis_version" in server
+        assert all(others)

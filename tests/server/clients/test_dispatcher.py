@@ -361,7 +361,7 @@ def test_scans_are_queued_from_level_4_on(dispatcher, monkeypatch):
 
 
 def test_what_only_one_node_can_answer_is_refused_inside_multi(dispatcher):
-    for line in ("SCAN 0", "KEYS *", "RANDOMKEY", "INFO", "CLIENT ID", "AUTH x"):
+    for line in ("SCAN 0", "KEYS *", "RANDOMKEY", "CLIENT SETNAME n", "ACL DELUSER u", "AUTH x"):
         group = dispatch(dispatcher, "MULTI", line, "EXEC")
         assert group.literals[1][1] == b"-ERR Command not allowed inside a transaction\r\n"
         assert group.literals[2][1].startswith(b"-EXECABORT")

@@ -9,7 +9,7 @@ from typing import Final
 from balsadb.kv.apply.runners import SCANS
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
-from balsadb.kv.commands.table import COMMANDS, Command, Kind
+from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
 from balsadb.kv.protocol.features import ROBUST
@@ -26,7 +26,6 @@ from balsadb.server.telemetry.counters import CommandCounts
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
 _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
-_MEMORY: Final = COMMANDS[b"MEMORY"]
 
 QUEUED_COMMANDS_MAX: Final = 1_048_576
 """Limit on the commands in one transaction. Exceeding it aborts the transaction."""
@@ -36,9 +35,19 @@ QUEUED_COMMAND_BYTES: Final = 100
 """Minimum memory overhead of a queued command, on top of its arguments."""
 _ARGUMENT_BYTES: Final = 8
 """Minimum memory overhead of a queued argument."""
-_LOCAL_IN_MULTI: Final = frozenset({b"PING", b"ECHO", b"TIME", b"SLOWLOG", b"PUBSUB", b"WAIT", b"WAITAOF"})
+_LOCAL_IN_MULTI: Final = frozenset(
+    b"CLUSTER COMMAND ECHO INFO LASTSAVE LATENCY PING PUBSUB ROLE SLOWLOG TIME WAIT WAITAOF".split()
+)
 """Locally answered commands that are allowed inside MULTI. They run after the replica has run the
 transaction's other commands."""
+_SUBCOMMANDS_IN_MULTI: Final = {
+    b"ACL": frozenset(b"CAT GENPASS HELP LOG WHOAMI".split()),
+    b"CLIENT": frozenset(b"GETNAME GETREDIR HELP ID INFO LIST TRACKINGINFO".split()),
+    b"MEMORY": memory.OF_NODE,
+    b"RAFT": frozenset(b"HELP MEMBERS STATUS".split()),
+}
+"""Like `_LOCAL_IN_MULTI`, for single subcommands. None of them changes the state of a connection, which the
+proxy and `balsadb.redis` could not follow inside a transaction."""
 _NO_VERSION: Final = b"-"
 """A WATCH revision that matches no key, so that the EXEC fails."""
 WATCHED_KEYS_MAX: Final = 65_536
@@ -161,21 +170,14 @@ class Transactions:
             # SELECT makes the transaction a write, because only log entries can switch databases midway.
             transaction.writes = True
             transaction.select = argv
-        elif command.name in _LOCAL_IN_MULTI or (
-            command.name == b"CONFIG" and logged_form(self._view, argv) is None
-        ):
+        elif self._is_local(command, argv):
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
             answer = partial(_same, OK)  # UNWATCH has nothing to do, since EXEC unwatches all keys
         elif command.name in SCANS and self._view.level >= ROBUST:
             # RANDOMKEY makes the transaction a write, because it needs the random generator of a log entry.
             transaction.writes |= command.handler is None
-        elif (
-            command.kind not in (_READ, _WRITE)
-            or command.unlogged
-            or b"no_multi" in command.flags
-            or (command is _MEMORY and word(argv[1]) in memory.OF_NODE)
-        ):
+        elif command.kind not in (_READ, _WRITE) or command.unlogged or b"no_multi" in command.flags:
             # Reject commands with node-specific results: a transaction may go into the log (rule S4).
             self.refuse(group, _NOT_IN_MULTI, argv)
             return
@@ -201,6 +203,13 @@ class Transactions:
             transaction.local.append((len(transaction.commands), answer))
         self._state.queued = len(transaction)
         group.say(self._state, self._counts, QUEUED)
+
+    def _is_local(self, command: Command, argv: list[bytes]) -> bool:
+        """Tell whether a command may be queued, and is answered by this node rather than by the replica."""
+        if command.name == b"CONFIG":
+            return logged_form(self._view, argv) is None
+        subcommands = _SUBCOMMANDS_IN_MULTI.get(command.name)
+        return command.name in _LOCAL_IN_MULTI if subcommands is None else word(argv[1]) in subcommands
 
     def _discard(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         if self.current is None:
