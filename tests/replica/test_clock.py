@@ -202,3 +202,24 @@ def test_time_that_has_passed_since_the_last_tick_counts():
     assert ask(RequestKind.READ, b"PTTL", b"k") == 1_000
     rig.pass_time(3)
     assert ask(RequestKind.READ, b"PTTL", b"k") == 997
+
+
+@pytest.mark.parametrize("kind", [RequestKind.READ, RequestKind.STALE_READ])
+def test_time_passes_in_a_script_that_only_reads(kind):
+    rig = Rig(1, (1,))
+    rig.lead()
+    rig.replica.levels[rig.node.id] = NEWEST
+    rig.tick(3)
+
+    def ask(kind: RequestKind, *words: bytes) -> Any:
+        request = Request(ConnectionOrder(), kind, [list(words)], (), 1, 1)
+        rig.replica.submit(request)
+        rig.turn()
+        return request.replies[0]
+
+    script = b"local t = redis.call('TIME') return {t[1] * 1000 + t[2] / 1000, redis.call('PTTL', 'k')}"
+    ask(RequestKind.WRITE, b"SET", b"k", b"v", b"PX", b"60000")
+    (time_ms, left_ms), last = ask(kind, b"EVAL_RO", script, b"0"), rig.node.last_index
+    rig.tick(20)
+    assert ask(kind, b"EVAL_RO", script, b"0") == [time_ms + 200, left_ms - 200]
+    assert rig.node.last_index == last

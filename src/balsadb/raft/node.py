@@ -157,6 +157,14 @@ class Node:
         return replication.stamp_now(core, state) if isinstance(state, Leader) else core.log.last_time_ms
 
     @property
+    def time_ms(self) -> Millis:
+        """The current log time: a leader's own, or another node's estimate from the heartbeats."""
+        core = self._core
+        if isinstance(core.state, Leader):
+            return self.stamp_ms
+        return core.heard_time.now_ms(core.steady_ms)
+
+    @property
     def ahead_ms(self) -> int:
         """On a leader, log time minus the voters' median wall clock (rule S6); 0 on other nodes."""
         state = self._core.state

@@ -333,7 +333,7 @@ class Replica:
         elif self._too_old:
             requests.refuse(request, TOO_OLD)  # rule R4: the state is too stale for a READONLY read
         else:
-            self._reads.watched = True
+            self._reads.watched, request.clock_ms = True, self.node.time_ms
             self._executor.due.append(request)
 
     def _dispatch_large(self, request: Request) -> None:

@@ -403,3 +403,17 @@ def test_a_hash_goes_with_its_last_field(fed):
     assert fed.do("HPEXPIRE h 500 FIELDS 1 f") == [1]
     assert fed.do("EXISTS h") == 0
     assert fed.data() == {}
+
+
+def test_the_clock_of_a_read_does_not_reach_a_script_in_the_log(timed):
+    timed.batch([b"RAFT.LEVEL", b"%d" % NEWEST], "SET k v PX 5000")
+    script = [b"return {redis.call('TIME')[1], redis.call('PTTL', 'k')}", b"0"]
+    timed.machine.tell_time(timed.time_ms + 2_000)
+    assert timed.read([b"EVAL_RO", *script]) == [b"1002", 3_000]
+    assert timed.batch("EXEC 1", [b"EVAL_RO", *script]) == [[[b"1000", 5_000]]]
+
+
+@pytest.mark.parametrize("draw", [b"math.random(1000)", b"redis.call('SRANDMEMBER', 's')"])
+def test_a_script_that_only_reads_draws_anew_while_nothing_is_written(timed, draw):
+    timed.batch([b"RAFT.LEVEL", b"%d" % NEWEST], "SADD s a b c d e f g h")
+    assert len({timed.read([b"EVAL_RO", b"return " + draw, b"0"]) for _ in range(20)}) > 3

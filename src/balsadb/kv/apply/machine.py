@@ -686,7 +686,7 @@ class StateMachine:
     def tell_time(self, clock_ms: int) -> None:
         """Set the leader's clock reading, from which later reads compute a remaining TTL (rule S6).
 
-        Only the reported TTL depends on this reading: whether a key exists depends on log time alone.
+        Only reported times depend on this reading: whether a key exists depends on log time alone.
         """
         self._space.now_ms = max(clock_ms, self.log_time_ms)
 

@@ -71,7 +71,7 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _drawing(handler: Handler) -> Handler:
-    """Wrap a random-sampling handler, so that each call outside the log gets a new seed and a new sample."""
+    """Wrap a handler that may draw random numbers, so that each call outside the log gets a new seed."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
         space.random_reads += 1
@@ -100,7 +100,7 @@ def _without_uses(handler: Handler) -> Handler:
 
 READS[b"MEMORY"] = READS[b"memory"] = memory.unlogged_memory, *READS[b"MEMORY"][1:]
 READS[b"OBJECT"] = READS[b"object"] = _without_uses(READS[b"OBJECT"][0]), *READS[b"OBJECT"][1:]
-for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER"):
+for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER", b"EVAL_RO", b"EVALSHA_RO", b"FCALL_RO"):
     if _name in READS:
         _handler, _least, _most = READS[_name]
         READS[_name] = READS[_name.lower()] = _drawing(_handler), _least, _most

@@ -262,7 +262,7 @@ def _echo(_: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _time(space: Keyspace, _: list[bytes]) -> Reply:
-    seconds, millis = divmod(space.date_ms, 1_000)
+    seconds, millis = divmod(max(0, space.now_ms - space.ahead_ms), 1_000)
     return [b"%d" % seconds, b"%d" % (millis * 1_000)]
 
 

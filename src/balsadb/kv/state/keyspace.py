@@ -221,6 +221,7 @@ class Keyspace(RecordSpace):
         self.scripting = self.looked = self.tree_looked = self.legacy_looked = self.spent = 0
         self.steps = 0
         self.pass_time(outer.log_time_ms, outer._overdue)
+        self.now_ms, self.read_seed = outer.now_ms, outer.read_seed  # for a script that runs as a read
 
     def commit(self) -> None:
         """Apply the writes of the current transaction."""

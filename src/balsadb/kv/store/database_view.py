@@ -69,8 +69,8 @@ class RecordSpace:
         """Log time. A key that has expired by this time is treated as absent, even if it is not deleted yet
         (rule S6)."""
         self.now_ms = 0
-        """The time from which a remaining TTL is computed: log time, or for a read the leader's clock if that
-        is later (rule S6)."""
+        """The time from which a remaining TTL, an idle time and a script's TIME are computed: log time, or
+        for a read the leader's clock if that is later (rule S6)."""
         self.index: i64 = 0
         """Log index of the entry being applied."""
         self.position: i64 = 0

@@ -65,6 +65,8 @@ _MISFITS: Final = 0.08
 def is_repeatable(argv: Sequence[bytes]) -> bool:
     """Return whether all nodes give the same reply to this read. Scans and random picks may differ."""
     command = lookup(argv[0])
+    if command is not None and command.group == b"scripting":
+        return not any(b"RAND" in word.upper() for word in argv)  # the script may call such a command
     return command is None or not (command.unlogged or b"RAND" in command.name)
 
 
