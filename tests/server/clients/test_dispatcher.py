@@ -159,7 +159,7 @@ ABORTED = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
             ["MULTI", "OBJECT FOO a", "EXEC"],
             ABORTED,
         ),
-        (["MULTI", "INFO", "EXEC"], ABORTED),
+        (["MULTI", "HELLO 3", "EXEC"], ABORTED),
         (["MULTI", "RESET", "EXEC"], b"-ERR EXEC without MULTI\r\n"),
     ],
 )
