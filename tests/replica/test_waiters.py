@@ -309,3 +309,29 @@ def test_a_state_from_disk_has_no_change_behind_a_reader(commands):
     [name] = machine.names_of(awaited_by(XREAD, 0))
     assert machine.changed_since(name, (blocked.since[0], 0))
     assert not machine.changed_since(name, blocked.since)
+
+
+def test_a_reader_that_claims_wakes_when_a_pending_entry_has_become_idle(rig):
+    do(rig, "XGROUP CREATE s g $ MKSTREAM")
+    first = begin(rig, "XREADGROUP GROUP g ann BLOCK 0 STREAMS s >")
+    claims = [begin(rig, f"XREADGROUP GROUP g {who} BLOCK 0 CLAIM 300 STREAMS s >") for who in ("bob", "eve")]
+    do(rig, "XADD s 1-0 f v")
+    assert first.replies is not None
+    last = rig.node.last_index
+    rig.tick(28)
+    assert (claims[0].replies, rig.node.last_index) == (None, last)
+    rig.tick(4)
+    assert claims[0].replies[0].pairs == [(b"s", [[b"1-0", [b"f", b"v"], 300, 1]])]
+    assert claims[1].replies is None
+    rig.tick(32)
+    assert claims[1].replies[0].pairs == [(b"s", [[b"1-0", [b"f", b"v"], 300, 2]])]
+
+
+def test_a_reader_that_claims_keeps_its_timeout_and_is_not_retried_afterwards(rig):
+    do(rig, "XGROUP CREATE s g $ MKSTREAM")
+    do(rig, "XADD s 1-0 f v")
+    do(rig, "XREADGROUP GROUP g ann STREAMS s >")
+    read = begin(rig, "XREADGROUP GROUP g bob BLOCK 100 CLAIM 200 STREAMS s >")
+    last = rig.node.last_index
+    rig.tick(30)
+    assert (read.replies, rig.node.last_index) == ([NullArray()], last)

@@ -84,7 +84,7 @@ class BlockedCommands:
             awaited = awaited_by(request.commands[0], 0 if request.asker is None else request.asker[2])
             waiter = self._waiters.park(request, awaited, machine.names_of(awaited), reply, now_ms)
         else:
-            self._waiters.park_again(waiter, reply)
+            self._waiters.park_again(waiter, reply, now_ms)
         # Later commands of the same entry may have added data, or removed something that the command needs,
         # before this waiter was registered.
         awaited = waiter.awaited
@@ -118,6 +118,12 @@ class BlockedCommands:
                     assert waiter is not None
                     self._skip_others(request, waiter.reply, self._machine.applied_index - 1)
                     self._due.append(request)
+
+    def wake_timed(self, now_ms: int) -> None:
+        """Retry the writes that wait for time to pass, as XREADGROUP CLAIM does for an entry to be idle."""
+        for request in self._waiters.wake_timed(now_ms):
+            request.deadline_ms = FOREVER
+            self._proposals.add(request)
 
     def _skip_others(self, request: Request, reply: Blocked, index: int) -> None:
         """Advance the start revision of a blocked CHANGES to `index`; no change up to there matched it.

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.options import OPTIONS_MAX
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.kv.protocol.wrappers import inner_name
+from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
 from balsadb.raft.types import NodeId
 from balsadb.replica.large_writes import LargeWrites
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
@@ -36,7 +37,9 @@ def _needed(request: Request) -> int:
             return ROBUST
         command = lookup(argv[0]) if argv else None
         if command is not None and command.name == b"ONCE":
-            command = lookup(inner_name(argv))
+            command, argv = lookup(inner_name(argv)), unwrap_once(argv)
+        if command is not None and has_new_option(command.name, argv):
+            return ROBUST
         if command is not None and command.level >= TYPES:
             needed = max(needed, TYPES if command.level == UNSHARED else command.level)
     return needed

@@ -531,6 +531,7 @@ class Replica:
             self._own_entries.tick()
             self._evictor.may_send = True
             self._executor.blocked.wake_passed()
+            self._executor.blocked.wake_timed(now_ms)
         elif not is_busy:
             told = self.repair.refusal
             for request in self._executor.overdue_reads(late_ms if told is None else FOREVER):

@@ -1,8 +1,9 @@
 """The registry of blocked commands, such as BLPOP, by key and by timeout.
 
 Only this node knows its blocked commands. A command enters the log only when it may find data: on arrival,
-and after an entry has changed one of its keys. So a blocked client costs no entries, a new leader has nothing
-to take over, and no element is handed to a client that has disconnected.
+and after an entry has changed one of its keys; XREADGROUP CLAIM also when a pending entry has become idle. So
+a blocked client costs no entries, a new leader has nothing to take over, and no element is handed to a client
+that has disconnected.
 
 Commands blocked on the same key are served in arrival order. A command keeps its place in that order during a
 retry.
@@ -50,6 +51,10 @@ class Waiter:
         """True once the command was answered or its client disconnected."""
 
 
+def _arrival(waiter: Waiter) -> int:
+    return waiter.number
+
+
 class Waiters:
     """All commands blocked on this node."""
 
@@ -59,6 +64,8 @@ class Waiters:
         self._by_request: dict[Request, Waiter] = {}
         self._until: list[tuple[int, int, Waiter]] = []
         """A min-heap of timeouts."""
+        self._timed: dict[Waiter, int] = {}
+        """When to retry the waiters that may find data by the mere passing of time (`Blocked.retry_ms`)."""
         self._number = 0
         self._prefixes: dict[int, dict[bytes, int]] = {}
         """Number of blocked CHANGES commands, by prefix length and then by prefix."""
@@ -100,11 +107,16 @@ class Waiters:
         self._enter(waiter, names)
         if reply.timeout_ms:
             self._keep_time(waiter)
+        self.park_again(waiter, reply, now_ms)
         return waiter
 
-    def park_again(self, waiter: Waiter, reply: Blocked) -> None:
-        """Keep a command blocked after a retry found nothing."""
+    def park_again(self, waiter: Waiter, reply: Blocked, now_ms: int) -> None:
+        """Keep a command blocked after an attempt found nothing."""
         waiter.reply, waiter.retrying = reply, False
+        if reply.retry_ms:
+            self._timed[waiter] = now_ms + reply.retry_ms
+        elif self._timed:
+            self._timed.pop(waiter, None)
 
     def _enter(self, waiter: Waiter, names: list[bytes]) -> None:
         waiter.names = names
@@ -149,6 +161,14 @@ class Waiters:
             found.append(waiter.request)
         return found
 
+    def wake_timed(self, now_ms: int) -> list[Request]:
+        """Return the commands to retry because their `Blocked.retry_ms` has passed, oldest first."""
+        due = [one for one, at_ms in self._timed.items() if at_ms <= now_ms and not one.retrying]
+        due.sort(key=_arrival)
+        for waiter in due:
+            waiter.retrying = True
+        return [waiter.request for waiter in due]
+
     def overdue(self, now_ms: int) -> list[tuple[Request, Blocked]]:
         """Remove and return the timed-out commands with their `Blocked` results, except those in a retry."""
         found: list[tuple[Request, Blocked]] = []
@@ -172,6 +192,7 @@ class Waiters:
         if waiter is None:
             return None
         waiter.gone = True
+        self._timed.pop(waiter, None)
         self._needing -= waiter.awaited.needed
         if (prefix := waiter.awaited.prefix) is not None:
             counts = self._prefixes[len(prefix)]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 NOT_AN_INTEGER = "-ERR value is not an integer or out of range"
@@ -70,3 +72,15 @@ def test_a_bit_that_is_set_already_is_no_change_for_watching_clients(fed):
     assert fed.machine.read([b"RAFT.VERSIONS", b"b"]) == before
     assert fed.do("SETBIT b 8 0") == 0
     assert fed.machine.read([b"RAFT.VERSIONS", b"b"]) != before
+
+
+@pytest.mark.parametrize("operation", ["DIFF", "DIFF1", "ANDOR", "ONE"])
+@pytest.mark.parametrize("sizes", [(70_000, 40_000, 5), (5, 70_000, 40_000)])
+def test_operations_on_the_first_string_and_the_rest_span_chunks(fed, operation, sizes):
+    values = [random.Random(size).randbytes(size) for size in sizes]
+    fed.batch("RAFT.LEVEL 4", [b"MSET", b"a", values[0], b"b", values[1], b"c", values[2]])
+    a, b, c = (int.from_bytes(value, "little") for value in values)
+    rest = b | c
+    expected = {"DIFF": a & ~rest, "DIFF1": ~a & rest, "ANDOR": a & rest, "ONE": (a ^ b ^ c) & ~(a & b & c)}
+    assert fed.do(f"BITOP {operation} r a b c") == 70_000
+    assert fed.read("GET r") == expected[operation].to_bytes(70_000, "little")

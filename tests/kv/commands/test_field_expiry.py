@@ -32,3 +32,9 @@ def test_a_field_that_is_due_does_not_count_before_it_is_removed() -> None:
     replies = at(machine, 5_000, "HLEN h", "HGET h a", "HKEYS h", "HRANDFIELD h -3")
     assert replies == [1, None, [b"b"], [b"b"] * 3]
     assert machine.store.value(b"h").count == 2
+
+
+def test_fields_that_hsetex_and_hgetex_give_a_ttl_are_removed(fed):
+    fed.batch("RAFT.LEVEL 4", "HSETEX a PX 1500 FIELDS 1 f v", "HSET b f v", "HGETEX b PX 1500 FIELDS 1 f")
+    assert fed.do("EXISTS a b") == 2  # each entry is a second later than the one before
+    assert fed.do("EXISTS a b") == 0

@@ -15,7 +15,7 @@ from balsadb.kv.protocol.errors import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, repl
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from kv.commands.test_against_redis import Ours, Upgraded
-from kv.commands.test_types_against_redis import FIELD_EXPIRY, GRAMMAR, WAITING, Draw
+from kv.commands.test_types_against_redis import FIELD_EXPIRY, GRAMMAR, SINCE_8_4, WAITING, Draw
 
 MIB = 1024 * 1024
 REPLY_TOO_LONG, SHORT_REPLIES = reply_too_long(LEGACY.reply_bytes), reply_too_long(100)
@@ -64,7 +64,7 @@ def with_pages() -> Upgraded:
 @pytest.mark.parametrize("cause", [KEY_TOO_LONG, OVER_BUDGET, SHORT_REPLIES], ids=["key", "entry", "reply"])
 def test_a_command_that_meets_a_limit_changes_nothing(cause: ErrorReply) -> None:
     limits = structs.replace(LEGACY, reply_bytes=100) if cause is SHORT_REPLIES else LEGACY
-    draw, moves, met = Draw(0, GRAMMAR + FIELD_EXPIRY + WAITING), Draw(0, MOVES), 0
+    draw, moves, met = Draw(0, GRAMMAR + FIELD_EXPIRY + SINCE_8_4 + WAITING), Draw(0, MOVES), 0
     for _ in range(40):
         ours = with_pages()
         ours.machine.scale_limits(limits)

@@ -186,3 +186,49 @@ def test_a_lag_is_never_negative_from_level_4_on(fed, change, lag, legacy):
     assert fed.read("XINFO GROUPS s")[0][b"lag"] == legacy
     fed.do("RAFT.LEVEL 4")
     assert fed.read("XINFO GROUPS s")[0][b"lag"] == described(fed)[b"lag"] == lag
+
+
+def test_claiming_takes_the_longest_idle_entries_before_new_ones(fed):
+    fed.do("RAFT.LEVEL 4")  # each entry is a second later than the one before
+    fill(fed, "s", 5)
+    fed.batch("XGROUP CREATE s g 0", "XREADGROUP GROUP g ann COUNT 3 STREAMS s >")
+    fed.do("XCLAIM s g ann 0 1-0")
+    fed.do("XCLAIM s g ann 0 2-0")
+
+    def claim(options):
+        [(_, entries)] = fed.do(f"XREADGROUP GROUP g bob {options} STREAMS s >").pairs
+        return [(id, idle_ms, times) for id, _, idle_ms, times in entries]
+
+    assert claim("CLAIM 2000 COUNT 3") == [(b"3-0", 3_000, 1), (b"1-0", 2_000, 2), (b"4-0", 0, 0)]
+    assert claim("CLAIM 0 COUNT 1 NOACK") == [(b"2-0", 2_000, 2)]
+    assert [one[1::2] for one in fed.read("XPENDING s g - + 9")] == [[b"bob", n] for n in (3, 3, 2, 1)]
+
+
+@pytest.mark.parametrize("policy", ["ACKED", "DELREF"])
+def test_trimming_with_a_policy_across_pages(fed, policy):
+    fed.do("RAFT.LEVEL 4")
+    fed.batch(*[f"XADD s {number}-0 f v" for number in range(1, 1_001)])
+    fed.batch("XGROUP CREATE s g 0", "XREADGROUP GROUP g ann COUNT 900 STREAMS s >")
+    fed.do("XACK s g " + " ".join(f"{number}-0" for number in range(302, 901, 2)))
+    fed.do(f"XTRIM s MAXLEN 800 {policy}")
+    left = [int(id[:-2]) for id, _ in fed.read("XRANGE s - +")]
+    if policy == "ACKED":
+        assert left == [number for number in range(1, 1_001) if number % 2 or not 302 <= number <= 700]
+    else:
+        assert (left, fed.read("XPENDING s g")[:2]) == (list(range(201, 1_001)), [400, b"201-0"])
+
+
+def test_an_idempotent_message_is_remembered_for_a_while_and_then_takes_no_room(fed):
+    fed.do("RAFT.LEVEL 4")
+    fed.batch("XGROUP CREATE s g 0 MKSTREAM", "XCFGSET s IDMP-DURATION 3", "XGROUP CREATE s h 0")
+    fed.do("XADD s MAXLEN 0 IDMP p first * f v")
+    empty = fed.read("MEMORY USAGE s")
+    ids = fed.batch(*[f"XADD s MAXLEN 0 IDMP p{number} m * f v" for number in range(200)])
+    fed.do("COPY s copy")
+    assert fed.batch("XADD s IDMP p7 m * f v", "XADD copy IDMP p7 m * f v") == [ids[7]] * 2
+    assert fed.read("XINFO GROUPS s")[1][b"pending"] == 0
+    assert fed.read("MEMORY USAGE s") > 10 * empty
+    assert fed.batch(*["XADD s MAXLEN 0 IDMP p199 m * f v"] * 2)[1] not in ids
+    for number in range(60):
+        fed.do(f"XADD s MAXLEN 0 IDMP p m{number} * f v")
+    assert fed.read("MEMORY USAGE s") < 3 * empty

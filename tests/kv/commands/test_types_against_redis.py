@@ -228,6 +228,21 @@ HEXPIRE key 0 FIELDS 1 field
 """
 """Needs a Redis 7.4."""
 
+SINCE_8_4 = """
+HSETEX key [FNX|FXX] [EXAT moment] FIELDS 2 field value field value
+HSETEX key [FNX|FXX] [KEEPTTL] FIELDS 1 field value [PXAT moment_ms]
+HGETEX key [EXAT moment] [PERSIST] FIELDS 2 field field
+HGETDEL key FIELDS 2 field field
+MSETEX 2 key value key value [NX|XX] [EXAT 4000000000] [KEEPTTL]
+BITOP DIFF|DIFF1|ANDOR|ONE key key [key] [key]
+XADD key [policy] [MAXLEN count] id (field value)+
+XTRIM key MAXLEN|MINID count [policy]
+XDELEX key [policy] IDS 2 id id
+XACKDEL key group [policy] IDS 2 id id
+XREADGROUP GROUP group who [COUNT count] CLAIM 1000000 [NOACK] STREAMS key new
+"""
+"""Needs a Redis 8.4."""
+
 OTHER_BEFORE_7_4 = {b"BITCOUNT", b"BITPOS", b"XREAD", b"XREADGROUP", b"ZRANK", b"ZREVRANK"}
 """Older ones have other words for it, or have their answer before they read all words."""
 DRAWN = {b"SRANDMEMBER", b"HRANDFIELD", b"ZRANDMEMBER"}
@@ -267,6 +282,7 @@ WORDS: dict[str, list[bytes]] = {
     "one": [b"0", b"1", b"1", b"2", b"x"],
     "width": [b"u8", b"i8", b"u1", b"i64", b"u63", b"i5", b"u64", b"x"],
     "group": [b"g", b"h"],
+    "policy": [b"KEEPREF", b"DELREF", b"ACKED", b"acked"],
     "who": [b"alice", b"bob"],
     "place": some_places(random.Random(0)),
     "radius": [
@@ -381,7 +397,11 @@ def compare(redis: Redis, argv: list[bytes], reply: Reply, theirs: Any) -> None:
 
 @pytest.mark.parametrize("seed", few(SEEDS, 2))
 def test_random_commands_get_the_replies_of_redis(redis: Redis, seed: int) -> None:  # noqa: F811
-    grammar = GRAMMAR + (FIELD_EXPIRY if redis.version >= (7, 4) else "")
+    grammar = (
+        GRAMMAR
+        + (FIELD_EXPIRY if redis.version >= (7, 4) else "")
+        + (SINCE_8_4 if redis.version >= (8, 4) else "")
+    )
     draw, ours, done = Draw(seed, grammar), Upgraded(), 0
     while done < COMMANDS_A_SEED:
         commands = [draw.command() for _ in range(draw.random.randrange(1, 40))]
@@ -414,7 +434,7 @@ def test_random_transactions_get_the_replies_of_redis(redis: Redis, seed: int) -
 @pytest.mark.parametrize("seed", [0, 1])
 def test_every_page_has_the_size_that_it_has_when_it_is_read_from_disk(seed: int) -> None:
     """MEMORY USAGE shows it, and pages split by it."""
-    draw, ours = Draw(seed, GRAMMAR + FIELD_EXPIRY), Upgraded()
+    draw, ours = Draw(seed, GRAMMAR + FIELD_EXPIRY + SINCE_8_4), Upgraded()
     for _ in range(100):
         commands = [draw.command() for _ in range(20)]
         ours.ask(commands, [])

@@ -20,7 +20,7 @@ import msgspec
 
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.permissions import Permissions, goes_with, is_known, split_pattern
-from balsadb.kv.commands.table import lookup, wrong_arity
+from balsadb.kv.commands.table import is_too_new, lookup, wrong_arity
 from balsadb.kv.protocol.errors import (
     BAD_USER_NAME,
     DEFAULT_USER,
@@ -117,9 +117,9 @@ class Users:
         account = self._accounts.get(name)
         return account if account is not None and account.user.born == born else Account(User(name, born))
 
-    def may(self, caller: AccountView | None, argv: list[bytes]) -> bool | None:
+    def may(self, caller: AccountView | None, argv: list[bytes], level: int = NEWEST) -> bool | None:
         """Tell whether `caller` has the ACL permissions for a command; None if the command is unknown."""
-        if lookup(argv[0]) is None:
+        if lookup(argv[0]) is None or is_too_new(argv[0], level):
             return None
         return caller is None or caller.refuse(argv) is None
 

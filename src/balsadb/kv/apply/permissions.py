@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.commands.spec import CATEGORIES, Command
-from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
 from balsadb.kv.protocol.features import TYPES, UNSHARED
 from balsadb.kv.protocol.glob import Glob
@@ -102,6 +102,8 @@ def is_known(rule: bytes, level: int) -> bool:
     """Tell whether all members at a feature level know the command or category that an ACL rule names."""
     if rule[:1] == b"@":
         return rule[1:] in CATEGORIES
+    if is_too_new(rule, level):
+        return False
     names = commands_of(rule)
     return bool(names) if level >= TYPES else not BEFORE_TYPES.isdisjoint(names)
 

@@ -12,7 +12,7 @@ from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, add_part, say_ahead
 from balsadb.kv.commands.spec import Command, Handler, Kind
-from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.errors import (
     NOT_IN_SCRIPT,
@@ -38,6 +38,7 @@ _Runner: TypeAlias = tuple[Handler, int, int]
 _ONCE: Final = COMMANDS[b"ONCE"]
 _STATUS: Final = Status  # module-level aliases: mypyc looks up an imported name on every use
 _TYPES: Final = TYPES
+_ROBUST: Final = ROBUST
 _SCRIPTING: Final = b"scripting"
 ANY_COUNT: Final = 2**61
 """The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
@@ -145,6 +146,8 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
         command = lookup(argv[0]) if argv else None
         if command is not None and command.level >= TYPES:
             return unknown_command(argv)
+    if space.level < _ROBUST and argv and is_too_new(argv[0], space.level):
+        return UNKNOWN_IN_SCRIPT if space.scripting else unknown_command(argv)
     if space.caller is not None and (denied := space.caller.refuse(argv)) is not None:
         return denied
     if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:

@@ -12,6 +12,7 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import LOOKED_BYTES
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -35,6 +36,8 @@ _STEP_BYTES: Final = 128 * PIECE_BYTES
 """Bytes of a string for which each BITFIELD operation counts one unit of work. A long string is stored as a
 list of pieces, and each operation copies that list."""
 _FLIPPED: Final = bytes(range(255, -1, -1))
+_FIRST_AND_REST: Final = frozenset({b"DIFF", b"DIFF1", b"ANDOR"})
+"""The BITOP operations that combine the first source string with the OR of all others."""
 _FIELD_OPTIONS: Final = {b"OVERFLOW": 1, b"GET": 2, b"SET": 3, b"INCRBY": 3}
 
 
@@ -170,23 +173,19 @@ def _find_bit(space: Keyspace, value: String, bit: int, first: int, behind: int)
     "2.6.0",
     "write denyoom",
     "2:OW update; 3..-1:RO access",
-    "AND | OR | XOR | NOT destkey key [key ...]",
+    "AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE destkey key [key ...]",
 )
 def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store the result of a bitwise operation on several strings, and return its length."""
     operation = argv[1].upper()
-    if operation not in (b"AND", b"OR", b"XOR", b"NOT"):
+    is_new = space.level >= ROBUST and (operation == b"ONE" or operation in _FIRST_AND_REST)
+    if operation not in (b"AND", b"OR", b"XOR", b"NOT") and not is_new:
         return SYNTAX_ERROR
+    if operation in _FIRST_AND_REST and len(argv) < 5:
+        return ErrorReply(b"ERR BITOP %b must be called with at least two source keys." % operation)
     if operation == b"NOT" and len(argv) > 4:
         return _NOT_ONE
-    # Only one source string is in memory at a time. Its chunks are read as little-endian integers, so a
-    # shorter string acts as if it ended in zero bytes.
-    size = 0
-    chunks: list[int] = []
-    for place in range(3, len(argv)):
-        value = string_of(space.stored(argv[place]))
-        size = max(size, len(value))
-        _combine(space, chunks, value, b"OR" if place == 3 else operation)
+    chunks, size = _operate(space, operation, argv[3:])
     space.look(size * (len(argv) - 3) // LOOKED_BYTES)
     if not size:
         if space.drop(argv[2]):
@@ -207,21 +206,61 @@ def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
     return size
 
 
+def _operate(space: Keyspace, operation: bytes, keys: list[bytes]) -> tuple[list[int], int]:
+    """Return BITOP's result, before NOT's inversion, as one integer per chunk; and its length in bytes."""
+    # Only one source string is in memory at a time. Its chunks are read as little-endian integers, so a
+    # shorter string acts as if it ended in zero bytes.
+    size = 0
+    chunks: list[int] = []
+    seen: list[int] = []  # for ONE, the bits that are set in any string so far
+    splits = operation in _FIRST_AND_REST
+    for place, key in enumerate([*keys[1:], keys[0]] if splits else keys):
+        value = string_of(space.stored(key))
+        size = max(size, len(value))
+        if operation == b"ONE":
+            _keep_single(space, chunks, seen, value)
+        elif not place or (splits and place < len(keys) - 1):
+            _combine(space, chunks, value, b"OR")
+        else:
+            _combine(space, chunks, value, b"AND" if operation == b"ANDOR" else operation)
+    return chunks, size
+
+
+def _chunk(space: Keyspace, value: String, place: int) -> int:
+    space.meter.add(_CHUNK_UNITS)
+    return int.from_bytes(part_of(value, place * _CHUNK_BYTES, (place + 1) * _CHUNK_BYTES), "little")
+
+
+def _keep_single(space: Keyspace, chunks: list[int], seen: list[int], value: String) -> None:
+    """Add a string to `chunks`, the bits that are set in exactly one string so far, and to `seen`."""
+    for place in range((len(value) + _CHUNK_BYTES - 1) // _CHUNK_BYTES):
+        other = _chunk(space, value, place)
+        if place == len(chunks):
+            chunks.append(other)
+            seen.append(other)
+        else:
+            chunks[place] = (chunks[place] ^ other) & ~(seen[place] & other)
+            seen[place] |= other
+
+
 def _combine(space: Keyspace, chunks: list[int], value: String, operation: bytes) -> None:
-    """AND, OR or XOR a string into `chunks`, the result so far as one integer per `_CHUNK_BYTES` bytes."""
+    """Combine a string with `chunks`, the result so far as one integer per `_CHUNK_BYTES` bytes."""
     count = (len(value) + _CHUNK_BYTES - 1) // _CHUNK_BYTES
     for place in range(count):
-        space.meter.add(_CHUNK_UNITS)
-        other = int.from_bytes(part_of(value, place * _CHUNK_BYTES, (place + 1) * _CHUNK_BYTES), "little")
+        other = _chunk(space, value, place)
         if place == len(chunks):
-            chunks.append(0 if operation == b"AND" else other)
+            chunks.append(0 if operation in (b"AND", b"DIFF1") else other)
+        elif operation == b"DIFF":
+            chunks[place] = other & ~chunks[place]
+        elif operation == b"DIFF1":
+            chunks[place] &= ~other
         elif operation == b"AND":
             chunks[place] &= other
         elif operation == b"OR":
             chunks[place] |= other
         else:
             chunks[place] ^= other
-    if operation == b"AND":
+    if operation in (b"AND", b"DIFF"):
         chunks[count:] = [0] * (len(chunks) - count)
 
 

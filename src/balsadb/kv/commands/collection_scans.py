@@ -52,13 +52,13 @@ class ScanOptions:
 
     __slots__ = ("count", "glob", "no_values", "type_name")
 
-    def __init__(self, words: list[bytes], values: bool = False, types: bool = False) -> None:
-        """Parse MATCH and COUNT; also NOVALUES if `values` is set, and TYPE if `types` is set."""
+    def __init__(self, words: list[bytes], bare: bytes = b"", types: bool = False) -> None:
+        """Parse MATCH and COUNT; also `bare`, which is NOVALUES or NOSCORES, and TYPE if `types` is set."""
         self.count, self.no_values = COUNT, False
         self.type_name: bytes | None = None
         pattern, counts = b"*", {b"MATCH": 1, b"COUNT": 1}
-        if values:
-            counts[b"NOVALUES"] = 0
+        if bare:
+            counts[bare] = 0
         if types:
             counts[b"TYPE"] = 1
         for option, given in each_option(words, counts):
@@ -66,7 +66,7 @@ class ScanOptions:
                 pattern = given[0]
             elif option == b"TYPE":
                 self.type_name = given[0][:8].lower()
-            elif option == b"NOVALUES":
+            elif option == bare:
                 self.no_values = True
             else:
                 self.count = take_integer(given[0])

@@ -59,7 +59,7 @@ def _key_specification(spec: KeySpec) -> Reply:
         (b"limit", 2 if spec.halved else 0),
     ]
     if spec.counted:
-        found, ranged = b"keynum", [(b"keynumidx", 0), (b"firstkey", 1), (b"keystep", 1)]
+        found, ranged = b"keynum", [(b"keynumidx", 0), (b"firstkey", 1), (b"keystep", spec.step)]
     if not spec.first:
         kind, begin, found, ranged = b"unknown", [], b"unknown", []
     parts.append((b"begin_search", MapReply([(b"type", kind), (b"spec", MapReply(list(begin)))])))

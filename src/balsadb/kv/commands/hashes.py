@@ -309,7 +309,7 @@ def _without_deadlines(items: list[tuple[bytes, Any]]) -> list[tuple[bytes, byte
 )
 def hscan(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return some fields with their values, and a cursor for the next ones."""
-    cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:], values=True)
+    cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:], b"NOVALUES")
     then, items = scan_tree(space, space.collection(argv[1], HASH), cursor, options)
     found: list[Reply] = []
     for field, stored in items:
@@ -325,7 +325,7 @@ def hscan(space: Keyspace, argv: list[bytes]) -> Reply:
 # ---------------------------------------------------------- fields that expire
 
 
-def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
+def take_fields(argv: list[bytes], at: int) -> list[bytes]:
     """Parse `FIELDS numfields field [field ...]`, which starts at `argv[at]`."""
     if len(argv) <= at + 1 or argv[at].upper() != b"FIELDS":
         raise CommandFailed(_NO_FIELDS)
@@ -335,6 +335,17 @@ def _take_fields(argv: list[bytes], at: int) -> list[bytes]:
     if len(argv) - at - 2 != count:
         raise CommandFailed(_OTHER_NUMBER)
     return argv[at + 2 :]
+
+
+def take_deadline(space: Keyspace, word: bytes, unit_ms: int, relative: bool, command: bytes) -> int:
+    """Parse a field's TTL or Unix expiry time, and return the expiry time in log time."""
+    time = take_integer(word)
+    if time < 0:
+        raise CommandFailed(_NEGATIVE)
+    deadline = time * unit_ms + (space.log_time_ms if relative else space.ahead_ms)
+    if deadline > _DEADLINE_MAX:
+        raise CommandFailed(invalid_expire_time(command))
+    return deadline
 
 
 def _spend_values(space: Keyspace, found: Hash, fields: list[bytes]) -> None:
@@ -347,16 +358,11 @@ def _spend_values(space: Keyspace, found: Hash, fields: list[bytes]) -> None:
 def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]` or a variant of it."""
     seen = find(space, argv[1])  # Redis reports WRONGTYPE before errors in the arguments
-    time = take_integer(argv[2])
-    if time < 0:
-        return _NEGATIVE
-    deadline = time * unit_ms + (space.log_time_ms if relative else space.ahead_ms)
-    if deadline > _DEADLINE_MAX:
-        return invalid_expire_time(command)
+    deadline = take_deadline(space, argv[2], unit_ms, relative, command)
     conditions: set[bytes] = set()
     if argv[3].upper() in (b"NX", b"XX", b"GT", b"LT"):
         conditions.add(argv[3].upper())
-    fields = _take_fields(argv, 3 + len(conditions))
+    fields = take_fields(argv, 3 + len(conditions))
     if seen is None:
         return [-2] * len(fields)
     if deadline > space.log_time_ms:
@@ -385,7 +391,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
 @_hash.command("HPERSIST", -5, "7.4.0", "write fast", "1:RW update", "key FIELDS numfields field [field ...]")
 def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove the expiry time of fields; return 1 for each that had one."""
-    seen, fields = find(space, argv[1]), _take_fields(argv, 2)
+    seen, fields = find(space, argv[1]), take_fields(argv, 2)
     if seen is None:
         return [-2] * len(fields)
     _spend_values(space, seen, fields)
@@ -407,7 +413,7 @@ def hpersist(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _tell(unit_ms: int, relative: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `HTTL key FIELDS numfields field [field ...]` or a variant of it."""
-    found, fields = find(space, argv[1]), _take_fields(argv, 2)
+    found, fields = find(space, argv[1]), take_fields(argv, 2)
     replies: list[Reply] = []
     for field in fields:
         space.meter.add(1)

@@ -76,10 +76,11 @@ class ScriptKeys(Prefetch):
 
 
 class Items(Prefetch):
-    """Prefetching for commands that name hash fields or set members in `argv[2::step]`."""
+    """Prefetching for commands that name hash fields or set members in `argv[first::step]`."""
 
-    def __init__(self, kind: int, step: int = 1, removes: bool = False) -> None:
+    def __init__(self, kind: int, step: int = 1, removes: bool = False, first: int = 2) -> None:
         self._kind = kind
+        self._first = first
         self._step = step
         self._removes = removes
 
@@ -89,7 +90,7 @@ class Items(Prefetch):
             return None
         tree = Tree(space, collection)
         found: list[bytes] = []
-        for key in argv[2 : _ARGUMENTS_MAX : self._step]:
+        for key in argv[self._first : _ARGUMENTS_MAX : self._step]:
             leaf = tree.look_ahead(key)
             if isinstance(leaf, bytes):
                 found.append(leaf)

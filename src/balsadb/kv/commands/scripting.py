@@ -113,7 +113,12 @@ class _Commands(Host):
     def call(self, words: list[bytes]) -> Reply:
         inner, command = self._inner, self._find(words[0]) if self._is_direct else None
         inner.meter.add(_COMMAND_UNITS)
-        if command is None or command.handler is None or not command.check_arity(len(words)):
+        if (
+            command is None
+            or command.handler is None
+            or command.level > inner.level
+            or not command.check_arity(len(words))
+        ):
             reply = inner.inside(inner, words, _NOT_IN_SCRIPT)
         else:
             try:
@@ -165,7 +170,7 @@ class _Commands(Host):
         return self._space.rng().draw()
 
     def may(self, words: list[bytes]) -> bool | None:
-        return self._space.users.may(self._space.caller, words)
+        return self._space.users.may(self._space.caller, words, self._space.level)
 
     def log(self, level: int, text: bytes) -> None:
         if level >= _NOTICE:

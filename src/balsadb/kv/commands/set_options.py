@@ -12,7 +12,7 @@ from balsadb.kv.state.keyspace import Keyspace
 
 SECOND_MS: Final = 1_000
 _OPTION_BYTES_MAX: Final = 8
-_EXPIRING: Final = {
+EXPIRING: Final = {
     b"EX": (SECOND_MS, True),
     b"PX": (1, True),
     b"EXAT": (SECOND_MS, False),
@@ -57,11 +57,11 @@ def parse_options(words: list[bytes], *, setting: bool) -> Options | ErrorReply:
     while position < len(words):
         word = words[position][:_OPTION_BYTES_MAX].upper()
         more = position + 1 < len(words)
-        if word in _EXPIRING:
+        if word in EXPIRING:
             if options.keep or options.persist or expiring not in (b"", word) or not more:
                 return SYNTAX_ERROR
             expiring = word
-            options.unit_ms, options.relative = _EXPIRING[word]
+            options.unit_ms, options.relative = EXPIRING[word]
             position += 1
             options.time = words[position]
         elif setting and word == b"NX" and not options.present and options.equal is None:

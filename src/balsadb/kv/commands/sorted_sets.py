@@ -276,15 +276,15 @@ def zrandmember(space: Keyspace, argv: list[bytes]) -> Reply:
     "2.8.0",
     "readonly",
     "1:RO access",
-    "key cursor [MATCH pattern] [COUNT count]",
+    "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
     tips="nondeterministic_output",
     unlogged=True,
 )
 def zscan(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return some members with their scores, and a cursor for the next ones."""
-    cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:])
+    cursor, options = take_cursor(argv[2]), ScanOptions(argv[3:], b"NOSCORES")
     then, items = scan_tree(space, space.collection(argv[1], SORTED_SET), cursor, options)
-    words = derive(space.meter, items, _words)
+    words = derive(space.meter, items, keys_of if options.no_values else _words)
     release(space.meter, items)
     return [then, words]
 

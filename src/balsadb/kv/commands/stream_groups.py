@@ -226,9 +226,7 @@ def _pending_ids(group: Group, consumer: bytes | None, first: bytes, last: bytes
     """Return up to `count` pending ids of a group or of one consumer, from `first` to `last` inclusive."""
     if consumer is not None:
         return group.of_consumer(consumer, first, last, count)
-    start, behind = group.pending.rank(first), next_id(last)
-    end = len(group.pending) if behind is None else group.pending.rank(behind)
-    return group.pending.all_keys(start, min(count, max(0, end - start)))
+    return group.pending_between(first, last, count)
 
 
 # ------------------------------------------------------------------- claiming

@@ -9,10 +9,13 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
+from balsadb.kv.types.long_lists import release
 from balsadb.kv.types.streams import (
     FIRST,
     LAST,
@@ -28,6 +31,8 @@ from balsadb.kv.types.streams import (
 _stream = Family("stream")
 
 _NO_GROUP: Final = ErrorReply(b"ERR Missing GROUP option for XREADGROUP")
+_BAD_IDLE: Final = ErrorReply(b"ERR min-idle-time is not an integer or out of range")
+_NEGATIVE_IDLE: Final = ErrorReply(b"ERR min-idle-time must be a positive integer")
 _NOT_IN_XREAD: Final = ErrorReply(
     b"ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
 )
@@ -67,10 +72,25 @@ def _meaningless(id: bytes) -> ErrorReply:
 class _Reading:
     """The parsed arguments of XREAD or XREADGROUP."""
 
-    __slots__ = ("block_ms", "consumer", "count", "group", "ids", "keys", "no_ack", "room")
+    __slots__ = (
+        "block_ms",
+        "consumer",
+        "count",
+        "group",
+        "idle_ms",
+        "ids",
+        "keys",
+        "no_ack",
+        "retry_ms",
+        "room",
+    )
 
     def __init__(self, space: Keyspace, argv: list[bytes], grouped: bool) -> None:
         self.count, self.block_ms, self.no_ack = space.limits.items, -1, False
+        self.idle_ms = -1
+        """The argument of CLAIM: how long a pending entry must be idle to be claimed. -1 without CLAIM."""
+        self.retry_ms = 0
+        """With CLAIM, the time until the next pending entry can be claimed; 0 if there is none."""
         self.group: bytes | None = None
         self.consumer = b""
         self.room = space.limits.reply_bytes
@@ -82,9 +102,9 @@ class _Reading:
             at = self._take_option(space, argv, at, grouped)
         self._check(space, argv[0], grouped)
 
-    def next_entries(self, stream: Stream, start: bytes) -> list[Entry]:
-        """Return up to COUNT entries from `start` on, as many as fit into the reply."""
-        entries = stream.between(start, LAST, self.count, partly=True) if self.room > 0 else []
+    def next_entries(self, stream: Stream, start: bytes, taken: int = 0) -> list[Entry]:
+        """Return up to COUNT minus `taken` entries from `start` on, as many as fit into the reply."""
+        entries = stream.between(start, LAST, self.count - taken, partly=True) if self.room > 0 else []
         for place, entry in enumerate(entries):
             self.room -= weight(entry[1])
             if self.room < 0:
@@ -103,7 +123,8 @@ class _Reading:
     def _take_option(self, space: Keyspace, argv: list[bytes], at: int, grouped: bool) -> int:
         """Parse the option at `argv[at]`; return the index of the next. STREAMS takes all the rest."""
         option, more = argv[at].upper() if at < len(argv) else b"", len(argv) - at - 1
-        if option in (b"GROUP", b"NOACK") and not grouped:
+        claims = option == b"CLAIM" and more > 0 and space.level >= ROBUST
+        if (claims or option in (b"GROUP", b"NOACK")) and not grouped:
             raise CommandFailed(
                 ErrorReply(
                     b"ERR The %b option is only supported by XREADGROUP. You called XREAD instead." % option
@@ -123,6 +144,10 @@ class _Reading:
             self.count = min(space.limits.items, max(0, take_integer(argv[at + 1])) or space.limits.items)
         elif option == b"BLOCK" and more:
             self.block_ms = take_timeout_ms(argv[at + 1])
+        elif claims:
+            self.idle_ms = take_integer(argv[at + 1], _BAD_IDLE)
+            if self.idle_ms < 0:
+                raise CommandFailed(_NEGATIVE_IDLE)
         else:
             raise CommandFailed(SYNTAX_ERROR)
         return at + 2
@@ -175,7 +200,8 @@ def _special_id(stream: Stream | None, word: bytes) -> bytes:
     "5.0.0",
     "write blocking movablekeys",
     "STREAMS@4/2:RO access",
-    "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
+    "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] "
+    "STREAMS key [key ...] id [id ...]",
 )
 def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return new or pending entries for a consumer of a group; with BLOCK, wait until there is one."""
@@ -201,7 +227,7 @@ def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
         return KeyedReply(found)
     if asked.block_ms < 0:
         return NullArray()
-    return space.block(asked.block_ms, NullArray())
+    return space.block(asked.block_ms, NullArray(), None, asked.retry_ms)
 
 
 def _own_group(space: Keyspace, key: bytes, name: bytes | None, changes: bool) -> tuple[Stream, Group]:
@@ -217,20 +243,50 @@ def _own_group(space: Keyspace, key: bytes, name: bytes | None, changes: bool) -
 
 
 def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | None:
-    """Deliver new entries. If there are none, only update the consumer's seen time and return None."""
+    """Deliver new entries, after any claimed ones. If there are none, only update the consumer's seen time
+    and return None."""
     stream, group = _own_group(space, key, asked.group, False)
     see_consumer(space, key, group, asked.consumer)
+    claimed = _claim(space, key, asked, stream, group) if asked.idle_ms >= 0 else []
     start = next_id(group.delivered)
-    entries = [] if start is None else asked.next_entries(stream, start)
+    entries = [] if start is None else asked.next_entries(stream, start, len(claimed))
     if not entries:
-        return None
+        return claimed or None
     stream, group = _own_group(space, key, asked.group, True)
     group.advance(stream, entries)
     if not asked.no_ack:
         group.take_consumer(asked.consumer, space.log_time_ms).active_ms = space.log_time_ms
         for id, _ in entries:
             group.deliver(id, asked.consumer, space.log_time_ms, 1)
-    return show_entries(entries)
+    if asked.idle_ms < 0:
+        return show_entries(entries)
+    for id, fields in entries:
+        claimed.append([show_id(id), list(fields), 0, 0])
+        space.meter.add(1)
+    return claimed
+
+
+def _claim(space: Keyspace, key: bytes, asked: _Reading, stream: Stream, group: Group) -> list[Reply]:
+    """Transfer idle pending entries to the consumer; return each with its idle time and delivery count."""
+    now_ms = space.log_time_ms
+    ids, next_ms = group.longest_idle(stream, now_ms - asked.idle_ms, asked.count)
+    if next_ms >= 0:
+        left_ms = next_ms + asked.idle_ms - now_ms
+        asked.retry_ms = min(asked.retry_ms or left_ms, left_ms)
+    replies: list[Reply] = []
+    for id in ids:
+        fields = stream.entries.get(id)
+        asked.room -= weight(fields)
+        if asked.room < 0:
+            break
+        if not replies:
+            stream, group = _own_group(space, key, asked.group, True)
+            group.take_consumer(asked.consumer, now_ms).active_ms = now_ms
+        _, delivered_ms, times = group.pending.get(id)
+        replies.append([show_id(id), list(fields), now_ms - delivered_ms, times])
+        group.deliver(id, asked.consumer, now_ms, min(times + 1, INTEGER_MAX))
+    release(space.meter, ids)
+    return replies
 
 
 def _read_pending(space: Keyspace, key: bytes, asked: _Reading, after: bytes) -> list[Reply] | None:

@@ -15,6 +15,8 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import STREAM, Collection
 from balsadb.kv.types.long_lists import derive, release, total_length
+from balsadb.kv.types.stream_producers import DEFAULT_SECONDS, DEFAULT_SIZE, find_message, remember, token_of
+from balsadb.kv.types.stream_references import ACKED, DELREF, POLICIES, acknowledged, forget_oldest
 from balsadb.kv.types.streams import (
     FIRST,
     LAST,
@@ -47,6 +49,15 @@ _NOTHING_TO_TRIM: Final = ErrorReply(b"ERR syntax error, XTRIM must be called wi
 _BOTH_STRATEGIES: Final = ErrorReply(
     b"ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
 )
+_TWO_PRODUCERS: Final = ErrorReply(b"ERR syntax error, IDMP/IDMPAUTO specified multiple times")
+_NO_MESSAGE: Final = ErrorReply(b"ERR syntax error, IDMP requires a non-empty idempotent ID")
+_NOT_AUTOMATIC: Final = ErrorReply(
+    b"ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs"
+)
+_IDEMPOTENT: Final = {b"IDMPAUTO": 1, b"IDMP": 2}
+"""XADD's options for idempotent producers, with their numbers of values."""
+_SETTINGS_MAX: Final = {b"IDMP-DURATION": 86_400, b"IDMP-MAXSIZE": 10_000}
+"""The settings of XCFGSET, with their highest values."""
 _LIMIT: Final = 100 * NODE_ENTRIES
 """The default LIMIT of an approximate (`~`) trim: the most entries that it removes."""
 _BAD_START: Final = ErrorReply(b"ERR invalid start ID for the interval")
@@ -101,10 +112,22 @@ def show_stored(ids: list[bytes], fields: list[Any]) -> list[Reply]:
 class _Options:
     """The parsed trimming options of XTRIM, or the options of XADD before the id."""
 
-    __slots__ = ("_about", "_limit", "_max_length", "_min_id", "makes", "next")
+    __slots__ = (
+        "_about",
+        "_limit",
+        "_max_length",
+        "_min_id",
+        "_policy",
+        "makes",
+        "message",
+        "next",
+        "producer",
+    )
 
-    def __init__(self, argv: list[bytes], adds: bool) -> None:
+    def __init__(self, argv: list[bytes], adds: bool, level: int) -> None:
         self._max_length, self._min_id, self._limit, self._about = -1, b"", -1, False
+        self._policy = self.producer = self.message = b""
+        """`producer` and `message` are the arguments of IDMP. IDMPAUTO sets only `producer`."""
         self.makes = True
         """Whether XADD creates a missing stream; False with NOMKSTREAM."""
         at = 2
@@ -122,6 +145,11 @@ class _Options:
             elif option == b"NOMKSTREAM" and adds:
                 self.makes = False
                 at += 1
+            elif option in POLICIES and not self._policy and level >= ROBUST:
+                self._policy = option
+                at += 1
+            elif adds and level >= ROBUST and at + _IDEMPOTENT.get(option, len(argv)) < len(argv):
+                at = self._take_producer(option, argv, at + 1)
             elif adds:
                 break
             else:
@@ -131,6 +159,18 @@ class _Options:
             raise CommandFailed(_LIMIT_OF_NOTHING if self._limit > 0 else _NOTHING_TO_TRIM)
         if self._limit >= 0 and not self._about:
             raise CommandFailed(_NO_LIMIT)
+
+    def _take_producer(self, option: bytes, argv: list[bytes], at: int) -> int:
+        if self.producer:
+            raise CommandFailed(_TWO_PRODUCERS)
+        if not argv[at]:
+            raise CommandFailed(ErrorReply(b"ERR syntax error, %b requires a non-empty producer ID" % option))
+        self.producer = argv[at]
+        if option == b"IDMP":
+            self.message = argv[at + 1]
+            if not self.message:
+                raise CommandFailed(_NO_MESSAGE)
+        return at + _IDEMPOTENT[option]
 
     def _take_threshold(self, option: bytes, argv: list[bytes], at: int) -> int:
         if self.trims:
@@ -163,6 +203,30 @@ class _Options:
         limit = _LIMIT if self._limit < 0 else self._limit or count
         return stream.whole_nodes(min(count, limit), more)
 
+    def trim(self, space: Keyspace, key: bytes, stream: Stream, is_owned: bool) -> int:
+        """Trim a stream and return how many entries were deleted. With `is_owned`, this can't fail."""
+        count = self.count(stream)
+        ids: list[bytes] = []
+        if count and self._policy == ACKED:
+            ids = acknowledged(stream, count, count if self._min_id else len(stream))
+            count = len(ids)
+        if not count:
+            return 0
+        if not is_owned:
+            space.check_removal(count // 16, b"XTRIM", b"smaller steps")
+            space.spend(len(key))
+            stream = own(space, key)
+        if self._policy == DELREF:
+            forget_oldest(stream, count)
+        if ids and stream.entries.at(count - 1)[0] != ids[-1]:  # some older entries stay
+            for id in ids:
+                stream.entries.pop(id)
+        else:
+            stream.trim(count)
+        release(space.meter, ids)
+        space.notify(events.STREAM, b"xtrim", key)
+        return count
+
 
 @_stream.command(
     "XADD",
@@ -170,16 +234,19 @@ class _Options:
     "5.0.0",
     "write denyoom fast",
     "1:RW update",
-    "key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]",
+    "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer message] "
+    "[MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]",
     notes="UPDATE instead of INSERT because of the optional trimming feature",
     tips="nondeterministic_output",
 )
 def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Append an entry and return its id; automatic ids come from log time."""
-    options = _Options(argv, True)
+    options = _Options(argv, True, space.level)
     at = options.next
     fields = argv[at + 1 :]
     wanted = None if at == len(argv) or argv[at] == b"*" else _wanted_id(argv[at])
+    if options.producer and wanted is not None:
+        return _NOT_AUTOMATIC
     if not fields or len(fields) % 2:
         return wrong_arity(b"xadd")
     if wanted == (0, 0):
@@ -187,15 +254,20 @@ def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
     former = find(space, argv[1])
     if former is None and not options.makes:
         return None
+    token = token_of(space.meter, options.producer, options.message, fields) if options.producer else b""
+    if token and former is not None and (known := find_message(former, token, space.date_ms)) is not None:
+        return show_id(known)
     id = _choose_id(space, FIRST if former is None else former.last, wanted)
     if former is not None and options.trims:
         space.check_removal(options.count(former, id), b"XADD", b"XTRIM in smaller steps")
     space.spend(total_length(space.meter, argv))
     stream = own(space, argv[1])
     stream.add(id, fields)
+    if token:
+        remember(stream, token, id, space.date_ms)
     space.notify(events.STREAM, b"xadd", argv[1], former is None)
-    if options.trims and stream.trim(options.count(stream)):
-        space.notify(events.STREAM, b"xtrim", argv[1])
+    if options.trims:
+        options.trim(space, argv[1], stream, True)
     return show_id(id)
 
 
@@ -232,20 +304,14 @@ def _choose_id(space: Keyspace, last: bytes, wanted: tuple[int, int] | None) -> 
     "5.0.0",
     "write",
     "1:RW delete",
-    "key MAXLEN | MINID [= | ~] threshold [LIMIT count]",
+    "key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]",
     tips="nondeterministic_output",
 )
 def xtrim(space: Keyspace, argv: list[bytes]) -> Reply:
     """Delete the oldest entries of a stream, and return how many were deleted."""
-    options = _Options(argv, False)
+    options = _Options(argv, False, space.level)
     stream = find(space, argv[1])
-    count = 0 if stream is None else options.count(stream)
-    if count:
-        space.check_removal(count // 16, b"XTRIM", b"smaller steps")
-        space.spend(len(argv[1]))
-        own(space, argv[1]).trim(count)
-        space.notify(events.STREAM, b"xtrim", argv[1])
-    return count
+    return 0 if stream is None else options.trim(space, argv[1], stream, False)
 
 
 @_stream.command("XLEN", 2, "5.0.0", "readonly fast", "1:RO", "key")
@@ -358,6 +424,38 @@ def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
     stream.added = added if added >= 0 else stream.added
     stream.deleted = deleted if deleted != FIRST else stream.deleted
     space.notify(events.STREAM, b"xsetid", argv[1])
+    return OK
+
+
+@_stream.command(
+    "XCFGSET",
+    -2,
+    "8.6.0",
+    "write fast",
+    "1:RW update",
+    "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]",
+    level=ROBUST,
+)
+def xcfgset(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Set for how long, and how many for each producer, a stream remembers the messages of XADD IDMP."""
+    stream = find(space, argv[1])
+    if stream is None:
+        return NO_SUCH_KEY
+    given: dict[bytes, int] = {}
+    for option, values in each_option(argv[2:], dict.fromkeys(_SETTINGS_MAX, 1)):
+        if option in given:
+            return ErrorReply(b"ERR %b specified multiple times" % option)
+        given[option] = take_integer(values[0])
+        if not 1 <= given[option] <= _SETTINGS_MAX[option]:
+            unit = b"seconds" if option == b"IDMP-DURATION" else b"entries"
+            return ErrorReply(b"ERR %b must be between 1 and %d %b" % (option, _SETTINGS_MAX[option], unit))
+    if not given:
+        return ErrorReply(b"ERR At least one parameter must be specified")
+    former = stream.idempotence or (DEFAULT_SECONDS, DEFAULT_SIZE)
+    seconds, size = given.get(b"IDMP-DURATION", former[0]), given.get(b"IDMP-MAXSIZE", former[1])
+    if (seconds, size) != former:
+        space.spend(total_length(space.meter, argv))
+        own(space, argv[1]).reset_idempotence(seconds, size)
     return OK
 
 

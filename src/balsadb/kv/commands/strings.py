@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.prefetch import Headers, Need, Overwrite, Prefetch
 from balsadb.kv.commands.set_options import parse_options
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
-from balsadb.kv.protocol.features import PLAIN
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
+from balsadb.kv.protocol.features import PLAIN, ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
@@ -20,6 +21,9 @@ from balsadb.kv.store.records import VALUE, Record
 _string = Family("string", level=PLAIN)
 
 _OK: Final = OK  # module-level alias: mypyc looks up an imported name on every use
+_KEYS_MAX: Final = 2**31 - 1
+_BAD_NUMBER: Final = ErrorReply(b"ERR invalid numkeys value")
+_OTHER_NUMBER: Final = ErrorReply(b"ERR wrong number of key-value pairs")
 
 
 class _SetPrefetch(Prefetch):
@@ -69,16 +73,19 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
         or (options.equal is not None and old != options.equal)
     ):
         return old if options.old else None
-    if options.keep:
-        refusal = space.update(key, argv[2], former)
-    else:
-        refusal = space.replace(key, argv[2], deadline, former)
-    if refusal is not None:
-        return refusal
-    space.notify(events.STRING, b"set", key, former is None and not space.is_due(deadline))
-    if deadline:
-        notify_expiry(space, key, deadline, former is not None)
-    return old if options.old else OK
+    return _store(space, key, argv[2], former, options.keep, deadline) or (old if options.old else OK)
+
+
+def _store(
+    space: Keyspace, key: bytes, value: bytes, former: Record | None, keep: bool, deadline: int
+) -> ErrorReply | None:
+    """Set a key with the expiry time `deadline`, or with `keep` its former one, and publish the events."""
+    refusal = space.update(key, value, former) if keep else space.replace(key, value, deadline, former)
+    if refusal is None:
+        space.notify(events.STRING, b"set", key, former is None and not space.is_due(deadline))
+        if deadline:
+            notify_expiry(space, key, deadline, former is not None)
+    return refusal
 
 
 def _write(space: Keyspace, key: bytes, value: bytes) -> ErrorReply | None:
@@ -178,6 +185,50 @@ def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
         return 0
     refusal = _write_all(space, argv)
     return 1 if refusal is None else refusal
+
+
+@_string.command(
+    "MSETEX",
+    -4,
+    "8.4.0",
+    "write denyoom movablekeys",
+    "1#/2:OW update",
+    "numkeys key value [key value ...] [NX | XX] "
+    "[EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]",
+    tips="request_policy:multi_shard response_policy:all_succeeded",
+    prefetch=Headers(),
+    level=ROBUST,
+)
+def msetex(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Set several keys with one expiry time: with NX only if none exists, with XX only if all do; return 1 if
+    they were set."""
+    count = take_integer(argv[1], _BAD_NUMBER)
+    if not 1 <= count <= _KEYS_MAX:
+        return _BAD_NUMBER
+    end = 2 + 2 * count
+    if end > len(argv):
+        return _OTHER_NUMBER
+    options = parse_options(argv[end:], setting=True)
+    if isinstance(options, ErrorReply) or options.old or options.equal is not None:
+        return SYNTAX_ERROR
+    deadline = options.deadline(space, b"msetex")
+    if isinstance(deadline, ErrorReply):
+        return deadline
+    if options.absent or options.present:
+        for at in range(2, end, 2):
+            if (space.header(argv[at]) is not None) != options.present:
+                return 0
+    size = 0
+    for at in range(2, end, 2):
+        if len(argv[at + 1]) > space.limits.value_bytes:
+            return VALUE_TOO_LONG
+        size += 2 * len(argv[at]) + len(argv[at + 1])  # a key is also written to the expiry index
+        space.check_room(argv[at], size)
+        space.meter.add(1)
+    for at in range(2, end, 2):
+        refusal = _store(space, argv[at], argv[at + 1], space.header(argv[at]), options.keep, deadline)
+        assert refusal is None
+    return 1
 
 
 @_string.command("SETNX", 3, "1.0.0", "write denyoom fast", "1:OW insert", "key value", prefetch=Headers())

@@ -18,6 +18,7 @@ from balsadb.kv.commands import (
     databases,
     dump,
     expiry,
+    field_access,
     functions,
     geo,
     hashes,
@@ -38,6 +39,7 @@ from balsadb.kv.commands import (
     sorted_set_pops,
     sorted_set_ranges,
     sorted_sets,
+    stream_deletion,
     stream_groups,
     stream_info,
     stream_reading,
@@ -50,6 +52,7 @@ from balsadb.kv.commands import copy as copying
 from balsadb.kv.commands import sort as sorting
 from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
 from balsadb.kv.protocol.errors import unknown_command, wrong_arity
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 
 __all__ = [
@@ -58,6 +61,7 @@ __all__ = [
     "Handler",
     "Kind",
     "Subcommand",
+    "is_too_new",
     "lookup",
     "unknown_command",
     "wrong_arity",
@@ -73,6 +77,7 @@ COMMANDS: Final[dict[bytes, Command]] = {
         keys,
         databases,
         hashes,
+        field_access,
         lists,
         sets,
         sorted_sets,
@@ -80,6 +85,7 @@ COMMANDS: Final[dict[bytes, Command]] = {
         sorted_set_pops,
         sorted_set_algebra,
         streams,
+        stream_deletion,
         stream_reading,
         stream_groups,
         stream_info,
@@ -116,3 +122,11 @@ _BY_NAME: Final = {**COMMANDS, **{name.lower(): command for name, command in COM
 def lookup(name: bytes) -> Command | None:
     """Return the command with a name, given in any letter case; None if there is no such command."""
     return _BY_NAME.get(name) or (COMMANDS.get(name.upper()) if len(name) <= NAME_BYTES_MAX else None)
+
+
+def is_too_new(name: bytes, level: int) -> bool:
+    """Tell whether a command needs feature level 4, so that at `level` it must be treated as unknown."""
+    if level >= ROBUST:
+        return False
+    command = lookup(name)
+    return command is not None and command.level == ROBUST

@@ -4,7 +4,7 @@
 
     1:RW access          the first argument after the command name
     1..-1:RO access      all arguments from there to the end; 1..-1/2 every second one
-    2#:RO access         argument 2 is a number, and that many keys follow it
+    2#:RO access         argument 2 is a number, and that many keys follow it; with 2#/2, each has a value
     STORE@6:OW update    the argument after STORE, which is searched for from argument 6 on
     STREAMS@1/2:RO       the first half of the arguments after STREAMS
     ?:RO access          unknown: the keys depend on the data
@@ -52,7 +52,8 @@ class KeySpec:
             return ()
         if self.counted:
             count = integer(argv[self.first]) if self.first < len(argv) else None
-            return range(self.first + 1, min(len(argv), self.first + 1 + max(0, count or 0)))
+            end = self.first + 1 + self.step * max(0, count or 0)
+            return range(self.first + 1, min(len(argv), end), self.step)
         if not self.first:
             return ()
         last = self.first + self.last if self.last >= 0 else len(argv) + self.last
@@ -92,8 +93,9 @@ def parse_specs(text: bytes, notes: bytes = b"") -> tuple[KeySpec, ...]:
             start, _, half = start.partition(b"/")
             end = -1 if half else 0
             specs.append(KeySpec(words, int(start), end, keyword=keyword, halved=bool(half), notes=remark))
-        elif place.endswith(b"#"):
-            specs.append(KeySpec(words, int(place[:-1]), counted=True, notes=remark))
+        elif b"#" in place:
+            first, _, step = place.partition(b"#")
+            specs.append(KeySpec(words, int(first), 0, int(step[1:] or b"1"), counted=True, notes=remark))
         else:
             first, _, rest = place.partition(b"..")
             last, _, step = rest.partition(b"/")

@@ -78,6 +78,9 @@ class Blocked(msgspec.Struct, frozen=True):
     argv: list[bytes] | None = None
     """Replacements for the command's trailing arguments when it is retried, such as a concrete id for XREAD's
     `$`; None to retry it unchanged."""
+    retry_ms: int = 0
+    """After this long the command may find data even if no key changes, as XREADGROUP CLAIM does; 0 if it
+    can't."""
 
 
 class MapReply(msgspec.Struct, frozen=True):

@@ -665,9 +665,11 @@ class Keyspace(RecordSpace):
         collection.measure()
         return collection
 
-    def block(self, timeout_ms: int, otherwise: Reply, argv: list[bytes] | None = None) -> Blocked:
+    def block(
+        self, timeout_ms: int, otherwise: Reply, argv: list[bytes] | None = None, retry_ms: int = 0
+    ) -> Blocked:
         """Return the `Blocked` result of a blocking command that found no data."""
-        return Blocked(timeout_ms, otherwise, (self.index, self.position), argv)
+        return Blocked(timeout_ms, otherwise, (self.index, self.position), argv, retry_ms)
 
     def rng(self) -> Rng:
         """Return a random generator for the running command; a logged one gets the same on all replicas."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.store.pages import Collection, empty_leaf, weight
 from balsadb.kv.types.btree import ABSENT, Tree
-from balsadb.kv.types.long_lists import release
+from balsadb.kv.types.long_lists import release, sort
 
 if TYPE_CHECKING:
     from balsadb.kv.store.database_view import RecordSpace
@@ -38,6 +38,7 @@ _LAST: Final = 0
 _DELETED: Final = 1
 _ADDED: Final = 2
 _GROUPS: Final = 3
+_PRODUCERS: Final = 4  # `[first tree, seconds, size]`; only in a stream that has had idempotent producers
 # Indexes in the list that stores a consumer group:
 _GROUP_NAME: Final = 0
 _DELIVERED: Final = 1
@@ -51,6 +52,7 @@ _ACTIVE_MS: Final = 2
 _PENDING_COUNT: Final = 3
 # Indexes in the list that stores a pending entry:
 _OWNER: Final = 0
+_DELIVERED_MS: Final = 1
 
 
 def make_id(millis: int, number: int) -> bytes:
@@ -109,7 +111,7 @@ def outline(collection: Collection) -> list[Any]:
         [group[_GROUP_NAME], group[_DELIVERED], group[_ENTRIES_READ], len(group[_CONSUMERS])]
         for group in collection.extra[_GROUPS]
     ]
-    return [*collection.extra[:_GROUPS], groups]
+    return [*collection.extra[:_GROUPS], groups, *collection.extra[_PRODUCERS:]]
 
 
 class Stream:
@@ -247,14 +249,42 @@ class Stream:
 
     def make_group(self, name: bytes, delivered: bytes, read: int) -> None:
         """Create a consumer group."""
+        root = self._take_trees()
+        self._stored_groups.append([name, delivered, read, root, []])
+        self._collection.measure()
+
+    def _take_trees(self) -> int:
+        """Return the index of the first of two empty trees that nothing uses, adding them if necessary."""
         roots = self._collection.roots
         self._space.meter.add(len(roots))
         used = {group[_FIRST_TREE] for group in self._stored_groups}
+        used.update([stored[0] for stored in self._collection.extra[_PRODUCERS:]])
         root = next((place for place in range(1, len(roots), 2) if place not in used), len(roots))
         if root == len(roots):
             roots += [empty_leaf(), empty_leaf()]
-        self._stored_groups.append([name, delivered, read, root, []])
+        return root
+
+    @property
+    def idempotence(self) -> tuple[int, int] | None:
+        """For how many seconds, and how many per producer, messages are remembered; None if never set."""
+        extra = self._collection.extra
+        return (extra[_PRODUCERS][1], extra[_PRODUCERS][2]) if len(extra) > _PRODUCERS else None
+
+    def reset_idempotence(self, seconds: int, size: int) -> None:
+        """Set `idempotence`, and forget all messages."""
+        extra = self._collection.extra
+        if len(extra) > _PRODUCERS:
+            for tree in self.producer_trees():
+                tree.remove(0, len(tree))
+            extra[_PRODUCERS][1:] = seconds, size
+        else:
+            extra.append([self._take_trees(), seconds, size])
         self._collection.measure()
+
+    def producer_trees(self) -> tuple[Tree, Tree]:
+        """Return the trees of `kv.types.stream_producers`. `idempotence` must be set."""
+        first: int = self._collection.extra[_PRODUCERS][0]
+        return Tree(self._space, self._collection, first), Tree(self._space, self._collection, first + 1)
 
     def drop_group(self, group: Group) -> None:
         """Delete a consumer group and its pending entries."""
@@ -439,6 +469,39 @@ class Group:
         self.by_consumer.pop(_prefix(former[_OWNER]) + id)
         self._count(former[_OWNER], -1)
         return True
+
+    def pending_between(self, first: bytes, last: bytes, count: int) -> list[bytes]:
+        """Return up to `count` pending ids, from `first` to `last` inclusive."""
+        start, behind = self.pending.rank(first), next_id(last)
+        end = len(self.pending) if behind is None else self.pending.rank(behind)
+        return self.pending.all_keys(start, min(count, max(0, end - start)))
+
+    def longest_idle(self, stream: Stream, before_ms: int, count: int) -> tuple[list[bytes], int]:
+        """Find up to `count` pending entries that were last delivered at or before `before_ms`.
+
+        Return their ids, longest idle first, and the earliest later delivery time, or -1 if there is none.
+        Entries that were deleted from the stream are left out. This reads the whole pending list.
+        """
+        idle: list[tuple[int, bytes]] = []
+        next_ms = -1
+        self.pending.count_looked(len(self.pending))
+        for ids, stored in self.pending.chunks(0, len(self.pending)):
+            for at, id in enumerate(ids):
+                delivered_ms: int = stored[at][_DELIVERED_MS]
+                if delivered_ms <= before_ms:
+                    idle.append((delivered_ms, id))
+                elif next_ms < 0 or delivered_ms < next_ms:
+                    next_ms = delivered_ms
+        meter = self.pending.space.meter
+        idle = sort(meter, idle)
+        found: list[bytes] = []
+        for _, id in idle:
+            if len(found) == count:
+                break
+            if stream.entries.get(id) is not ABSENT:
+                found.append(id)
+        release(meter, idle)
+        return found, next_ms
 
     def of_consumer(self, name: bytes, first: bytes, last: bytes, count: int) -> list[bytes]:
         """Return up to `count` of a consumer's pending ids, from `first` to `last` inclusive."""

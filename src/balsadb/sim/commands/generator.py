@@ -158,8 +158,9 @@ class CommandGenerator:
         for at, word in enumerate(words):
             if not is_placeholder(word):
                 argv.append(word.encode())
-            elif word in ("numkeys", "numfields"):
-                argv.append(b"%d" % len(list(takewhile(word[3:-1].__eq__, words[at + 1 :]))))
+            elif word in ("numkeys", "numfields", "numids"):
+                counted = takewhile((word[3:-1], "value").__contains__, words[at + 1 :])
+                argv.append(b"%d" % list(counted).count(word[3:-1]))
             else:
                 argv.append(
                     self._known(word, command) or self.values.draw(word, command.group, keywords, width)
@@ -276,6 +277,9 @@ class CommandGenerator:
                 self.values.keep_payload(reply)
             case [b"XADD", _], bytes():
                 self.values.stream_ids.append(reply)
+            case [b"XACKDEL", key], [-1, *_]:  # only a pending entry is deleted, so make one
+                self._remedies.append([b"XADD", key, b"*", b"field", b"value"])
+                self._remedies.append([b"XREADGROUP", b"GROUP", b"g", b"a", b"STREAMS", key, b">"])
             case [b"FUNCTION", b"DUMP"], bytes():
                 self._libraries.append(reply)
             case [b"SESSION", b"OPEN"], bytes():

@@ -47,7 +47,7 @@ _FITTING: Final = {
         "radius width height": b"0 1 200 5000 50000",
         "unit": b"M KM FT MI",
         "group": b"g g g other",
-        "consumer nonce channel shardchannel": b"a b c",
+        "consumer producer nonce channel shardchannel": b"a b c",
         "cursor revision": b"0 0 0 1 $",
         "pattern prefix": b"* m* m1? *[0-5] [^a]* *m*m*m*x \\ # nosort *string* *hash1->m1",
         "type": b"string hash list set zset stream",

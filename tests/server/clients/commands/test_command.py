@@ -105,7 +105,7 @@ def test_getkeysandflags_tells_how_they_are_used(ask):
 
 
 def test_list_filters(ask):
-    assert ask("COMMAND", "LIST", "FILTERBY", "PATTERN", "MS*") == [b"mset", b"msetnx"]
+    assert ask("COMMAND", "LIST", "FILTERBY", "PATTERN", "MS*") == [b"mset", b"msetex", b"msetnx"]
     assert b"get" in ask("COMMAND", "LIST", "filterby", "aclcat", "read")
     assert ask("COMMAND", "LIST", "FILTERBY", "ACLCAT", "nosuch") == []
     assert ask("COMMAND", "LIST", "FILTERBY", "MODULE", "x") == []

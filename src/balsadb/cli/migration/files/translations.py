@@ -14,10 +14,9 @@ from balsadb.kv.commands import streams
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.rdb.loading import NOBODY
 from balsadb.kv.types.btree import ABSENT
+from balsadb.kv.types.stream_references import KEEPREF, POLICIES, let_go
 from balsadb.kv.types.streams import Group, Stream
 
-_KEEP, _DELETE, _ACKNOWLEDGED = _POLICIES = b"KEEPREF", b"DELREF", b"ACKED"
-"""Policies for a consumer group's pending entries when their stream entry is deleted (Redis 8.2+)."""
 _EXPIRE_COMMANDS: Final = {
     b"EX": b"HEXPIRE",
     b"PX": b"HPEXPIRE",
@@ -113,9 +112,9 @@ _TRIM_OPTIONS: Final = {b"MAXLEN": 1, b"MINID": 1, b"LIMIT": 1, b"NOMKSTREAM": 0
 def _xadd(scratch: Scratch, argv: list[bytes]) -> None:
     """Run XADD or XTRIM with exact trimming and without LIMIT, as Redis does when it loads an AOF."""
     key, at = argv[1], 2
-    policy, threshold = _KEEP, list[bytes]()
-    while at < len(argv) and ((name := argv[at].upper()) in _TRIM_OPTIONS or name in _POLICIES):
-        if name in _POLICIES:
+    policy, threshold = KEEPREF, list[bytes]()
+    while at < len(argv) and ((name := argv[at].upper()) in _TRIM_OPTIONS or name in POLICIES):
+        if name in POLICIES:
             policy = name
         elif name in (b"MAXLEN", b"MINID"):
             at += argv[at + 1] in (b"=", b"~")
@@ -134,32 +133,18 @@ def _trim(stream: Stream, threshold: list[bytes], policy: bytes) -> None:
     count = (
         len(stream) - int(threshold[1]) if by_length else stream.entries.rank(streams.take_id(threshold[1]))
     )
-    if policy == _KEEP:
+    if policy == KEEPREF:
         stream.trim(count)
         return
     at = 0
     while count > 0 and at < len(stream):
         id = stream.entries.at(at)[0]
-        if _apply_policy(stream, id, policy):
+        if let_go(stream.groups, id, policy):
             stream.entries.pop(id)
             count -= 1
         else:
             at += 1
             count -= not by_length
-
-
-def _groups(stream: Stream) -> list[Group]:
-    return [group for name in stream.group_names if (group := stream.find_group(name)) is not None]
-
-
-def _apply_policy(stream: Stream, id: bytes, policy: bytes) -> bool:
-    """Apply KEEPREF, DELREF or ACKED to the stream entry `id`; return whether the entry may be deleted."""
-    if policy == _DELETE:
-        for group in _groups(stream):
-            group.acknowledge(id)
-    if policy != _ACKNOWLEDGED:
-        return True
-    return all(id <= one.delivered and one.pending.get(id) is ABSENT for one in _groups(stream))
 
 
 def _group_for_write(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group]:
@@ -172,9 +157,9 @@ def _group_for_write(scratch: Scratch, argv: list[bytes]) -> tuple[Stream, Group
 
 
 def _parse_delete(args: list[bytes]) -> tuple[bytes, list[bytes]]:
-    options = _options(args, {**dict.fromkeys(_POLICIES, 0), b"IDS": -1})
+    options = _options(args, {**dict.fromkeys(POLICIES, 0), b"IDS": -1})
     ids = [streams.take_id(arg) for arg in options.pop(b"IDS", [])]
-    return next(iter(options), _KEEP), ids
+    return next(iter(options), KEEPREF), ids
 
 
 def _xdelex(scratch: Scratch, argv: list[bytes]) -> None:
@@ -182,7 +167,7 @@ def _xdelex(scratch: Scratch, argv: list[bytes]) -> None:
     if streams.find(scratch.space, argv[1]) is not None:
         stream = streams.own(scratch.space, argv[1])
         for id in ids:
-            if _apply_policy(stream, id, policy):
+            if let_go(stream.groups, id, policy):
                 stream.delete(id)
 
 
@@ -190,7 +175,7 @@ def _xackdel(scratch: Scratch, argv: list[bytes]) -> None:
     policy, ids = _parse_delete(argv[3:])
     stream, group = _group_for_write(scratch, argv)
     for id in ids:
-        if group.acknowledge(id) and _apply_policy(stream, id, policy):
+        if group.acknowledge(id) and let_go(stream.groups, id, policy):
             stream.delete(id)
 
 

@@ -1,0 +1,89 @@
+"""The commands and options of Redis 8 and Valkey 9: their replies, and that they need feature level 4."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from balsadb.kv.commands.new_options import has_new_option
+from balsadb.kv.commands.table import COMMANDS
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from kv.conftest import words
+from kv.transcript import FOLDER, Machine, answered
+from replica.rig import Rig
+
+NEW_COMMANDS = [command.name for command in COMMANDS.values() if command.level == ROBUST]
+SYNTAX = "-ERR syntax error"
+BAD_ID = "-ERR Invalid stream ID specified as stream command argument"
+NEW_OPTIONS = {
+    "BITOP diff r a b": SYNTAX,
+    "BITOP ONE r a": SYNTAX,
+    "XADD s NOMKSTREAM MAXLEN ~ 5 LIMIT 9 ACKED * f v": BAD_ID,
+    "XADD s IDMP p m * f v": BAD_ID,
+    "XTRIM s MINID 5 delref": SYNTAX,
+    "XREADGROUP GROUP g c COUNT 1 CLAIM 0 STREAMS s >": SYNTAX,
+}
+"""Each with the reply of release 0.3.0."""
+LOOKALIKES = [
+    "BITOP AND ONE DIFF",
+    "XADD ACKED MAXLEN 5 * ACKED IDMP",
+    "XREADGROUP GROUP CLAIM CLAIM STREAMS CLAIM >",
+]
+
+
+@pytest.mark.parametrize("name", sorted(path.name for path in FOLDER.iterdir()))
+def test_replies_and_events_are_those_of_the_real_server(name):
+    lines = (FOLDER / name).read_text().splitlines()
+    assert answered(Machine(), lines) == lines
+
+
+@pytest.mark.parametrize("name", NEW_COMMANDS)
+def test_below_level_4_a_new_command_is_as_unknown_as_any_other(fed, name):
+    def replies(name):
+        call = [name, *[b"1"] * (abs(COMMANDS[known].arity) - 1)]
+        return fed.batch(
+            [b"EVAL", b"return redis.pcall(unpack(ARGV))", b"0", *call],
+            [b"EVAL", b"return redis.acl_check_cmd(unpack(ARGV))", b"0", *call],
+            "EXEC 1",
+            call,
+            [b"ACL.SETUSER", b"0" * 32, b"user", b"+" + name.lower()],
+        )
+
+    known = name
+    fed.do("RAFT.LEVEL 3")
+    unknown = repr(replies(b"NOSUCH")).replace("NOSUCH", name.decode())
+    assert repr(replies(name)) == unknown.replace("nosuch", name.decode().lower())
+    fed.do("RAFT.LEVEL 4")
+    assert not re.search("unknown (redis )?command|invalid command", repr(replies(name)), re.IGNORECASE)
+
+
+@pytest.mark.parametrize(("line", "legacy"), NEW_OPTIONS.items())
+def test_below_level_4_a_new_option_is_rejected_as_before(fed, line, legacy):
+    fed.batch("RAFT.LEVEL 3", "XGROUP CREATE s g 0 MKSTREAM")
+    assert fed.do(line) == legacy
+    fed.do("RAFT.LEVEL 4")
+    assert not str(fed.do(line)).startswith("-")
+
+
+@pytest.mark.parametrize("line", LOOKALIKES)
+def test_an_argument_that_looks_like_a_new_option_is_none(line):
+    assert not has_new_option(words(line)[0], words(line))
+
+
+@pytest.mark.parametrize("line", [*NEW_OPTIONS, "HGETDEL h FIELDS 1 f", "ONCE id 1 1 BITOP ONE r a"])
+def test_a_client_is_told_that_a_member_is_too_old(line):
+    rig = Rig(1, (1,))
+    rig.replica.levels[1] = 3
+    rig.lead()
+    rig.tick(3)
+    request = Request(ConnectionOrder(), RequestKind.WRITE, [words(line)], (), 1, len(line))
+    rig.replica.submit(request)
+    rig.turn()
+    assert request.replies[0].text.startswith(b"TRYAGAIN node 1 runs an older version")
+
+
+def test_the_keys_of_msetex_are_every_second_argument():
+    [spec] = COMMANDS[b"MSETEX"].specs
+    assert list(spec.places(words("MSETEX 2 a 1 b 2 EX 10"))) == [2, 4]
