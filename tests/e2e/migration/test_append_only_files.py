@@ -185,7 +185,7 @@ def test_so_are_their_commands_for_streams(cluster, new, tmp_path, command, entr
 def test_keys_that_a_command_we_lack_has_changed_are_named(cluster, new, tmp_path, capsys):
     base = rdb(key("vectors", b"\x07" + MODULE), key("gone", b"\x07" + MODULE), text("a", b"1"))
     commands = (
-        "BITOP DIFF difference a a",
+        "ZUNIONSTORE difference 1 none AGGREGATE COUNT",
         "APPEND difference x",
         "BITOP OR derived difference a",
         "RENAME vectors renamed",
