@@ -24,7 +24,7 @@ import redis
 
 import balsadb.redis
 from harness import BenchError, Machine, run_main, split_address, wait_for
-from loads import load_resp
+from loads import fill, load_resp
 from report import print_rows
 from systems import Ours, Redis
 
@@ -128,7 +128,7 @@ def speed(ours: Ours, runs: int, seconds: float) -> None:
         rates.setdefault((name, "SET"), []).append(
             load_resp([address], "SET", 64, 1, seconds, SPEED_KEYS).rate
         )
-        load_resp([address], "SET", 16, 16, 1, SPEED_KEYS // 20)  # so that every GET is a hit
+        fill(address, range(SPEED_KEYS // 20))  # so that every GET is a hit
         time.sleep(0.5)
         rates.setdefault((name, "GET"), []).append(
             load_resp([address], "GET", 64, 1, seconds, SPEED_KEYS // 20).rate

@@ -24,6 +24,12 @@ COMMANDS = (
         ("kv.types.streams:Group._add_consumer", "self._collection.size += weight(consumer)", "pass"),
     ),
     fuzzed(
+        "a collection grows without counting towards the memory limit",
+        "S4",
+        100,
+        ("kv.state.keyspace:Keyspace._note_owned", "if self.databases.counts_bytes:", "if False:"),
+    ),
+    fuzzed(
         "DEL holds all values at once",
         "S5",
         100,
