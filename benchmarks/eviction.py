@@ -23,7 +23,7 @@ from pathlib import Path
 import redis
 
 import balsadb.redis
-from harness import BenchError, Machine, run_main, split_address, wait_for
+from harness import BenchError, Machine, resp_call, run_main, split_address
 from loads import fill, load_resp
 from report import print_rows
 from systems import Ours, Redis
@@ -107,9 +107,9 @@ def kill_under_load(ours: Ours, fit: int) -> None:
             for batch in itertools.islice(batches, 100):
                 serve(client, batch)
         cluster.wait_ready()
-    index, digest = client.execute_command("RAFT", "DIGEST")
+    index, digest = resp_call(cluster.servers[0], "RAFT", "DIGEST")
     for server in cluster.servers:
-        if redis.Redis(*split_address(server)).execute_command("RAFT", "DIGEST", index)[1] != digest:
+        if resp_call(server, "RAFT", "DIGEST", str(index))[1] != digest:
             raise BenchError(f"{server} has another digest")
     print("the digests are equal after each node was killed")
 
@@ -124,7 +124,6 @@ def speed(ours: Ours, runs: int, seconds: float) -> None:
         client.flushall()
         client.config_set("maxmemory", limit, "maxmemory-policy", "allkeys-lru")
         load_resp([address], "SET", 16, 16, 1, SPEED_KEYS)
-        wait_for(lambda client=client: not client.info("memory").get("used_memory_measuring"), 60, "sizes")
         rates.setdefault((name, "SET"), []).append(
             load_resp([address], "SET", 64, 1, seconds, SPEED_KEYS).rate
         )

@@ -22,18 +22,22 @@ class Leader(Rig):
         self.do("RAFT.LEVEL 4")
 
     def do(self, *lines, database=0):
+        return self._answer(self.request(*lines, database=database))
+
+    def request(self, *lines, database=0):
         commands = [line.encode().split() if isinstance(line, str) else line for line in lines]
         answers = 1 if commands[0][0] == b"EXEC" else len(commands)
         request = Request(ConnectionOrder(), RequestKind.WRITE, commands, [], answers, 1)
         request.asker = (DEFAULT, 0, database) if database else None
-        return self._answer(request)
+        self.replica.submit(request)
+        return request
 
     def get(self, key, database=0):
         read = [RUN_AS, DEFAULT, b"0", b"%d" % database, b"GET", key.encode()]
-        return self._answer(Request(ConnectionOrder(), RequestKind.READ, [read], [], 1, 1))
+        self.replica.submit(request := Request(ConnectionOrder(), RequestKind.READ, [read], [], 1, 1))
+        return self._answer(request)
 
     def _answer(self, request):
-        self.replica.submit(request)
         self.turn()
         while request.replies is None:
             self.tick()
@@ -135,6 +139,47 @@ def test_a_pipeline_waits_for_eviction_instead_of_outgrowing_the_limit():
     assert rig.do(*[f"SET k{number:04} {VALUE}" for number in range(1_000)]) == OK
     assert 100 * KEY_BYTES < max(sizes) <= 107 * KEY_BYTES
     assert rig.numbers()[-1] == 999
+
+
+def test_large_values_wait_for_many_small_evictions_while_other_databases_go_on():
+    rig = Leader()
+    rig.do("CONFIG.SET maxmemory-db1 1mb maxmemory-policy-db1 allkeys-lru")
+    rig.do("MSET " + " ".join(f"{number} v" for number in range(13_000)), database=1)
+    rig.prompt, sizes, entries = False, [], rig.machine.applied_index
+    writes = [rig.request(f"SET large{number} {'v' * 200_000}", database=1) for number in range(8)]
+    other = rig.request("SET task 1")
+    while any(request.replies is None for request in writes):
+        rig.turn()
+        rig.persist()
+        sizes.append((rig.size(1), other.replies is None, writes[1].replies is None))
+    assert max(sizes)[0] < 1.05 * 2**20 + 200_100
+    assert (False, True) in [size[1:] for size in sizes]
+    assert rig.machine.applied_index - entries < 100
+
+
+def test_writes_go_on_while_a_lowered_limit_is_being_reached():
+    rig = limited("allkeys-lru", keys=10_000)
+    rig.do("MSET " + " ".join(f"{number} v" for number in range(20_000)))
+    rig.prompt = False
+    rig.request("CONFIG.SET maxmemory 100kb")
+    for _ in range(3):
+        rig.turn()
+        rig.persist()
+    write = rig.request("SET k v")
+    while write.replies is None:
+        rig.turn()
+        rig.persist()
+    assert rig.size() > 500_000
+
+
+def test_flushall_leaves_no_dead_keys_to_be_chosen():
+    rig = limited("allkeys-lru")
+    rig.fill(range(1000, 1100))
+    rig.do("FLUSHALL")
+    rig.fill(range(100))
+    entries = rig.machine.applied_index
+    rig.fill([100])
+    assert (rig.machine.applied_index, rig.numbers()[0]) == (entries + 2, 4)
 
 
 def test_keys_from_before_the_limit_are_measured_and_evicted_first():

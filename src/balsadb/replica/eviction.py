@@ -100,7 +100,10 @@ class Evictor:
         for (_, policy), numbers in groups.items() if self._leads else ():
             generations = [self._generations[number] for number in numbers]
             key = policy, tuple(generations)
-            queue = former.get(key) or EvictionQueue(policy, generations, self._bytes_max // len(groups))
+            queue, records = former.get(key), self._machine.store.key_count.estimate
+            keys = sum([self._machine.databases.size(number, records) for number in numbers])
+            if queue is None or 2 * keys < len(queue):  # FLUSHALL reuses the generations
+                queue = EvictionQueue(policy, generations, self._bytes_max // len(groups))
             self._queues[key] = queue
             self._by_generation |= dict.fromkeys(generations, queue)
 

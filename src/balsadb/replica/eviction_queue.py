@@ -50,6 +50,10 @@ class EvictionQueue:
         """True if a key was dropped for lack of memory since the scan began."""
         self._draws = 0
 
+    def __len__(self) -> int:
+        """Return the number of known keys."""
+        return len(self._scores)
+
     def use(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
         """Note a use of an existing key; `deadline_ms` is its expiry time, 0 for none, or -1 if unknown."""
         if self._needs_ttl and not deadline_ms:

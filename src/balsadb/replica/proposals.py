@@ -31,6 +31,7 @@ from balsadb.raft.node import Node
 from balsadb.raft.types import Term
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.batching.writes import WriteBatching
+from balsadb.replica.held_writes import HeldWrites
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import Command, Request
 from balsadb.replica.waiters import FOREVER
@@ -79,6 +80,9 @@ class Proposals:
         self._options = options
         self._queue: list[Request] = []
         self._queued_commands = 0
+        self._first: Request | None = None
+        """The request that stays ahead of all others."""
+        self.held = HeldWrites()
         self._window: deque[Payload] = deque()
         self._window_bytes, self._window_bytes_max = 0, options.window_bytes_max
         self.sequence = 0
@@ -101,7 +105,13 @@ class Proposals:
 
     def add_first(self, request: Request) -> None:
         """Queue a request ahead of all others."""
+        self._first = request
         self._requeue([request])
+
+    def release(self, requests: list[Request]) -> None:
+        """Queue requests that were held. Earlier requests of their connections may have been requeued."""
+        self._requeue(requests)
+        self._queue.sort(key=lambda request: request.number)
 
     @property
     def waiting(self) -> bool:
@@ -116,12 +126,15 @@ class Proposals:
     @property
     def idle(self) -> bool:
         """Tell whether nothing is queued or in flight."""
-        return not self._queue and not self._window
+        return not (self._queue or self._window or self.held.requests)
 
     def flush(self, now_ms: int, disk_idle: bool) -> None:
         """Propose the queued requests as payloads, as far as limits and older payloads in flight allow."""
         node, window = self._node, self._window
         self.wait = Wait.NOT
+        if self.held.databases:
+            self._queue = [request for request in self._queue if not self.held.takes(request)]
+            self._queued_commands = sum([len(request.commands) for request in self._queue])
         while self._queue and node.leader:
             # Payloads of an older term may still commit, and newer ones must not overtake them (rule P2).
             if window and (window[-1].term != node.term or self._window_bytes >= self._window_bytes_max):
@@ -259,7 +272,7 @@ class Proposals:
         self._requeue(left + [request for later in self._window for request in later.requests])
         self._window.clear()
         self._window_bytes, self.sequence = 0, sequence + SEQUENCE_GAP
-        self._queue.sort(key=lambda request: request.order is costly)
+        self._queue.sort(key=lambda request: -1 if request is self._first else int(request.order is costly))
         for request in self._queue:
             request.extend(deadline_ms)
         return [(request, some) for request, some in completed if request.replies is None]
@@ -327,12 +340,13 @@ class Proposals:
             in_flight += _overdue(payload.requests, late_ms)
             if late_ms < payload.requests[-1].deadline_ms < FOREVER:
                 break
-        return in_flight, _overdue(self._queue, late_ms)
+        return in_flight, _overdue(self._queue, late_ms) + _overdue(self.held.requests, late_ms)
 
     def everything(self) -> tuple[list[Request], list[Request]]:
         """Return the unanswered requests as (in flight, queued), for a node that stops or is removed."""
         in_flight = [request for payload in self._window for request in payload.requests]
-        return [r for r in in_flight if r.replies is None], [r for r in self._queue if r.replies is None]
+        queued = self._queue + self.held.requests
+        return [r for r in in_flight if r.replies is None], [r for r in queued if r.replies is None]
 
 
 def _overdue(requests: Iterable[Request], now_ms: int) -> list[Request]:

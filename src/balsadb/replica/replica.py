@@ -140,6 +140,7 @@ class Replica:
             options.cluster_settings,
         )
         self._evictor = Evictor(node, machine, self._own_entries, options.eviction_bytes_max)
+        self._evicted = 0
         self.gate = ApplyGate(node, machine, boot)
         checksums = Checksums(machine.applied_index, machine.checksum)
         reports = Reports(node, machine, boot, self.gate, checksums, self._levels.by_node)
@@ -701,12 +702,20 @@ class Replica:
             executor.suspects.clear_up_to(repair.applied_elsewhere)
 
     def _evict(self, effects: Effects) -> None:
-        """Pass on which keys were used and, as leader, propose evictions."""
-        is_needed = self._observed.uses is not None or len(self.machine.settings.memory.pools) > 0
-        if is_needed and self._executor.is_usable and not self._executor.is_busy:
-            report = self._evictor.turn(self.now_ms)
-            if report is not None:
-                effects.messages.append(report)
+        """Pass on which keys were used, hold back writes that outrun eviction and, as leader, evict."""
+        machine, held = self.machine, self._proposals.held
+        is_needed = self._observed.uses is not None or len(machine.settings.memory.pools) > 0
+        if not is_needed or self._executor.is_busy or not self._executor.is_usable:
+            return
+        if released := held.follow(machine.settings.memory, machine.databases):
+            self._proposals.release(released)
+        if self._observed.evicted != self._evicted:
+            self._evicted = self._observed.evicted
+            for request in held.requests:  # they time out only if eviction stalls
+                request.extend(self.now_ms - self._busy_ms + self._timeout_ms)
+        report = self._evictor.turn(self.now_ms)
+        if report is not None:
+            effects.messages.append(report)
 
     def _pass_requests(self, disk_idle: bool) -> None:
         """Pass the queued requests to Raft, and answer those whose wait is over."""

@@ -63,11 +63,9 @@ def raise_level_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
 def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run CONFIG.SET. If it sets the first memory limit, begin to measure the data."""
     reply = set_for_cluster(space, argv)
-    is_limited = bool(space.settings.memory.pools)
-    if is_limited != space.databases.counts_bytes:
-        space.databases.choose_counting(is_limited)
-        space.select(space.database)
-        measure(space, argv)
+    space.databases.set_limited(space.settings.memory.limited())
+    space.select(space.database)
+    measure(space, argv)
     space.check_memory()
     return reply
 
@@ -75,10 +73,16 @@ def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
 def evict(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `RAFT.EVICT index name [name ...]`: evict these storage keys in turn, as far as necessary.
 
-    A key is spared if it has changed after the log index at which the leader chose it.
+    A key that has changed after the log index at which the leader chose it is spared, unless all have.
     """
-    memory, databases, chosen_at = space.settings.memory, space.databases, integer(argv[1]) or 0
-    for name in filter(is_key, argv[2:]):
+    if not _evict(space, argv[2:], integer(argv[1]) or 0):
+        _evict(space, argv[2:], space.index)
+    return OK
+
+
+def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
+    memory, databases, count = space.settings.memory, space.databases, 0
+    for name in filter(is_key, names):
         number = databases.find(generation_of(name))
         pool = None if number is None else memory.pool_of[number]
         if pool is not None and (not pool.limit or pool.used(databases) <= pool.target):
@@ -94,7 +98,8 @@ def evict(space: Keyspace, argv: list[bytes]) -> Reply:
             space.select(number)
             space.remove(name, cell.stored())
             space.settle_usage()
-            space.observed.evicted += 1
+            count += 1
             space.notify(EVICTED, b"evicted", space.key(name))
     space.select(0)
-    return OK
+    space.observed.evicted += count
+    return count

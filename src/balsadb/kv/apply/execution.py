@@ -79,7 +79,7 @@ def run_batch(
     """
     space.spent = space.read_bytes = space.looked = space.tree_looked = 0
     space.spent_max, space.stop = space.limits.change_bytes, len(commands)
-    space.halted = False
+    space.halted, space.entry_sizes = False, space.databases.sizes
     space.work_max = space.limits.entry_work + size if space.level >= _ROBUST else 0
     replies: list[Reply] = []
     position = 0
@@ -216,8 +216,8 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
                 space.stop = min(position, len(commands))
             if len(space.resized) > 0 or space.databases.sizes is not sizes:
                 space.check_memory()
-                if space.settings.memory.outruns_eviction(sizes, space.databases):
-                    space.stop = min(position, len(commands))  # let the leader's RAFT.EVICT go first
+                if space.settings.memory.outruns_eviction(space.entry_sizes, space.databases):
+                    space.stop = min(position, len(commands))  # the origin holds the rest back
         meter.commands += 1  # `WorkMeter.add_command`, inlined for SET
         meter.left -= _COMMAND_UNITS + (space.spent - spent) // _UNIT_BYTES
         if meter.left < 0:

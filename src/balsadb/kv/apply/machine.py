@@ -231,7 +231,7 @@ class StateMachine:
         self._space.history.begin(metadata.index)
         self._space.choose_events(metadata.events)
         self._space.databases.load(metadata.databases, metadata.births, metadata.kinds)
-        self._space.databases.load_usage(metadata.usage, bool(self.settings.memory.pools))
+        self._space.databases.load_usage(metadata.usage, self.settings.memory.limited())
         self._space.effects.clear()
         self.sessions = load_sessions(base, metadata) if sessions is None else sessions
         self._space.sessions, self._space.parts = (

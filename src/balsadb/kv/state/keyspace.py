@@ -94,6 +94,7 @@ class Keyspace(RecordSpace):
         "classes",
         "cursors",
         "digests",
+        "entry_sizes",
         "events",
         "full",
         "halted",
@@ -183,6 +184,8 @@ class Keyspace(RecordSpace):
         self.resized: dict[bytes, int] = {}
         """The storage keys that have changed since `settle_usage`, each with its size before. Collections are
         modified in place, so their new size is known only after the command."""
+        self.entry_sizes = self.databases.sizes
+        """The databases' sizes before the commands of the current entry."""
         self.full = 0
         """A bit for each database that refuses commands which add data. It changes only between the commands
         of a log entry, so never within a transaction or script."""

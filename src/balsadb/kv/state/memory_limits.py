@@ -48,9 +48,9 @@ class Pool:
         self.limit = limit
         self.numbers = numbers
         self.target = limit * _TARGET_PERCENT // 100
-        """Eviction begins above `limit` and ends here, so that one log entry evicts many keys."""
+        """RAFT.EVICT evicts down to this size, so that the next one is not due at once."""
         self.ceiling = limit * _CEILING_PERCENT // 100
-        """Above this, writes wait for eviction to catch up."""
+        """Above this, an entry that keeps growing the pool ends early."""
 
     def used(self, databases: Databases) -> int:
         """Return the size of the pool's data."""
@@ -80,6 +80,10 @@ class MemoryLimits:
                 self.shared.numbers.append(number)
             self.pool_of.append(self.pools[-1] if limit else self.shared)
 
+    def limited(self) -> int:
+        """Return a bit for each database that is under a limit."""
+        return sum([1 << number for pool in self.pools for number in pool.numbers])
+
     def allows(self, database: int, deadline_ms: int) -> bool:
         """Tell whether a database's policy allows evicting a key with this expiry time; 0 for none."""
         policy = self.policies[database]
@@ -104,9 +108,9 @@ class MemoryLimits:
         return bits
 
     def outruns_eviction(self, before: list[int], databases: Databases) -> bool:
-        """Tell whether a pool has grown past its ceiling since its databases had the sizes `before`."""
+        """Tell whether a pool is above its ceiling, and larger than `before` by 1 % of its limit."""
         for pool in self.pools:
             used = pool.used(databases)
-            if used > pool.ceiling and used > sum([before[number] for number in pool.numbers]):
+            if used > pool.ceiling and used - sum([before[one] for one in pool.numbers]) > pool.limit // 100:
                 return self.can_evict(pool, databases)
         return False

@@ -46,6 +46,7 @@ class Databases:
         "keys",
         "kinds",
         "last_id",
+        "limited",
         "pages",
         "sizes",
         "unmeasured",
@@ -68,6 +69,8 @@ class Databases:
         """The storage key from which on keys are not in `volatile` and `sizes` yet; None once all are."""
         self.volatile: list[int] = [0] * DATABASES
         """Number of keys with a TTL in each database."""
+        self.limited = 0
+        """A bit for each database that is under a memory limit."""
         self.counts_bytes = False
         self.sizes: list[int] = [0] * DATABASES
         """Size of each database (`kv.store.usage`); 0 unless `counts_bytes` is set."""
@@ -77,7 +80,7 @@ class Databases:
         self.generations, self.keys = other.generations, other.keys
         self.pages, self.kinds, self.last_id = other.pages, other.kinds, other.last_id
         self.unmeasured, self.volatile = other.unmeasured, other.volatile
-        self.counts_bytes, self.sizes = other.counts_bytes, other.sizes
+        self.limited, self.counts_bytes, self.sizes = other.limited, other.counts_bytes, other.sizes
 
     def count_keys(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's key count."""
@@ -107,11 +110,13 @@ class Databases:
         unmeasured = self.unmeasured
         return unmeasured is None or name < unmeasured
 
-    def choose_counting(self, counts_bytes: bool) -> None:
-        """Begin or stop counting bytes. To begin, all keys must be measured again."""
-        self.counts_bytes, self.sizes = counts_bytes, [0] * DATABASES
-        if counts_bytes:
-            self.unmeasured, self.volatile = b"", [0] * DATABASES
+    def set_limited(self, limited: int) -> None:
+        """Note which databases have a limit. With the first, all keys must be measured again."""
+        if self.counts_bytes != (limited != 0):
+            self.sizes = [0] * DATABASES
+            if limited:
+                self.unmeasured, self.volatile = b"", [0] * DATABASES
+        self.limited, self.counts_bytes = limited, limited != 0
 
     def is_plain(self, database: int) -> bool:
         """Tell whether SET can skip reading old values, because no count of a database depends on them."""
@@ -165,7 +170,8 @@ class Databases:
     def clear(self) -> None:
         """Flush all databases. Database 0 returns to generation 0, whose keys have no prefix."""
         empty = Databases()
-        empty.last_id, empty.unmeasured, empty.counts_bytes = self.last_id, self.unmeasured, self.counts_bytes
+        empty.set_limited(self.limited)
+        empty.last_id, empty.unmeasured = self.last_id, self.unmeasured
         self.take(empty)
 
     def plain(self) -> Plain:
@@ -176,9 +182,9 @@ class Databases:
         """Return the sizes and the counts of keys with a TTL, as `load_usage` takes them."""
         return tuple(self.sizes), tuple(self.volatile), self.unmeasured
 
-    def load_usage(self, usage: PlainUsage | None, counts_bytes: bool) -> None:
+    def load_usage(self, usage: PlainUsage | None, limited: int) -> None:
         """Load what `usage` has returned. With None, all keys are still to be measured."""
-        self.counts_bytes = counts_bytes
+        self.set_limited(limited)
         if usage is not None:
             self.sizes, self.volatile, self.unmeasured = list(usage[0]), list(usage[1]), usage[2]
 

@@ -397,8 +397,9 @@ class Tree:
         """Remove `count` items, starting at a position."""
         self.count_looked(max(0, count) // _REMOVED_A_LOOK)
         self._note((_REMOVE, position, count), 0)
+        is_limited = self.space.databases.limited >> self.space.database & 1  # then its size must stay exact
         by_pages = count > LEAF_ITEMS and self.space.level >= ROBUST
-        if by_pages and self._estimate(count) > _MEASURED_BYTES and not self.space.databases.counts_bytes:
+        if by_pages and self._estimate(count) > _MEASURED_BYTES and not is_limited:
             self._collection.item_bytes = UNKNOWN
         while count > 0:
             path, name, leaf, at = self._path_at(position)

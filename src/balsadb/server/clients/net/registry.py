@@ -114,8 +114,8 @@ class ClientRegistry:
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
         self.key_frequency = KeyFrequency()
-        self._settings = DEFAULT_SETTINGS
-        """The cluster's settings when `key_frequency` was last told their policies."""
+        self._policies = DEFAULT_SETTINGS.memory.policies
+        """The cluster's eviction policies, as `key_frequency` was last told them."""
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
         self.pause = Pause(self._replica)
         driver.on_turn_end = self.flush
@@ -340,10 +340,10 @@ class ClientRegistry:
 
     def finished(self, requests: list[Request]) -> None:
         """Schedule a flush for the connections whose requests were answered in this turn."""
-        machine = self._replica.machine
-        if machine.settings is not self._settings:
-            self._settings = machine.settings
-            self.key_frequency.choose(machine.settings.memory.policies)
+        policies = self._replica.machine.settings.memory.policies
+        if policies != self._policies:
+            self._policies = policies
+            self.key_frequency.choose(policies)
         to_flush = self._to_flush
         if self.slow_log.stopwatch.slow:
             self.slow_log.look(requests)
