@@ -83,7 +83,7 @@ class ClerkOptions:
     """Maximum number of pending calls; further calls raise `NotApplied` at once."""
     bytes_max: int = 64 * 1024 * 1024
     """Maximum total size of the pending commands; a single call is always admitted."""
-    heartbeat_timeout: float | None = 0.7
+    heartbeat_timeout: float | None = 0.6
     """How long a server may miss its heartbeats before the Clerk moves on; None asks for no heartbeats.
 
     A server sends one every 0.2 s to a client that waits. The limit doubles, up to `answer_timeout`, each
