@@ -169,6 +169,28 @@ groups:
           summary: "{{ $labels.instance }} differs from other nodes, and no majority agrees"
           description: "All go on serving, with different answers. Start the nodes that are down; otherwise choose one with --trust-node. balsadb doctor says more."
 
+      - alert: BalsadbDiskLow
+        expr: balsadb_disk_low == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is filling up"
+          description: "Delete data, set maxmemory or enlarge the disk, before the cluster refuses writes. balsadb_disk_spare_bytes says how much is left."
+
+      - alert: BalsadbDiskFull
+        expr: balsadb_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Only the reserve is left on the disk of {{ $labels.instance }}"
+          description: "Delete data or enlarge the disk. While a majority has room, writes go on, and this node stops when it can't write."
+
+      - alert: BalsadbWritesRefused
+        expr: balsadb_writes_refused == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses commands that add data"
+          description: "Too few voters have room on their disks. Delete data or enlarge the disks; writes resume by themselves."
+
       - alert: BalsadbStateErrors
         expr: balsadb_rocksdb_background_errors > 0
         labels: {severity: critical}

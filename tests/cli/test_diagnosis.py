@@ -200,6 +200,17 @@ def test_a_full_disk(free, whole, found):
     assert ["is nearly full" in f.problem for f in findings] == [True] * found
 
 
+@pytest.mark.parametrize(("state", "words"), [("low", "1.0 GiB are left for data"), ("full", "disk is full")])
+def test_a_disk_near_its_reserve(state, words):
+    cluster = [well(1, disk_state=state, disk_spare_bytes=GIB), well(2), well(3)]
+    assert words in only(diagnose(cluster), Severity.WARNING).problem
+
+
+def test_refused_writes():
+    cluster = [well(node, writes_refused=1) for node in (1, 2, 3)]
+    assert "refuses commands that add data" in only(diagnose(cluster), Severity.BROKEN).problem
+
+
 def test_a_log_that_does_not_get_shorter():
     finding = only(diagnose([well(1), well(2, log_bytes=3 * GIB), well(3)]), Severity.WARNING)
     assert finding.problem == "node 2's log takes 3.0 GiB"

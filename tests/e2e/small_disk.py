@@ -16,7 +16,7 @@ from balsadb.testing import LocalCluster
 from e2e.load import Connection
 
 KIB = 1024
-SIZE_KIB = 20 * KIB
+SIZE_KIB = 32 * KIB
 """Holds a log and some of a state."""
 ROOM_KIB = (0, 24, 300, 4_000, 60)
 """What is free at each further start: nothing, room for some files of a start, room for some writes."""
@@ -26,13 +26,18 @@ SECONDS_MAX = 60.0
 class Disk:
     """A file system whose size can be changed while it is used."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, kib: int = SIZE_KIB) -> None:
         self.path = path
         path.mkdir()
-        self._mount(f"size={SIZE_KIB}k")
+        self._mount(f"size={kib}k")
 
     def _mount(self, options: str) -> None:
         subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", self.path], check=True)
+
+    @property
+    def free_kib(self) -> int:
+        status = os.statvfs(self.path)
+        return status.f_bavail * status.f_frsize // KIB
 
     def leave_room(self, kib: int) -> None:
         """Let so much be free."""
@@ -41,8 +46,11 @@ class Disk:
         self._mount(f"remount,size={used + kib}k")
 
 
-def write_until_it_stops(cluster: LocalCluster, known: dict[bytes, set[bytes | None]]) -> None:
-    """Set keys until the node leaves. `known` has what may be there of each key."""
+def write_until_it_stops(cluster: LocalCluster, disk: Disk, known: dict[bytes, set[bytes | None]]) -> None:
+    """Set keys until the node leaves. `known` has what may be there of each key.
+
+    Once the node refuses writes, its reserve is taken away, as by another program.
+    """
     node, draw = cluster.nodes[1], random.Random(len(known))
     end = time.monotonic() + SECONDS_MAX
     while node.running:
@@ -54,6 +62,10 @@ def write_until_it_stops(cluster: LocalCluster, known: dict[bytes, set[bytes | N
                 known.setdefault(key, {None}).add(value)
                 if connection.call(b"SET", key, value) == b"OK":
                     known[key] = {value}
+                else:
+                    disk.leave_room(0)
+                    connection.call(b"DEL", b"absent" + value)
+                    connection.call(b"RAFT", b"SNAPSHOT")
         except OSError:
             time.sleep(0.02)
 
@@ -64,12 +76,12 @@ def main(directory: Path) -> None:
     cluster = LocalCluster(1, directory=directory / "cluster", node_settings=settings)
     known: dict[bytes, set[bytes | None]] = {}
     with cluster:
-        write_until_it_stops(cluster, known)
+        write_until_it_stops(cluster, disk, known)
         print(cluster.nodes[1].log_tail().splitlines()[-1])
         for room in ROOM_KIB:
             disk.leave_room(room)
             cluster.start()
-            write_until_it_stops(cluster, known)
+            write_until_it_stops(cluster, disk, known)
             print(cluster.nodes[1].log_tail().splitlines()[-1])
         disk.leave_room(200 * KIB)
         cluster.start()

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from balsadb.testing import LocalCluster
-from e2e import small_disk
+from e2e import small_disk, small_disks
 from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
 from installed import leave_out
 
@@ -114,18 +114,31 @@ def may_mount() -> bool:
     return shutil.which("unshare") is not None and not subprocess.run(command, capture_output=True).returncode
 
 
-@pytest.mark.timeout(600)
-def test_a_lone_node_that_is_started_again_and_again_on_a_full_disk_keeps_everything(tmp_path):
-    """What others lost so: an empty file for a snapshot, a broken end of the log, a manifest cut short."""
+def with_mounts(*words: object) -> subprocess.CompletedProcess[str]:
+    """Run a script that may mount file systems."""
     if not may_mount():
         leave_out("the permission to mount")
     search = os.pathsep.join([str(Path(__file__).parent.parent), *sys.path])
-    done = subprocess.run(
-        ["unshare", "-rm", sys.executable, small_disk.__file__, tmp_path],
+    return subprocess.run(
+        ["unshare", "-rm", sys.executable, *map(str, words)],
         env={**os.environ, "PYTHONPATH": search},
         capture_output=True,
         text=True,
     )
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("mib", [64, 320])
+@pytest.mark.parametrize("scenario", small_disks.SCENARIOS)
+def test_no_node_stops_on_small_disks(scenario, mib, tmp_path):
+    done = with_mounts(small_disks.__file__, scenario, tmp_path, mib)
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.timeout(600)
+def test_a_lone_node_that_is_started_again_and_again_on_a_full_disk_keeps_everything(tmp_path):
+    """What others lost so: an empty file for a snapshot, a broken end of the log, a manifest cut short."""
+    done = with_mounts(small_disk.__file__, tmp_path)
     *ends, keys = done.stdout.splitlines() or [""]
     assert done.returncode == 0, done.stderr
     assert keys.endswith(" keys")

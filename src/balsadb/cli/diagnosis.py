@@ -391,6 +391,13 @@ def _copies(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _disks(cluster: Cluster) -> Iterator[Finding]:
+    if any(facts.get("writes_refused") for _, facts in _facts(cluster)):
+        yield Finding(
+            Severity.BROKEN,
+            "the cluster refuses commands that add data: too few voters have room on their disks",
+            "Delete data, enlarge the disks, or start a voter that has room. Writes resume by themselves; "
+            "reads, deletions and backups work meanwhile.",
+        )
     for node, facts in _facts(cluster):
         sync_us = facts.get("sync_p99_us", 0)
         if sync_us >= SYNC_SLOW_US:
@@ -402,7 +409,20 @@ def _disks(cluster: Cluster) -> Iterator[Finding]:
                 "or replace the node: balsadb member replace.",
             )
         free, whole = facts.get("disk_free_bytes"), facts.get("disk_bytes")
-        if free is not None and whole and (free < DISK_FREE_MIN * whole or free < DISK_FREE_BYTES_MIN):
+        if facts.get("disk_state") == "full":
+            yield Finding(
+                Severity.WARNING,
+                f"node {node}'s disk is full: only its reserve of {_bytes(free or 0)} is free",
+                "Delete data or enlarge the disk. While a majority has room, writes go on, "
+                "and this node stops when it can't write.",
+            )
+        elif facts.get("disk_state") == "low":
+            yield Finding(
+                Severity.WARNING,
+                f"node {node}'s disk is filling up: {_bytes(facts['disk_spare_bytes'])} are left for data",
+                "Delete data, set maxmemory or enlarge the disk, before the cluster refuses writes.",
+            )
+        elif free is not None and whole and (free < DISK_FREE_MIN * whole or free < DISK_FREE_BYTES_MIN):
             yield Finding(
                 Severity.WARNING,
                 f"node {node}'s disk is nearly full: {_bytes(free)} of {_bytes(whole)} are free",

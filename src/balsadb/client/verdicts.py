@@ -69,6 +69,7 @@ _BY_BEGINNING: Final = (
     (b"ERR WATCH inside MULTI", Verdict.REFUSED),
     (b"ERR too many keys are watched", Verdict.REFUSED),
     (b"ERR Protocol error", Verdict.REFUSED),
+    (b"OOM the cluster's disks have no room ", Verdict.REFUSED),
     # These errors come from the state machine, but reject the ONCE wrapper, so the wrapped command did not
     # run.
     (b"ERR the sequence number ", Verdict.REFUSED),

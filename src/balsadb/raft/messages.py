@@ -247,6 +247,10 @@ class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
     """The node from which the sender wants a snapshot; 0 for none."""
     checksums: Annotated[bytes, Meta(max_length=CHECKSUM_BYTES_MAX)] = b""
     """The state checksum after each of the newest entries up to `applied`: 4 bytes each, little endian."""
+    disk_full: bool = False
+    """True if only the reserve is left on the sender's disk (`replica/room.py`)."""
+    disk_room: Number = 0
+    """How many bytes one request may add to the sender's disk; 0 if that is unknown."""
 
 
 ChannelCount: TypeAlias = tuple[

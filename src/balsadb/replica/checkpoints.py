@@ -9,7 +9,7 @@ from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.node import Node
 from balsadb.raft.ready import WriteBatch
 from balsadb.raft.types import Index, NodeId
-from balsadb.replica.limits import WRITE_BYTES, ReplicaOptions
+from balsadb.replica.limits import UNLIMITED_BYTES, WRITE_BYTES, ReplicaOptions
 
 LOG_KEPT_MAX: Final = 4
 """During a snapshot transfer, the log after the snapshot may grow to about this multiple of
@@ -17,6 +17,8 @@ LOG_KEPT_MAX: Final = 4
 
 The limit is computed from `release_bytes`, which is at most half of `--snapshot-log-bytes` (rule C5).
 """
+KEPT_STEPS_MAX: Final = 16
+"""On a disk with little room, that log is limited to this multiple of the argument of `limit`."""
 DROPPED_WEIGHT: Final = 16
 """Toward the checkpoint threshold, a record deleted in bulk (as by FLUSHDB) counts as this many changed keys,
 because it may be a page of 8 KiB."""
@@ -43,6 +45,14 @@ class Checkpoints:
 
         The log after each snapshot is retained, up to a limit (rule C5).
         """
+        self._changed_bytes_max, self._release_bytes = options.checkpoint_bytes_max, options.release_bytes
+        self._kept_bytes_max = UNLIMITED_BYTES
+
+    def limit(self, size: int) -> None:
+        """Make a checkpoint after `size` bytes of changes or of log, if that is sooner than usual."""
+        self._changed_bytes_max = min(size, self._options.checkpoint_bytes_max)
+        self._release_bytes = min(size, self._options.release_bytes)
+        self._kept_bytes_max = KEPT_STEPS_MAX * size
 
     def logged(self, write: WriteBatch) -> None:
         """Add a WAL write's size to the total of logged bytes, whose growth triggers checkpoints."""
@@ -70,7 +80,7 @@ class Checkpoints:
             # After all keys were deleted, the cache evicts nothing until the deletion is checkpointed.
             or machine.store.buffer.cleared
             or machine.changed_keys >= options.checkpoint_keys_max
-            or machine.changed_bytes >= options.checkpoint_bytes_max
+            or machine.changed_bytes >= self._changed_bytes_max
             or self._log_due
         )
 
@@ -80,14 +90,14 @@ class Checkpoints:
         machine, options = self._machine, self._options
         return (
             2 * machine.changed_keys >= options.checkpoint_keys_max
-            or 2 * machine.changed_bytes >= options.checkpoint_bytes_max
-            or 2 * (self._logged_bytes - self._checkpoint_logged_bytes) >= options.release_bytes
+            or 2 * machine.changed_bytes >= self._changed_bytes_max
+            or 2 * (self._logged_bytes - self._checkpoint_logged_bytes) >= self._release_bytes
         )
 
     @property
     def _log_due(self) -> bool:
         """Tell whether the log has grown enough since the newest checkpoint to need compaction."""
-        return self._logged_bytes - self._checkpoint_logged_bytes >= self._options.release_bytes
+        return self._logged_bytes - self._checkpoint_logged_bytes >= self._release_bytes
 
     def freeze(self) -> Checkpoint | None:
         """Make a checkpoint of what is applied; None when it can't be made now.
@@ -120,7 +130,7 @@ class Checkpoints:
             for index, logged, size in self._sending.values()
             # Rule C5: keep the entries after a snapshot in transfer, unless the log has grown too much since
             # the transfer began.
-            if self._logged_bytes - logged <= max(bound, size)
+            if self._logged_bytes - logged <= min(max(bound, size), self._kept_bytes_max)
         ]
         self._node.compact(min([checkpoint.index, tail_first - 1, *kept]))
 

@@ -17,6 +17,8 @@ It dominates small writes, and must be counted so that a log of small writes is 
 ENTRY_REQUEST_BYTES_MAX: Final = 32 * 1024 * 1024
 """Size limit of a request that can't be split into parts: a blocking command, or any request while the
 cluster is below feature level 4."""
+UNLIMITED_BYTES: Final = 1 << 50
+"""More than any disk holds."""
 
 _CHECKPOINT_SHARE_MIN: Final = 0.7
 _GOLDEN: Final = 0.618034

@@ -1,4 +1,4 @@
-"""Entries that nodes propose without a client: identities, the feature level, log time, settings."""
+"""Entries that nodes propose without a client: identities, feature level, log time, settings, full disks."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from zlib import crc32
 from balsadb.kv.apply.eviction import MEASURE
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
-from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD
+from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
 from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
 from balsadb.kv.state.cluster_settings import FLAGS_APPLIED
 from balsadb.raft.clock import lead_to_record
@@ -19,11 +19,11 @@ from balsadb.replica.levels import FeatureLevels
 from balsadb.replica.membership import Membership
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
-from balsadb.replica.request import Command
+from balsadb.replica.request import Command, Request
 
 
 class OwnEntries:
-    """Proposes the entries that no client asked for, with at most one internal command in flight."""
+    """Proposes the entries that no client asked for, one internal command at a time except `say_full`."""
 
     def __init__(
         self,
@@ -43,6 +43,8 @@ class OwnEntries:
         self._membership = membership
         self._levels = levels
         self._fresh_cluster_id = fresh_cluster_id
+        self._saying: Request | None = None
+        """The latest request of `say_full`."""
         self._settings = [word for pair in settings for word in pair]
         self._checksum = b"%d" % (1 + crc32(b" ".join(self._settings)))
 
@@ -97,6 +99,17 @@ class OwnEntries:
             self.write([CONFIG_SET, FLAGS_APPLIED, self._checksum, *self._settings])
         elif machine.databases.unmeasured is not None:
             self.write([MEASURE])
+
+    def say_full(self, is_full: bool) -> None:
+        """As leader, record whether the disks are full, if the state says otherwise."""
+        machine = self._machine
+        is_current = machine.level >= ROBUST and machine.applied_term == self._node.term
+        is_saying = self._saying is not None and self._saying.replies is None
+        if is_full != machine.settings.disks_full and is_current and not is_saying:
+            # This waits neither for other internal commands nor for the queued writes, which may be more than
+            # the disks can take.
+            self._saying = self._requests.own([SAY_FULL, b"%d" % is_full])
+            self._proposals.add_first(self._saying)
 
     def _move_clock(self) -> None:
         """Append a CLOCK entry when an expiry is due and no other entry would advance log time.

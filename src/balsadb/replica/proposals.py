@@ -113,6 +113,10 @@ class Proposals:
         self._requeue(requests)
         self._queue.sort(key=lambda request: request.number)
 
+    def limit_window(self, size: int) -> None:
+        """Keep the payloads in flight below `size` bytes, if that is less than the options allow."""
+        self._window_bytes_max = min(size, self._options.window_bytes_max)
+
     @property
     def waiting(self) -> bool:
         """Tell whether requests are queued that are not yet in a payload."""

@@ -40,6 +40,9 @@ DIVERGED: Final = ErrorReply(
     b"LOADING this node's data has diverged from the majority's and is being replaced; use another node"
 )
 REPAIRING: Final = ErrorReply(b"LOADING this node takes a snapshot from another one; use another node")
+NO_ROOM_FOR_COMMAND: Final = ErrorReply(
+    b"OOM the cluster's disks have no room for a request of this size; this request did nothing"
+)
 
 _RETRYABLE: Final = (b"CLUSTERDOWN ", b"TRYAGAIN ", b"LOADING ", b"UNKNOWN ")
 _OF_MACHINE: Final = (TOO_MUCH, OVER_BUDGET, *NO_ROOM_IN_SESSIONS)

@@ -56,6 +56,7 @@ from balsadb.replica.refusals import (
 from balsadb.replica.repair import Repair
 from balsadb.replica.reports import Reports
 from balsadb.replica.request import Request, RequestKind
+from balsadb.replica.room import CHECKED_BYTES, Room
 from balsadb.replica.wait_command import WaitCommands
 from balsadb.replica.waiters import FOREVER, Waiters
 
@@ -66,6 +67,7 @@ _CHANGE: Final = RequestKind.CHANGE
 _LONG_WRITE: Final = RequestKind.LONG_WRITE
 _WAIT: Final = RequestKind.WAIT
 _STALE_READ: Final = RequestKind.STALE_READ
+_CHECKED_BYTES: Final = CHECKED_BYTES
 
 WAITING_MS: Final = 1_000
 """For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
@@ -145,6 +147,7 @@ class Replica:
         checksums = Checksums(machine.applied_index, machine.checksum)
         reports = Reports(node, machine, boot, self.gate, checksums, self._levels.by_node)
         self.repair = Repair(node, machine, options, self.gate, checksums, self._checkpoints, reports)
+        self._room = Room(node, machine, reports)
         self._executor = Executor(
             node,
             machine,
@@ -167,6 +170,8 @@ class Replica:
         """True while this node has Pub/Sub subscribers."""
         self._waited_ms = -WAITING_MS
         """When this node last had subscribers, tracking clients or blocked clients."""
+        self._disks_full = False
+        """Whether the state said at the last tick that the disks are full."""
         node.note_ahead(machine.ahead_ms)
 
     # ------------------------------------------------------------------- state
@@ -312,7 +317,9 @@ class Replica:
         elif request.deadline_ms <= self.now_ms - self._busy_ms:
             requests.refuse(request, NOT_APPLIED)  # the request timed out in its connection's backlog
         elif request.kind is _WRITE:
-            if self.machine.level < NEWEST and self._levels.is_early(request):
+            if (request.size > _CHECKED_BYTES or self._disks_full) and self._lacks_room(request):
+                pass
+            elif self.machine.level < NEWEST and self._levels.is_early(request):
                 refusal = self._levels.hold(request)
                 if refusal is not None:
                     requests.refuse(request, refusal)
@@ -336,6 +343,13 @@ class Replica:
         else:
             self._reads.watched, request.clock_ms = True, self.node.time_ms
             self._executor.due.append(request)
+
+    def _lacks_room(self, request: Request) -> bool:
+        """Refuse a write for which the disks have no room, and tell whether it was refused."""
+        refusal = None if self._too_old else self._room.refusal(request)
+        if refusal is not None:
+            self.requests.refuse(request, refusal)
+        return refusal is not None
 
     def _dispatch_large(self, request: Request) -> None:
         if self.machine.level >= ROBUST and self._large.is_large(request):
@@ -434,6 +448,17 @@ class Replica:
         """Request a checkpoint, and with it a log compaction."""
         self._checkpoints.wanted = True
 
+    def note_disk(self, is_full: bool, room: int, step: int) -> None:
+        """Take in a measurement of this node's disk.
+
+        One request may add `room` bytes to it. Checkpoints and the writes in flight are limited to `step`.
+        """
+        reports = self.repair.reports
+        reports.wanted |= is_full != reports.disk_full
+        reports.disk_full, reports.disk_room = is_full, max(1, room)
+        self._checkpoints.limit(step)
+        self._proposals.limit_window(step)
+
     def checkpoint_written(self, checkpoint: Checkpoint, tail_first: Index) -> None:
         """Record that the oldest pending checkpoint is durable, and compact the log up to it.
 
@@ -531,6 +556,9 @@ class Replica:
         if is_usable:
             self._own_entries.tick()
             self._evictor.may_send = True
+            self._disks_full = self.machine.settings.disks_full
+            if node.role is Role.LEADER:
+                self._own_entries.say_full(self._room.is_exhausted())
             self._executor.blocked.wake_passed()
             self._executor.blocked.wake_timed(now_ms)
         elif not is_busy:
@@ -787,6 +815,12 @@ class Replica:
     def snapshot_index(self) -> Index:
         """Index of the newest durable checkpoint, from which a restart recovers."""
         return self._checkpoints.durable_index
+
+    @property
+    def has_unsaved_keys(self) -> bool:
+        """Tell whether any key was written or deleted since the newest checkpoint."""
+        buffer = self.machine.store.buffer
+        return bool(buffer.changes or buffer.dropped_records or buffer.cleared)
 
     @property
     def checkpoint_near(self) -> bool:

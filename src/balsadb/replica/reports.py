@@ -11,6 +11,7 @@ from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.checksums import Checksums
 from balsadb.replica.gate import ApplyGate
+from balsadb.replica.limits import UNLIMITED_BYTES
 
 REPORT_TICKS: Final = 25
 """Ticks between periodic reports."""
@@ -51,6 +52,8 @@ class Reports:
         self._newest: dict[NodeId, ApplyReport] = {}
         self._heard: dict[NodeId, int] = {}
         """The tick at which each peer's newest report arrived."""
+        self.disk_full, self.disk_room = False, 0
+        """What this node reports about its disk."""
 
     def take(self, report: ApplyReport) -> bool:
         """Store a peer's `ApplyReport`; return True if it has news that must be acted on at once."""
@@ -86,6 +89,19 @@ class Reports:
         return found
 
     @property
+    def any_disk_full(self) -> bool:
+        """Tell whether this node's disk is full, or a peer's was at its last report."""
+        return self.disk_full or any(report.disk_full for report in self._newest.values())
+
+    def disks(self) -> dict[NodeId, tuple[bool, int]]:
+        """Return `disk_full` and `disk_room` of this node and of the peers that are not silent."""
+        found = {self._node.id: (self.disk_full, self.disk_room or UNLIMITED_BYTES)}
+        for node, report in self._newest.items():
+            if not self.is_silent(node):
+                found[node] = report.disk_full, report.disk_room or UNLIMITED_BYTES
+        return found
+
+    @property
     def due(self) -> bool:
         """Tell whether an `ApplyReport` must be sent even if nothing has changed."""
         return self.wanted or self._node.core.now - self._sent >= REPORT_TICKS
@@ -111,6 +127,8 @@ class Reports:
             diverged=gate.diverged > 0,
             donor=donor,
             checksums=checksums,
+            disk_full=self.disk_full,
+            disk_room=self.disk_room,
         )
 
     def send(self, donor: NodeId) -> list[Message]:

@@ -19,6 +19,7 @@ from typing import Self
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.state.cluster_settings import ClusterSettings
+from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.auth import protection
@@ -45,6 +46,7 @@ from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
+from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
 from balsadb.server.status.introspection import Introspection, Parts
@@ -134,7 +136,9 @@ class Node:
         )
         self._listener = Listener(self._registry, self.certificates)
         self._update_addresses()
-        self._watch(stack, await self._make_peers())
+        receiver = await self._make_peers()
+        self._guard_disk(stack, receiver)
+        self._watch(stack, receiver)
         await self._serve(stack)
         self._ask_in(stack)
         self._tell_start()
@@ -155,7 +159,7 @@ class Node:
             self._driver.wake,
         )
         stack.push_async_callback(self._close_state)
-        self._driver.on_checkpoints = self._checkpoints.add
+        self._driver.on_checkpoints = self._add_checkpoints
         self._driver.on_rolled_back = self._checkpoints.begin_anew
         self._driver.on_incidents = self.incidents.take
         self._driver.on_wait = self._checkpoints.pause
@@ -163,6 +167,25 @@ class Node:
         self._driver.has_long_records = lambda: self._checkpoints.store.has_long_records
         if not leaves_garbage(loop):
             self._driver.on_long_work = freeze_long_work
+
+    def _add_checkpoints(self, checkpoints: Sequence[Checkpoint]) -> None:
+        self._checkpoints.add(checkpoints)
+        self._disk_guard.look()
+
+    def _guard_disk(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
+        """Start to watch the free space, before anything is written."""
+        self._backups = Backups(
+            self._driver, self._checkpoints, f"{self._data.directory.group_path}/outgoing/backup"
+        )
+        self._disk_guard = DiskGuard(
+            self.replica,
+            self._data.wal,
+            self._checkpoints,
+            lambda: self._backups.busy or bool(self._sender.progress) or receiver.progress is not None,
+            self._driver.wake,
+        )
+        self._disk_guard.start()
+        stack.callback(self._disk_guard.stop)
 
     async def _make_peers(self) -> SnapshotReceiver:
         """Create the peer connections and the snapshot sender and receiver."""
@@ -192,7 +215,7 @@ class Node:
 
     async def _serve(self, stack: contextlib.AsyncExitStack) -> None:
         """Start the driver, and open the ports."""
-        config, data = self.config, self._data
+        config, backups = self.config, self._backups
         self._driver.start()
         stack.push_async_callback(self._driver.stop)
         await _listening(self._peers.start, config.peer_listen, "--peer-listen")
@@ -201,7 +224,6 @@ class Node:
         await _listening(self._listener.start, config.listen, "--listen")
         stack.callback(self._listener.close)
         stack.push_async_callback(self._drain)
-        backups = Backups(self._driver, self._checkpoints, f"{data.directory.group_path}/outgoing/backup")
         if config.http_listen == AUTO:
             await self._start_http_anywhere(stack, backups)
         elif config.http_listen is not None:
@@ -251,6 +273,7 @@ class Node:
                 self._clock,
                 self._book.known,
                 self.incidents,
+                self._disk_guard,
             )
         )
         self._introspection.leadership.on_leader = self._tell_master

@@ -10,7 +10,7 @@ from balsadb.kv.commands import acl, scripting
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
-from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, add_part, say_ahead
+from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL, add_part, say_ahead, say_full
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
@@ -100,6 +100,7 @@ READS.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in ac
 LOGGED[RAISE_LEVEL] = _of_nodes(eviction.raise_level_and_measure), 2, 2
 LOGGED[PART] = _of_nodes(add_part), 1, 3
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
+LOGGED[SAY_FULL] = _of_nodes(say_full), 2, 2
 LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1
 LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
 LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT

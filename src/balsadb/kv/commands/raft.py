@@ -11,7 +11,7 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER
+from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command
 from balsadb.kv.protocol.features import PLAIN, ROBUST, TYPES
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
@@ -103,6 +103,22 @@ def say_ahead(space: Keyspace, argv: list[bytes]) -> Reply:
     Only the leader proposes it.
     """
     space.ahead_ms = integer(argv[1]) or 0
+    return OK
+
+
+SAY_FULL: Final = b"RAFT.FULL"
+
+
+def say_full(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `RAFT.FULL 0|1`, which records whether too few voters have room on their disks.
+
+    Only the leader proposes it.
+    """
+    if space.level < ROBUST:
+        return unknown_command(argv)
+    space.settings = space.settings.with_disks(argv[1] == b"1")
+    space.effects.append(space.settings.changed)
+    space.check_memory()
     return OK
 
 

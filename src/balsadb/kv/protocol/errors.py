@@ -53,6 +53,9 @@ USES_NOT_COUNTED: Final = ErrorReply(
     b"ERR An LFU maxmemory policy is not selected, access frequency not tracked."
 )
 NOT_A_READ: Final = ErrorReply(b"ERR command changes data or belongs to one node and can't be read")
+DISKS_FULL: Final = ErrorReply(
+    b"OOM command not allowed when the cluster's disks are full; delete data or enlarge the disks"
+)
 NOT_LOGGED: Final = ErrorReply(b"ERR command belongs to one node and can't go through the log")
 BAD_TRANSACTION: Final = ErrorReply(b"ERR malformed transaction")
 

@@ -22,6 +22,9 @@ CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
 }
 """The settings by name. Changing a name, a default or a range needs a new feature level."""
 
+_DISKS_FULL: Final = b"disks-full"
+"""An entry beside the settings that only the leader sets (`replica/room.py`)."""
+
 
 class ClusterSettings:
     """An immutable set of values for `CLUSTER_SETTINGS`."""
@@ -34,6 +37,13 @@ class ClusterSettings:
         self.script_steps = int(self.shown[b"script-max-steps"])
         """The step budget of a script or function."""
         self.memory = MemoryLimits(self.shown)
+        self.disks_full = _DISKS_FULL in self.shown
+        """True while too few voters have room on their disks, so that commands which add data are refused."""
+
+    def with_disks(self, are_full: bool) -> ClusterSettings:
+        """Return a copy with another `disks_full`."""
+        others = ClusterSettings(tuple([pair for pair in self.changed if pair[0] != _DISKS_FULL]))
+        return others.updated({_DISKS_FULL: b"yes"}) if are_full else others
 
     def updated(self, values: Mapping[bytes, bytes]) -> ClusterSettings:
         """Return a copy with new values, which their settings' `parse` has validated."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import google_crc32c
 
 from balsadb.kv.protocol.errors import (
+    DISKS_FULL,
     KEY_TOO_LONG,
     OUT_OF_MEMORY,
     OVER_BUDGET,
@@ -39,6 +40,7 @@ from balsadb.kv.state.side_effects import SideEffects
 from balsadb.kv.state.user import AccountView, UsersView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
+from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
@@ -721,11 +723,14 @@ class Keyspace(RecordSpace):
     def check_memory(self) -> None:
         """Update the databases' sizes, and decide which databases are full."""
         self.settle_usage()
-        self.full = self.settings.memory.full(self.databases)
+        settings = self.settings
+        self.full = (1 << DATABASES) - 1 if settings.disks_full else settings.memory.full(self.databases)
 
     def no_room(self) -> ErrorReply | None:
         """Return the error reply for a command that adds data to the selected database, if that is full."""
-        return OUT_OF_MEMORY if self.full >> self.database & 1 else None
+        if not self.full >> self.database & 1:
+            return None
+        return DISKS_FULL if self.settings.disks_full else OUT_OF_MEMORY
 
     # ------------------------------------------------------------------- events
 

@@ -57,7 +57,7 @@ class Backups:
         self._driver = driver
         self._checkpoints = checkpoints
         self._directory = directory
-        self._busy = False
+        self.busy = False
 
     async def stream(self) -> AsyncGenerator[bytes, None]:
         """Yield an `Offer` frame, then the chunks of all files of the snapshot.
@@ -99,9 +99,9 @@ class Backups:
 
         Raises Unavailable.
         """
-        if self._busy:
+        if self.busy:
             raise Unavailable("another backup of this node is in progress")
-        self._busy = True
+        self.busy = True
         copy: Outgoing | None = None
         try:
             index = await self._barrier()
@@ -115,7 +115,7 @@ class Backups:
                 if copy is not None:
                     await asyncio.to_thread(copy.remove)
             finally:
-                self._busy = False
+                self.busy = False
 
     async def _barrier(self) -> Index:
         """Wait until this node has applied every write acknowledged by any node; return the applied index."""

@@ -74,7 +74,7 @@ class CheckpointWriter:
         """When work on the oldest queued checkpoint began; 0 if that work has not begun."""
         self._replica = replica
         self._wal = wal
-        self._tail_bytes = tail_bytes
+        self._tail_bytes = self._tail_bytes_max = tail_bytes
         self._loop = loop
         self._wake = wake
         self._seconds = seconds
@@ -117,6 +117,15 @@ class CheckpointWriter:
     def waiting(self) -> int:
         """The number of checkpoints that are not written to disk yet."""
         return len(self._queue)
+
+    @property
+    def waiting_bytes(self) -> int:
+        """The size of the checkpoints that are not written to disk yet."""
+        return sum([checkpoint.size for checkpoint in self._queue])
+
+    def limit_tail(self, size: int) -> None:
+        """Keep at most `size` bytes of log for lagging followers, from the next checkpoint on."""
+        self._tail_bytes = min(size, self._tail_bytes_max)
 
     async def stop(self) -> None:
         """Stop making checkpoints, and wait for a write that is in progress."""

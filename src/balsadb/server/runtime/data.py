@@ -47,7 +47,9 @@ class NodeData:
         if warning := check_permissions(config.data_dir):
             event_log.caution(warning)
         segment_bytes = min(64 * 1024 * 1024, config.snapshot_log_bytes // 4)
-        self.states = StateDirectory(files, self.directory.state_path, config.block_cache_bytes)
+        self.states = StateDirectory(
+            files, self.directory.state_path, config.block_cache_bytes, is_guarded=True
+        )
         current = self.states.current()
         self.states.clean()
         self.store = self.states.open(current.path)

@@ -23,6 +23,7 @@ from balsadb.server.peers.reach import Reach
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
+from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.status.fault_facts import fault_facts
@@ -68,6 +69,7 @@ class Parts(NamedTuple):
     addresses: Mapping[NodeId, tuple[str, int]]
     """The peer addresses of the other members."""
     incidents: Incidents
+    disk: DiskGuard
 
 
 class Introspection:
@@ -162,6 +164,9 @@ class Introspection:
             "memory_bytes": resident_bytes(),
             "disk_bytes": volume.f_frsize * volume.f_blocks,
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
+            "disk_spare_bytes": parts.disk.budget.spare,
+            "disk_state": parts.disk.budget.state,
+            "writes_refused": int(parts.replica.machine.settings.disks_full),
             **self._backups(),
             **fault_facts(parts.replica, parts.incidents),
         }

@@ -82,6 +82,7 @@ class NodeCollector(Collector):
         yield from self._faults()
         yield from self._stages()
         yield from self._sizes(status)
+        yield from self._disk()
         yield from self._transfers()
         yield from self._backups()
         yield from self._trust()
@@ -257,6 +258,14 @@ class NodeCollector(Collector):
         properties = checkpoints.store.properties(list(ROCKSDB))
         for name, value in properties.items():
             yield _gauge(ROCKSDB[name][0], ROCKSDB[name][1], value)
+
+    def _disk(self) -> Iterator[Metric]:
+        parts = self._introspection.parts
+        budget, is_refusing = parts.disk.budget, parts.replica.machine.settings.disks_full
+        yield _gauge("disk_spare_bytes", "Free disk space beyond the node's reserve.", budget.spare)
+        yield _gauge("disk_low", "1 while less than a quarter of the disk space is spare.", budget.is_low)
+        yield _gauge("disk_full", "1 while only the reserve is left on this node's disk.", budget.is_full)
+        yield _gauge("writes_refused", "1 while the cluster refuses commands that add data.", is_refusing)
 
     def _transfers(self) -> Iterator[Metric]:
         parts = self._introspection.parts

@@ -25,17 +25,17 @@ LOOK_SECONDS: Final = 1.0
 """Interval between scans for deleted files."""
 
 
-def remove_gently(files: Files, path: str) -> None:
+def remove_gently(files: Files, path: str, at_once: bool = False) -> None:
     """Unlink a file durably, then truncate it in steps, so that freeing it delays no other file's sync.
 
-    Runs in a worker thread. Raises StorageError.
+    With `at_once` the steps are left out. Runs in a worker thread. Raises StorageError.
     """
     file = files.open(path)
     try:
         files.remove(path)
         # Sync before truncating: otherwise a crash could bring back the name with a truncated file.
         files.sync_directory(os.path.dirname(path))
-        if file.descriptor is not None:
+        if file.descriptor is not None and not at_once:
             _free(file.descriptor)
     finally:
         file.close()
@@ -91,14 +91,27 @@ class SpaceKeeper:
         self._suffix = suffix
         self._files_max = files_max
         self._open: dict[str, int] = {}
-        self._closing = threading.Event()
+        self._closing = False
+        self._hurry = threading.Event()
+        """Set while no file is to be held."""
+        self._woken = threading.Event()
         self._thread = threading.Thread(target=self._run, name="space", daemon=True)
         self._thread.start()
 
     def close(self) -> None:
         """Stop the thread and close all held files, which frees the space of the deleted ones at once."""
-        self._closing.set()
+        self._closing = True
+        self._hurry.set()
+        self._woken.set()
         self._thread.join()
+
+    def hurry(self, wanted: bool) -> None:
+        """Hold no files while `wanted`, so that deleting one frees its space at once."""
+        if not wanted:
+            self._hurry.clear()
+        elif not self._hurry.is_set():
+            self._hurry.set()
+            self._woken.set()
 
     @property
     def names(self) -> list[str]:
@@ -106,10 +119,18 @@ class SpaceKeeper:
         return list(self._open)
 
     def _run(self) -> None:
-        while not self._closing.wait(LOOK_SECONDS):
+        while not self._closing:
+            self._woken.wait(LOOK_SECONDS)
+            self._woken.clear()
+            if self._hurry.is_set():
+                self._let_go()
+                continue
             # After an error, such as too many open files, try again at the next scan.
             with contextlib.suppress(OSError, StorageError):
                 self._look()
+        self._let_go()
+
+    def _let_go(self) -> None:
         while self._open:
             os.close(self._open.popitem()[1])
 
@@ -122,7 +143,7 @@ class SpaceKeeper:
         for name in gone:
             descriptor = self._open.pop(name)
             try:
-                _free(descriptor, self._closing)
+                _free(descriptor, self._hurry)
             finally:
                 os.close(descriptor)
         for name in names - self._open.keys():

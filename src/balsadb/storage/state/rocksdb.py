@@ -21,6 +21,7 @@ import shutil
 import threading
 import time
 from collections.abc import Iterable, Sequence
+from enum import Enum
 from typing import NamedTuple
 from weakref import WeakSet
 
@@ -52,6 +53,7 @@ from balsadb.storage.state.checkpoint_batch import (
 )
 from balsadb.storage.state.links import TABLE, link_state
 from balsadb.storage.state.reading import StateReader, StateView
+from balsadb.storage.state.usage import Usage, free_bytes, measure, measure_from
 
 POINTER = "CURRENT"
 POINTER_BYTES_MAX = 64
@@ -134,9 +136,35 @@ STALLED = "Write stall"
 """Appears in RocksDB's error message during a write stall."""
 CHECKPOINT_BYTES_MAX = 1 << 34
 """Memtable size. It is huge so that RocksDB never flushes part of a checkpoint automatically."""
+_UNCHECKED_FREE_BYTES = 1 << 33
+"""Free space that is enough for any compaction."""
 _THREADS = "/proc/self/task"
 _ROCKSDB = b"rocksdb:"
 """Prefix of the names of RocksDB's threads."""
+
+
+class Compaction(Enum):
+    """When RocksDB compacts."""
+
+    LAZY = "lazy"
+    """When that pays off, although deleted and overwritten records take space until then."""
+    EAGER = "eager"
+    """Until every file is in the last level, so that only live records take space."""
+    PAUSED = "paused"
+    """Never, because a compaction could fill the disk."""
+
+
+_TTL_SECONDS = 30 * 86_400
+"""RocksDB's default for the age at which a file is compacted into the next level in any case."""
+_COMPACTION_OPTIONS = {
+    mode: {
+        "disable_auto_compactions": str(mode is Compaction.PAUSED).lower(),
+        "level0_file_num_compaction_trigger": str(1 if mode is Compaction.EAGER else LEVEL0_COMPACTION_FILES),
+        "ttl": str(1 if mode is Compaction.EAGER else _TTL_SECONDS),
+    }
+    for mode in Compaction
+}
+"""Options rather than a manual compaction, which would flush a partly written checkpoint."""
 
 
 def files_max() -> int:
@@ -157,11 +185,13 @@ class StateStore(StateReader):
         read_only: bool = False,
         block_cache_bytes: int = BLOCK_CACHE_BYTES,
         name: str | None = None,
+        paused: bool = False,
     ) -> None:
         """Open the RocksDB at `path`, making it when there is none.
 
         Raises DataError when it is corrupt, StorageError when a system call fails. With `read_only`, the
-        database must exist and is not modified. `name` replaces `path` in error messages.
+        database must exist and is not modified. `name` replaces `path` in error messages. With `paused`,
+        no compaction starts before a call of `save_space`.
         """
         super().__init__(path, name or path)
         self._views: WeakSet[StateView] = WeakSet()
@@ -169,6 +199,9 @@ class StateStore(StateReader):
         # Pass the options for the default column family explicitly. Otherwise, for an existing database,
         # rocksdict loads them from a file that includes neither the block cache nor the Bloom filters.
         self._options = options = _options(block_cache_bytes)
+        options.set_disable_auto_compactions(paused)
+        self._compaction = Compaction.PAUSED if paused else Compaction.LAZY
+        self._nudges = 0
         self._database = self._do("open", lambda: Rdict(path, options, {"default": options}, access))
         _lower_thread_priority()
         self._write_options = how = WriteOptions()
@@ -185,7 +218,7 @@ class StateStore(StateReader):
         self._is_index_exact = False
         if self.has_long_records and not read_only:
             self._do("open", self._make_index_exact)
-        self._writeback = None if read_only else Writeback(path, TABLE, self._is_writing)
+        self._writeback = None if read_only else Writeback(path, TABLE, self.is_writing)
         self._space = None if read_only else SpaceKeeper(path, TABLE, int(files_max() * SPACE_FILES_SHARE))
 
     @property
@@ -275,10 +308,34 @@ class StateStore(StateReader):
     def _has_large_file(self) -> bool:
         return any(int(file["size"]) > LARGE_FILE_BYTES for file in self._database.live_files())
 
-    def _is_writing(self) -> bool:
+    def is_writing(self) -> bool:
         """Tell whether a checkpoint is being written, or a compaction is running or pending."""
-        names = ("num-running-compactions", "compaction-pending")
-        return not self._whole or any(self.properties(names).values())
+        running, pending = self.properties(("num-running-compactions", "compaction-pending")).values()
+        return not self._whole or running > 0 or (pending > 0 and self._compaction is not Compaction.PAUSED)
+
+    def usage(self) -> Usage:
+        """Measure the state and the free space of its disk. May run on the event loop. Raises OSError."""
+        return measure(self._database, self.path)
+
+    def measure_from(self, key: bytes) -> tuple[int, bytes | None]:
+        """Return the size of a few live records from a RocksDB key on, and the key after them, if any."""
+        return self._do("read", lambda: measure_from(self._database, key))
+
+    def save_space(self, compaction: Compaction, is_tight: bool) -> None:
+        """Choose when to compact. If `is_tight`, deleted files are freed at once. Raises LocalFault."""
+        if self._space is not None:
+            self._space.hurry(is_tight)
+        if compaction is not self._compaction:
+            self._do("write", lambda: self._database.set_options(_COMPACTION_OPTIONS[compaction]))
+            self._compaction = compaction
+
+    def compact_soon(self) -> None:
+        """During eager compaction, make RocksDB look for files that have become old enough.
+
+        It looks only when its files or its options change. Raises LocalFault.
+        """
+        self._nudges += 1
+        self._do("write", lambda: self._database.set_options({"ttl": str(1 + self._nudges % 2)}))
 
     @property
     def is_behind(self) -> bool:
@@ -429,14 +486,20 @@ def read_pointer(path: str, data: bytes | None, names: Iterable[str] = ()) -> Cu
 class StateDirectory:
     """Tracks which state directory is current, and switches to another one atomically."""
 
-    def __init__(self, files: Files, path: str, block_cache_bytes: int = BLOCK_CACHE_BYTES) -> None:
+    def __init__(
+        self, files: Files, path: str, block_cache_bytes: int = BLOCK_CACHE_BYTES, is_guarded: bool = False
+    ) -> None:
+        """`is_guarded` promises calls of `StateStore.save_space` on the states that are opened."""
         self.path = path
+        self._is_guarded = is_guarded
         self._files = files
         self._block_cache_bytes = block_cache_bytes
 
     def open(self, path: str) -> StateStore:
         """Open the state at `path` for reading and writing."""
-        return StateStore(path, block_cache_bytes=self._block_cache_bytes)
+        # A compaction that is due begins at once, before the node has checked that it fits.
+        paused = self._is_guarded and free_bytes(self.path) < _UNCHECKED_FREE_BYTES
+        return StateStore(path, block_cache_bytes=self._block_cache_bytes, paused=paused)
 
     def current(self) -> Current:
         """Return the state in use. On the first start, create the `CURRENT` file that points to it."""

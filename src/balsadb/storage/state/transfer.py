@@ -25,7 +25,7 @@ from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, Resume, StateFi
 
 READ_BYTES = 1 << 20
 MARGIN_BYTES = 64 * 1024 * 1024
-"""Free space that must remain after a snapshot has been received."""
+"""Free space that must remain after a snapshot has been received; on a small disk, a sixteenth of it."""
 
 
 class Outgoing:
@@ -154,8 +154,8 @@ class Incoming:
 
     def _begin(self) -> None:
         shutil.rmtree(self._path, ignore_errors=True)
-        free = shutil.disk_usage(self._group).free
-        if free < self.offer.length + MARGIN_BYTES:
+        total, _, free = shutil.disk_usage(self._group)
+        if free < self.offer.length + min(MARGIN_BYTES, total // 16):
             raise StorageError(f"{self._path}: {free} bytes are free and the state has {self.offer.length}")
         os.makedirs(f"{self._path}/files", mode=0o700)
         with open(f"{self._path}/OFFER", "wb") as target:

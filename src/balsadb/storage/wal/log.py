@@ -130,6 +130,7 @@ class Wal:
         self._store_id = store_id
         self._options = options
         self._segment_bytes = records.sectors(options.segment_bytes)
+        self._is_tight = False
         self._codec = Codec(store_id)
         self._maker = SegmentMaker(files, directory)
         self._index = LogIndex()
@@ -380,8 +381,13 @@ class Wal:
         gap.
         """
         while self._obsolete:
-            remove_gently(self._files, self._obsolete[0])
+            remove_gently(self._files, self._obsolete[0], self._is_tight)
             self._obsolete.pop(0)
+
+    def save_space(self, segment_bytes: int, is_tight: bool) -> None:
+        """Limit the length of new segments. If `is_tight`, old ones free their space at once."""
+        self._segment_bytes = records.sectors(min(segment_bytes, self._options.segment_bytes))
+        self._is_tight = is_tight
 
     @property
     def bytes(self) -> int:

@@ -72,13 +72,22 @@ function backups(status) {
   return found;
 }
 
+/** Return the notices about disk space, as [level, sentence]. */
+function disks(status) {
+  const found = [];
+  if (status.writes_refused) found.push(["bad", "The cluster refuses commands that add data: too few voters have room on their disks. Delete data or enlarge the disks."]);
+  if (status.disk_state === "full") found.push(["warn", "This node's disk is full: only its reserve is free."]);
+  if (status.disk_state === "low") found.push(["warn", "This node's disk is filling up. Delete data or enlarge the disk, before the cluster refuses writes."]);
+  return found;
+}
+
 function headline(status) {
   const silent = status.members.filter((member) => reach(status, member).state === "silent").map((member) => member.id);
   const there = status.members.length - silent.length;
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = [...faults(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...disks(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   const head = status.leader === 0 && answering < needed
@@ -188,6 +197,7 @@ function figures(status) {
     ...(status.keys_by_type.string < status.keys ? types : []), ["Sessions", count(status.sessions)], ["Client connections", count(status.connections)],
     ["Waiting requests and entries", count(waiting)], ["Log on disk", bytes(status.log_bytes)],
     ["State on disk", bytes(status.state_bytes)], ["Free on disk", bytes(status.disk_free_bytes)],
+    ["Left for data", bytes(status.disk_spare_bytes)],
     ["Memory", bytes(status.memory_bytes)], ["Up for", span(status.uptime_ms)],
   ];
   byId("figures-title").textContent = `This node (${status.id})`;

@@ -1,0 +1,70 @@
+"""Decides when the cluster refuses writes because its disks are nearly full.
+
+Each node measures its own disk, and tells the others in its `ApplyReport`s. Once the voters that have room no
+longer form a quorum, the leader logs `RAFT.FULL`, and from that entry on every state machine rejects the
+commands that add data. So one full disk of three does not stop the writes, unless another node is down.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.errors import DISKS_FULL
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.raft.node import Node
+from balsadb.raft.quorum import agreed_number, halves_of, is_quorum_of
+from balsadb.replica.limits import UNLIMITED_BYTES
+from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
+from balsadb.replica.reports import Reports
+from balsadb.replica.request import Request
+
+CHECKED_BYTES: Final = 1024 * 1024
+"""A larger write request is compared with the room on the disks before it is proposed."""
+COPIES: Final = 4
+"""How often a large request can be on a disk at once: in the log, as stored parts, as a value, and in the
+output of a compaction."""
+
+
+class Room:
+    """The room on the voters' disks, as one node knows it."""
+
+    def __init__(self, node: Node, machine: StateMachine, reports: Reports) -> None:
+        self._node = node
+        self._machine = machine
+        self._reports = reports
+
+    def is_exhausted(self) -> bool:
+        """Tell whether the cluster should refuse writes. Without enough reports, the last decision stays."""
+        reports, was_exhausted = self._reports, self._machine.settings.disks_full
+        if not (was_exhausted or reports.any_disk_full):
+            return False
+        disks, halves = reports.disks(), halves_of(self._node.configuration)
+        if is_quorum_of(halves, [node for node, disk in disks.items() if not disk[0]]):
+            return False
+        return was_exhausted or any(node in disks and disks[node][0] for half in halves for node in half)
+
+    def refusal(self, request: Request) -> ErrorReply | None:
+        """Return the error for a write request that should not even enter the log, or None."""
+        if self._machine.settings.disks_full and _only_adds_data(request):
+            return DISKS_FULL
+        if request.size <= CHECKED_BYTES or COPIES * request.size <= self._quorum_bytes():
+            return None
+        return NO_ROOM_FOR_COMMAND
+
+    def _quorum_bytes(self) -> int:
+        """Return how many more bytes a quorum of the disks can take."""
+        rooms = {node: disk[1] for node, disk in self._reports.disks().items()}
+        return agreed_number(halves_of(self._node.configuration), rooms) or UNLIMITED_BYTES
+
+
+def _only_adds_data(request: Request) -> bool:
+    """Tell whether the state machine would reject every command of a request while the disks are full."""
+    if request.reads or request.scripts:
+        return False
+    for argv in request.commands:
+        command = lookup(argv[0])
+        if command is None or b"denyoom" not in command.flags:
+            return False
+    return True

@@ -1,0 +1,80 @@
+"""Divides a node's free disk space between new data and the reserve that keeps the node running.
+
+    free space = compaction + pending writes + margin + spare
+                                               `-- room --'
+
+A node that can't write stops (rule W4), and even deleting data takes space at first: for the log, for a
+checkpoint, and for the compaction that drops the deleted records.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from balsadb.storage.state.rocksdb import Compaction
+from balsadb.storage.state.usage import MIB, Usage
+
+MARGIN_SHARE: Final = 8
+MARGIN_BYTES_MAX: Final = 1024 * MIB
+MARGIN_BYTES_MIN: Final = 12 * MIB
+"""The margin is an eighth of the space that the node can use, within these bounds."""
+STEPS: Final = 32
+STEP_BYTES_MIN: Final = MIB
+"""Checkpoints, the write window and the log shrink with the room, so that the margin holds all of them."""
+WRITTEN_STEPS: Final = 4
+"""How many steps of log and checkpoints may be written while a compaction runs."""
+LOW_SHARE: Final = 0.25
+"""Operators are warned when less than this share of the space that the node can use is spare."""
+
+
+class Budget(NamedTuple):
+    """What a node does about its disk, and the figures behind that."""
+
+    room: int = 0
+    """Free bytes that neither a compaction nor the pending writes need. Negative if they need more."""
+    margin: int = 0
+    """The part of `room` that is kept for the log, for deletions, and for writes already in flight."""
+    is_low: bool = False
+    is_full: bool = False
+    """True from when `room` falls below `margin` until it is half as much again."""
+    is_tight: bool = False
+    """True if deleted files must free their space at once, instead of gradually."""
+    compaction: Compaction = Compaction.LAZY
+
+    @property
+    def spare(self) -> int:
+        """The bytes that new data may still take."""
+        return 0 if self.is_full else max(0, self.room - self.margin)
+
+    @property
+    def step(self) -> int:
+        """The limit on a checkpoint, and on the writes in flight."""
+        return max(STEP_BYTES_MIN, self.room // STEPS)
+
+    @property
+    def state(self) -> str:
+        """`ok`, `low` or `full`."""
+        return "full" if self.is_full else "low" if self.is_low else "ok"
+
+
+def plan(before: Budget, usage: Usage, log: int, unsaved: int, live: int | None, is_copied: bool) -> Budget:
+    """Return the budget that follows `before`. Every threshold has hysteresis.
+
+    `log` is the size of the WAL, and `unsaved` that of the changes which no SST file has yet. `live` is for
+    `Usage.compaction_bytes`. `is_copied` is True while a snapshot is sent, received or backed up.
+    """
+    usable = usage.free + usage.state + log
+    margin = min(MARGIN_BYTES_MAX, max(usable // MARGIN_SHARE, MARGIN_BYTES_MIN))
+    # Unsaved changes count twice, because they also add to the next compaction.
+    room = usage.free - usage.compaction_bytes() - 2 * unsaved
+    is_full = room <= (margin * 3 // 2 if before.is_full else margin)
+    is_low = is_full or room - margin < usable * LOW_SHARE * (1.2 if before.is_low else 1)
+    is_tight = room < usage.compaction_bytes() + 3 * margin
+    budget = Budget(room, margin, is_low, is_full, is_tight)
+    # The hard links of a snapshot keep a compaction's input on disk, so the next compaction has less space.
+    needed = usage.compaction_bytes(live) * (2 if is_copied else 1) + unsaved
+    if usage.free < needed + (WRITTEN_STEPS + (before.compaction is Compaction.PAUSED)) * budget.step:
+        return budget._replace(compaction=Compaction.PAUSED)
+    if room < margin * (2 if before.compaction is Compaction.LAZY else 3):
+        return budget._replace(compaction=Compaction.EAGER)
+    return budget

@@ -1,0 +1,126 @@
+"""Keeps a node's disk from filling up: measures it, and applies the `disk_budget` to the node's parts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from time import monotonic
+from typing import Final
+
+from balsadb.errors import LocalFault
+from balsadb.replica.replica import Replica
+from balsadb.server.runtime.checkpoints import CheckpointWriter
+from balsadb.server.runtime.disk_budget import Budget, plan
+from balsadb.server.runtime.live_size import LiveSize
+from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.state.rocksdb import Compaction
+from balsadb.storage.state.usage import Usage
+from balsadb.storage.wal.log import Wal
+
+LOOK_SECONDS: Final = 0.25
+"""Interval between measurements. Under load there is also one for every checkpoint."""
+RECLAIM_SECONDS: Final = 1.0
+PAUSED_RECLAIM_SECONDS: Final = 5.0
+"""Interval between the checkpoints that make deletions take effect on a full disk. It is longer while no
+compaction merges their files."""
+TAIL_STEPS: Final = 4
+"""The log that is kept for lagging followers, in steps of the budget."""
+
+_SENTENCES: Final = {
+    "ok": "the disk has room again",
+    "low": "the disk is filling up; delete data or enlarge the disk before the cluster refuses writes",
+    "full": "only the reserve is left on the disk; this node stops if the others have room and writes go on",
+}
+
+
+class DiskGuard:
+    """Watches the disk of one node."""
+
+    def __init__(
+        self,
+        replica: Replica,
+        wal: Wal,
+        checkpoints: CheckpointWriter,
+        is_copied: Callable[[], bool],
+        wake: Callable[[], None],
+    ) -> None:
+        """`is_copied` tells whether a snapshot of the state is being sent, received or backed up."""
+        self._replica = replica
+        self._wal = wal
+        self._checkpoints = checkpoints
+        self._is_copied = is_copied
+        self._wake = wake
+        self._is_refusing = False
+        self._reclaimed = 0.0
+        self._live = LiveSize(checkpoints.store)
+        self.budget = Budget()
+        self._looking = Periodic("measuring the disk", LOOK_SECONDS, self.look)
+
+    def start(self) -> None:
+        """Measure now, and periodically from now on."""
+        # A restart must not reset the hysteresis.
+        self.budget = Budget(is_full=self._replica.machine.settings.disks_full)
+        self._looking.start()
+
+    def stop(self) -> None:
+        """Stop measuring."""
+        self._looking.stop()
+
+    def look(self) -> None:
+        """Measure the disk, and adapt the node to the result."""
+        if not self._looking.running:
+            return
+        replica, checkpoints, before = self._replica, self._checkpoints, self.budget
+        try:
+            usage = checkpoints.store.usage()
+        except OSError:
+            return  # out of file descriptors; any real fault of the disk stops the node at its next write
+        unsaved = replica.machine.changed_bytes + checkpoints.waiting_bytes
+        if self._live.store is not checkpoints.store:
+            self._live = LiveSize(checkpoints.store)
+        # A compaction keeps the dead records that a read view still sees.
+        live = None if checkpoints.store.open_views else self._live.bound(checkpoints.written_bytes)
+        budget = self.budget = plan(before, usage, self._wal.bytes, unsaved, live, self._is_copied())
+        replica.note_disk(budget.is_full, budget.room - budget.margin // 2, budget.step)
+        checkpoints.limit_tail(TAIL_STEPS * budget.step)
+        self._wal.save_space(budget.step, budget.is_tight)
+        try:
+            checkpoints.store.save_space(budget.compaction, budget.is_tight)
+            self._reclaim(usage)
+        except LocalFault as error:
+            event_log.say("disk", "warning", state=budget.state, message=str(error))
+        self._tell(before, usage)
+
+    def _reclaim(self, usage: Usage) -> None:
+        """Make deletions free their space, although few writes follow them."""
+        replica, store, compaction = self._replica, self._checkpoints.store, self.budget.compaction
+        if compaction is Compaction.PAUSED and not self._checkpoints.waiting:
+            self._live.advance(self._checkpoints.written_bytes, usage.free)
+        seconds = PAUSED_RECLAIM_SECONDS if compaction is Compaction.PAUSED else RECLAIM_SECONDS
+        if compaction is Compaction.LAZY or monotonic() - self._reclaimed < seconds or store.is_writing():
+            return
+        self._reclaimed = monotonic()
+        if self.budget.is_full and replica.has_unsaved_keys:
+            replica.take_snapshot()
+            self._wake()
+        elif compaction is Compaction.EAGER and not usage.is_merged:
+            store.compact_soon()
+
+    def _tell(self, before: Budget, usage: Usage) -> None:
+        budget = self.budget
+        if budget.state != before.state or (budget.is_full and not before.margin):
+            event_log.say(
+                "disk",
+                "warning" if budget.is_low else "info",
+                state=budget.state,
+                free_bytes=usage.free,
+                spare_bytes=budget.spare,
+                message=_SENTENCES[budget.state],
+            )
+        is_refusing = self._replica.machine.settings.disks_full
+        if is_refusing and not self._is_refusing:
+            sentence = "too few voters have room on their disks; delete data or enlarge the disks"
+            event_log.say("writes-refused", "error", message=sentence)
+        elif self._is_refusing and not is_refusing:
+            event_log.say("writes-resumed")
+        self._is_refusing = is_refusing

@@ -1,0 +1,103 @@
+"""When a cluster refuses writes because of its disks, and what never enters the log then."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.protocol.errors import DISKS_FULL
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.raft.messages import ApplyReport
+from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
+from balsadb.replica.room import Room
+from replica.rig import Rig, write_of
+from replica.test_following import do
+
+MIB = 1024 * 1024
+
+
+@pytest.fixture
+def rig() -> Rig:
+    lone = Rig(1, (1,))
+    lone.lead()
+    do(lone, f"{RAISE_LEVEL.decode()} {NEWEST}")
+    lone.tick(3)
+    return lone
+
+
+def note(rig: Rig, is_full: bool, room: int = MIB) -> None:
+    rig.replica.note_disk(is_full, room, MIB)
+    rig.tick(2)
+
+
+def test_only_commands_that_add_data_are_refused_and_only_while_the_disk_is_full(rig):
+    do(rig, "SET old 1")
+    note(rig, True)
+    last = rig.node.last_index
+    assert do(rig, "SET new 1", "RPUSH list 1") == [DISKS_FULL, DISKS_FULL]
+    assert rig.node.last_index == last
+    assert do(rig, "SET new 1", "DEL old") == [DISKS_FULL, 1]
+    note(rig, False)
+    assert do(rig, "INCR new") == [1]
+    assert rig.machine.settings.changed == ()
+
+
+def test_the_refusal_overtakes_the_writes_that_are_queued(rig):
+    queued = write_of("key")
+    rig.replica.submit(queued)
+    note(rig, True)
+    assert queued.replies == [DISKS_FULL]
+
+
+def test_the_refusal_is_part_of_a_checkpoint(rig):
+    note(rig, True)
+    rig.replica.take_snapshot()
+    rig.turn()
+    assert StateMachine((1,), rig.base, rig.checkpoints[-1].metadata).settings.disks_full
+
+
+def test_nothing_is_refused_while_older_nodes_may_be_members():
+    rig = Rig(1, (1,))
+    rig.lead()
+    note(rig, True)
+    assert do(rig, "INCR key") == [1]
+
+
+@pytest.mark.parametrize(("room", "reply"), [(7 * MIB, NO_ROOM_FOR_COMMAND), (9 * MIB, 2 * MIB)])
+def test_a_large_request_must_fit_several_times(rig, room, reply):
+    note(rig, False, room)
+    request = write_of("key", 2 * MIB * "v")
+    rig.replica.submit(request)
+    rig.tick()
+    assert request.replies == [reply]
+
+
+def test_checkpoints_shrink_with_the_room(rig):
+    rig.replica.note_disk(False, MIB, 1_000)
+    do(rig, "SET key " + 2_000 * "v")
+    do(rig, "SET other v")
+    assert rig.checkpoints
+
+
+@pytest.mark.parametrize(
+    ("disks", "is_exhausted"),
+    [
+        ("ok ok ok", False),
+        ("full ok ok", False),
+        ("ok ok full", False),
+        ("ok full full", True),
+        ("full ok down", True),
+        ("ok full down", True),
+        ("ok down down", False),
+    ],
+)
+def test_writes_are_refused_when_the_voters_with_room_are_no_majority(disks, is_exhausted):
+    rig = Rig(1, (1, 2, 3))
+    own, *others = disks.split()
+    rig.replica.note_disk(own == "full", MIB, MIB)
+    for node, disk in enumerate(others, 2):
+        rig.replica.step(ApplyReport(node, 1, 0, boot=1, sequence=1, disk_full=disk == "full"))
+        if disk == "down":
+            rig.replica.peer_lost(node)
+    assert Room(rig.node, rig.machine, rig.replica.repair.reports).is_exhausted() is is_exhausted
