@@ -59,4 +59,7 @@ def test_it_gets_hits_misses_and_expired_keys(node, events):
     assert figures["keyspace_hits_total"] == 9
     assert figures["keyspace_misses_total"] == 5
     assert figures["expired_keys_total"] == 1
+    assert figures['commands_total{cmd="mget"}'] == 2
+    assert figures['commands_duration_seconds_total{cmd="set"}'] > 0
+    assert figures["net_input_bytes_total"] > len(WRITES)
     assert figures['db_keys{db="db0"}'] == 5

@@ -331,7 +331,16 @@ class Executor:
         slots, batch = ([], None) if own is None else (own.reads, own.batch)
         is_timed = stopwatch is not None and (own is not None or stopwatch.of_all_nodes)
         self._observed.stopwatch = stopwatch if is_timed else None
-        outcome = self._machine.apply_commands(index, entry.term, entry.time_ms, payload, slots, batch, skips)
+        foreign = stopwatch if is_timed and own is None else None
+        if foreign is not None:
+            foreign.set_own(False)
+        try:
+            outcome = self._machine.apply_commands(
+                index, entry.term, entry.time_ms, payload, slots, batch, skips
+            )
+        finally:
+            if foreign is not None:
+                foreign.set_own(True)
         self._levels.follow_log()
         self._tell_changes(own)
         if self._machine.digests.in_background:
@@ -520,6 +529,8 @@ class Executor:
                 meter.end_interval()
             if stopwatch is not None:
                 last, stopwatch.last = stopwatch.last, stopwatch.clock()
+                if command[0] != stopwatch.name:
+                    stopwatch.switch(command, last)
                 if stopwatch.last - last >= stopwatch.limit_ns:
                     stopwatch.note(command, stopwatch.last - last)
         self.answered_bytes += size - before

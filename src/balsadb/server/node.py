@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import secrets
 import shutil
 import ssl
 from collections.abc import Iterable, Mapping, Sequence
@@ -86,6 +87,7 @@ class Node:
         self._found: joining.Found | None = None
         """The membership reported by the `--join` address; set only at the first start of a joining node."""
         self._told_removed = False
+        self._run_id = secrets.token_hex(20)
         self.certificates: Certificates | None = None
         self.trust = PeerTrust()
         self._book = AddressBook(config.id, config.dial)
@@ -471,6 +473,7 @@ class Node:
             alarms=machine.alarms,
             copies=self._admission.copies.found(self._clock.monotonic_ms()),
             uptime_ms=self._clock.monotonic_ms() - self._started_ms,
+            run_id=self._run_id,
             boot=replica.boot,
             stale_ms=replica.stale_ms(self._clock.monotonic_ms()),
             stale_limit_ms=replica.options.stale_read_ms,
@@ -589,13 +592,13 @@ def make_certificates(config: ServeConfig, client_certificates: str | None = Non
 
 def make_trust(config: ServeConfig) -> PeerTrust:
     """Load the certificates and secrets that authenticate peers. Raises UsageError."""
-    certificates = secrets = None
+    certificates = shared = None
     if config.peer_tls_cert is not None and config.peer_tls_key is not None:
         files = Files(config.peer_tls_cert, config.peer_tls_key, config.peer_tls_ca, "--peer-tls")
         certificates = Certificates.of_peers(files, config.id)
     if config.peer_secret_file is not None:
-        secrets = Secrets(config.peer_secret_file)
-    return PeerTrust(certificates, secrets)
+        shared = Secrets(config.peer_secret_file)
+    return PeerTrust(certificates, shared)
 
 
 async def _end(task: asyncio.Task[None]) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from math import inf
 from types import SimpleNamespace
 
 import pytest
@@ -10,11 +9,14 @@ import pytest
 from balsadb.kv.apply.acl import Account
 from balsadb.replica.request import ConnectionOrder
 from balsadb.server.auth.accounts import Accounts
+from balsadb.server.clients.commands.client import describe
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.dispatch import acl_gate
 from balsadb.server.clients.dispatch.acl_gate import AclGate, AuthGate, dispatch_for
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
+from balsadb.server.clients.services.acl_log import AclLog
+from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.telemetry.counters import CommandCounts
 
 NO_SET = b"-NOPERM User reader has no permissions to run the 'set' command\r\n"
@@ -30,13 +32,15 @@ class Client:
         self.users.change(b"reader", [b"on", b"+@all", b"-set", b"~*"], b"salt", 7)
         self.state = ClientState(1)
         self.counts = CommandCounts()
-        no_command_is_slow = SimpleNamespace(registry=SimpleNamespace(slow_log=SimpleNamespace(limit_ns=inf)))
-        self.dispatcher = Dispatcher(self.state, no_command_is_slow, self.counts)
+        view = SimpleNamespace(registry=SimpleNamespace(slow_log=SlowLog(int, lambda stopwatch: None)))
+        self.dispatcher = Dispatcher(self.state, view, self.counts)
         self.log_in(user)
 
     def log_in(self, user):
         self.state.user = user
-        self.dispatch = dispatch_for(self.accounts, self.state, self.dispatcher, self.counts)
+        self.dispatch = dispatch_for(
+            self.accounts, self.state, self.dispatcher, self.counts, AclLog(int, describe)
+        )
 
     def groups(self, *commands):
         """Sort all of these, as a connection does, and return the pieces."""

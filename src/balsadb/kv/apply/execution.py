@@ -224,6 +224,8 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             meter.end_interval()
         if stopwatch is not None:
             before, stopwatch.last = stopwatch.last, stopwatch.clock()
+            if argv and argv[0] != stopwatch.name:
+                stopwatch.switch(argv, before)
             if stopwatch.last - before >= stopwatch.limit_ns:
                 stopwatch.note(argv, stopwatch.last - before)
     return position

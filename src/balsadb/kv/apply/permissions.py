@@ -49,6 +49,8 @@ _MEANT: Final = {
     b"CHANGES": b"GET",
     b"SLOWLOG": b"CONFIG|GET",
     b"LATENCY": b"CONFIG|GET",
+    b"ACL|LOG": b"ACL|LIST",
+    b"LASTSAVE": b"ROLE",
     b"MONITOR": BACKUP,
     b"CLIENT|KILL": b"CLIENT|UNBLOCK",
     b"CLIENT|PAUSE": b"CLIENT|UNBLOCK",

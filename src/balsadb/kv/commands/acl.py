@@ -11,7 +11,7 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Handler
-from balsadb.kv.protocol.features import PLAIN
+from balsadb.kv.protocol.features import PLAIN, UNSHARED
 from balsadb.kv.protocol.glob import write_pattern
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
@@ -133,6 +133,14 @@ ACL: Final = (
     sub("GETUSER", 3, _ADMIN, "Return a user's ACL rules and password hashes", _DANGEROUS),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
     sub("LIST", 2, _ADMIN, "List all users with their ACL rules", _DANGEROUS),
+    sub(
+        "LOG",
+        -2,
+        _ADMIN,
+        "Return or clear the commands and logins that this node has denied",
+        _DANGEROUS,
+        level=UNSHARED,
+    ),
     sub("SETUSER", -3, _ADMIN, "Create a user, or change a user's ACL rules", _DANGEROUS),
     sub("USERS", 2, _ADMIN, "Return the names of all users", _DANGEROUS),
     sub("WHOAMI", 2, _OWN, "Return the name of the connection's user"),

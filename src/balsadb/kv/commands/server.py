@@ -26,7 +26,7 @@ COMMAND: Final = (
 CONFIG: Final = (
     sub("GET", -3, _ADMIN, "Return the configuration parameters that match the patterns", _DANGEROUS),
     sub("HELP", 2, _HELP, "Print the subcommands"),
-    sub("RESETSTAT", 2, _ADMIN, "Return OK without resetting any statistics", _DANGEROUS),
+    sub("RESETSTAT", 2, _ADMIN, "Reset the counters that INFO shows on this node", _DANGEROUS),
     sub("REWRITE", 2, _ADMIN, "Return an error: a node never writes its config file", _DANGEROUS),
     sub("SET", -4, _ADMIN, "Set Redis configuration parameters; some have no effect", _DANGEROUS),
 )
@@ -72,6 +72,15 @@ _server.command(
     "admin noscript loading stale no_multi",
     summary="Return an error: writes are already durable; use `balsadb backup` for a copy",
     categories="admin dangerous",
+)
+_server.command(
+    "LASTSAVE",
+    1,
+    "1.0.0",
+    "loading stale fast",
+    summary="Return the Unix time of the newest scheduled backup, or else of this node's start",
+    categories="admin dangerous",
+    level=UNSHARED,
 )
 _server.command(
     "SHUTDOWN",

@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
+from balsadb.kv.protocol.batch import ONCE, RUN_AS
 from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.protocol.wrappers import inner_name
 from balsadb.kv.state.faults import Fault
 
 UNOWNED: Final = -1
@@ -21,15 +23,30 @@ it."""
 
 SLOW_MAX: Final = 64
 """Limit on slow commands buffered until the node collects them. Further ones are dropped."""
+SPELLINGS_MAX: Final = 1024
+"""Limit on the spellings of command names with a total time of their own; further ones are normalized."""
+_ONCE: Final = ONCE
+_RUN_AS: Final = RUN_AS
 
 
 class Stopwatch:
-    """Times commands for the slow log.
+    """Times commands for the slow log and for INFO commandstats.
 
     The clock is injected and counts nanoseconds. The results differ from node to node.
     """
 
-    __slots__ = ("clock", "last", "limit_ns", "of_all_nodes", "slow")
+    __slots__ = (
+        "_counted",
+        "_since",
+        "_totals",
+        "clock",
+        "is_own",
+        "last",
+        "limit_ns",
+        "name",
+        "of_all_nodes",
+        "slow",
+    )
 
     def __init__(self, clock: Callable[[], int], limit_ns: int) -> None:
         self.clock = clock
@@ -41,10 +58,55 @@ class Stopwatch:
         """Whether commands received by other nodes are timed too."""
         self.slow: list[tuple[list[bytes], int]] = []
         """The slow commands, each with its duration in nanoseconds."""
+        self.name = b""
+        """The name of the last command, as its client wrote it; empty if that was a wrapper.
+
+        A run of commands of one name is added to the totals at once, so most commands cost one comparison.
+        """
+        self._counted = b""
+        """The name under which the current run is added to the totals."""
+        self._since = 0
+        """`last`, minus the duration of the current run."""
+        self._totals: dict[bytes, int] = {}
+        self.is_own = True
+        """False while the commands of another node's clients run. They are left out of the totals."""
 
     def begin(self) -> None:
-        """Start timing the first command of a batch, for the slow log."""
-        self.last = self.clock()
+        """Start timing the first command of a batch."""
+        now = self.clock()
+        self._since += now - self.last
+        self.last = now
+
+    def set_own(self, is_own: bool) -> None:
+        """Say whether the next commands are those of this node's clients."""
+        self.totals()
+        self.is_own = is_own
+
+    def switch(self, argv: list[bytes], began: int) -> None:
+        """Note that `argv`, which started at `began`, has another name than the command before it."""
+        name = self.name = argv[0]
+        if name == _RUN_AS or name == _ONCE:  # noqa: SIM109 - faster when compiled
+            self.name, name = b"", inner_name(argv)
+        if name != self._counted:
+            self.add(self._counted, began - self._since)
+            self._counted, self._since = name, began
+
+    def add(self, name: bytes, took_ns: int) -> None:
+        """Add to a command's total time."""
+        if not self.is_own:
+            return
+        total = self._totals.get(name)
+        if total is None:
+            if len(self._totals) >= SPELLINGS_MAX:
+                name = name.upper()
+            total = self._totals.get(name, 0)
+        self._totals[name] = total + took_ns
+
+    def totals(self) -> dict[bytes, int]:
+        """Return the nanoseconds that commands have run, by name in any letter case."""
+        self.add(self._counted, self.last - self._since)
+        self._since = self.last
+        return self._totals
 
     def lap(self, argv: list[bytes]) -> None:
         """Time the command that has just run, and restart the clock for the next one.
@@ -52,6 +114,8 @@ class Stopwatch:
         Hot loops inline this method to save the call.
         """
         before, self.last = self.last, self.clock()
+        if argv and argv[0] != self.name:
+            self.switch(argv, before)
         if self.last - before >= self.limit_ns:
             self.note(argv, self.last - before)
 

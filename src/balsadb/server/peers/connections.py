@@ -151,6 +151,7 @@ class _Inbound(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         assert self.transport is not None
+        self._peers.received_bytes += len(data)
         try:
             for frame in self._decoder.feed(data):
                 if isinstance(frame, tuple):
@@ -219,6 +220,8 @@ class Peers:
         self.inbound: dict[_Inbound, None] = {}
         """Connections that were made to us, the oldest first."""
         self.dropped_messages = 0
+        self.received_bytes = self.sent_bytes = 0
+        """Bytes from all inbound connections, and of the messages that were sent."""
         self.connected: frozenset[NodeId] = frozenset()
         """Peers that messages can be sent to now; replaced by a new set on every change."""
         self._book = book
@@ -336,7 +339,9 @@ class Peers:
         if link is None or link.is_closing() or link.get_write_buffer_size() > OUTBOX_BYTES_MAX:
             self.dropped_messages += len(messages)
             return
-        link.write(encode_messages(messages, GROUP))
+        frame = encode_messages(messages, GROUP)
+        self.sent_bytes += len(frame)
+        link.write(frame)
 
     def lost(self, node: NodeId) -> None:
         """Tell the replica that the last connection from `node` closed, for fast failover (rule M3)."""

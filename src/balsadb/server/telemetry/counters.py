@@ -29,10 +29,15 @@ OTHER_OUTCOME: Final = b"other"
 OUTCOMES: Final = frozenset(
     (
         b"ERR", b"WRONGTYPE", b"EXECABORT", b"CLUSTERDOWN", b"TRYAGAIN", b"UNKNOWN", b"SESSIONEXPIRED",
-        b"LOADING", b"NOAUTH", b"NOQUORUM", b"WRONGPASS", b"NOPERM", b"NOPROTO",
+        b"LOADING", b"NOAUTH", b"NOQUORUM", b"WRONGPASS", b"NOPERM", b"NOPROTO", b"OOM",
     )
 )  # fmt: skip
 """The error codes that get their own label; all others are counted as `other`."""
+REJECTIONS: Final = frozenset((b"NOAUTH", b"NOPERM", b"OOM", b"LOADING", b"CLUSTERDOWN", b"TRYAGAIN"))
+"""The codes of the errors with which a command is rejected before it runs."""
+CODES_MAX: Final = 128
+CODE_BYTES_MAX: Final = 32
+"""Limits on the error codes of INFO errorstats, as in Redis."""
 
 ASKED_AS: Final = {
     b"CONFIG.SET": b"CONFIG",
@@ -89,9 +94,27 @@ def quantile(counts: Sequence[int], share: float) -> float | None:
 
 
 class CommandCounts:
-    """Commands received from clients by name, and error replies by name and code."""
+    """Commands received from clients by name, error replies by name and code, and the clients' traffic."""
 
-    __slots__ = ("_command", "_key", "_refusal", "codes", "failed", "received")
+    __slots__ = (
+        "_code",
+        "_command",
+        "_is_rejection",
+        "_key",
+        "_refusal",
+        "at_reset",
+        "codes",
+        "exact_codes",
+        "failed",
+        "input_bytes",
+        "output_bytes",
+        "raised",
+        "reads",
+        "received",
+        "rejected",
+        "wrapped",
+        "writes",
+    )
 
     def __init__(self) -> None:
         self.received: dict[bytes, int] = dict.fromkeys((*COMMANDS, UNKNOWN_COMMAND), 0)
@@ -103,6 +126,32 @@ class CommandCounts:
         self._refusal: ErrorReply | None = None
         self._key = (UNKNOWN_COMMAND, OTHER_OUTCOME)
         """Cache of the last error counted and its labels, since the same error tends to repeat."""
+        self._code, self._is_rejection = b"", False
+        self.input_bytes = self.output_bytes = self.reads = self.writes = 0
+        """The bytes and the system calls of the client connections."""
+        self.at_reset: dict[str, int] = {}
+        """The counters' values at the last CONFIG RESETSTAT. That empties the dicts below."""
+        self.wrapped: dict[bytes, int] = {}
+        """The commands inside a ONCE, by name."""
+        self.rejected: dict[bytes, int] = {}
+        self.raised: dict[bytes, int] = {}
+        """By name, the commands that got an error without running (`rejected`), and those that failed."""
+        self.exact_codes: dict[bytes, int] = {}
+        """Error replies by code, including the codes that scripts make up."""
+
+    def forget_details(self) -> None:
+        """Reset the counters that only INFO shows."""
+        self.wrapped, self.rejected, self.raised, self.exact_codes = {}, {}, {}, {}
+
+    def add_wrapped(self, command: Command | None) -> None:
+        """Count the command inside a ONCE."""
+        if command is not None:
+            self.wrapped[command.name] = self.wrapped.get(command.name, 0) + 1
+
+    def sent(self, size: int) -> None:
+        """Count a write to a client's socket."""
+        self.writes += 1
+        self.output_bytes += size
 
     def add(self, command: Command | None, number: int) -> None:
         """Add `number` to the count of a command; None stands for an unknown command."""
@@ -115,9 +164,16 @@ class CommandCounts:
             code = refusal.text.partition(b" ")[0]
             self._key = name, code if code in OUTCOMES else OTHER_OUTCOME
             self._refusal, self._command = refusal, command
+            self._code = code if len(code) <= CODE_BYTES_MAX else b"ERR"
+            self._is_rejection = code in REJECTIONS or refusal.text.startswith(b"ERR wrong number of arg")
         key = self._key
         self.codes[key[1]] += 1
         self.failed[key] = self.failed.get(key, 0) + 1
+        by_name = self.rejected if self._is_rejection else self.raised
+        by_name[key[0]] = by_name.get(key[0], 0) + 1
+        exact = self.exact_codes
+        code = self._code if self._code in exact or len(exact) < CODES_MAX else key[1]
+        exact[code] = exact.get(code, 0) + 1
 
 
 class Stages:

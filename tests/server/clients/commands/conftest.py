@@ -13,9 +13,12 @@ from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Se
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.clients.commands import ClientState, NodeStatus, run
+from balsadb.server.clients.commands.client import describe
 from balsadb.server.clients.commands.info import _TALLIES
+from balsadb.server.clients.commands.statistics import COUNTED_TALLIES
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.heartbeats import Heartbeats
+from balsadb.server.clients.services.acl_log import AclLog
 from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
@@ -55,6 +58,7 @@ class FakeRegistry:
             lambda client, key: True,
             lambda wanted: None,
         )
+        self.acl_log = AclLog(node.wall_ms, describe)
         self.key_frequency = KeyFrequency()
         self.heartbeats = Heartbeats({}, lambda: 0)
         self.counts = CommandCounts()
@@ -135,7 +139,7 @@ class FakeNode:
 
     def tallies(self) -> dict[str, int]:
         return {
-            **dict.fromkeys(_TALLIES, 3),
+            **dict.fromkeys((*_TALLIES, *COUNTED_TALLIES, "rdb_saves"), 3),
             "maxclients": 50,
             "mem_clients_normal": 5,
             "aof_current_size": 9,

@@ -18,7 +18,7 @@ def test_all_sections_are_there(ask):
         *("Server", "Clients", "Memory", "Persistence", "Stats"),
         *("Replication", "CPU", "Errorstats", "Cluster", "Keyspace", "Raft"),
     ]
-    assert ask("INFO", "everything").count(b"# ") == len(titles)
+    assert ask("INFO", "everything").count(b"# ") == len([*titles, "Commandstats"])
 
 
 def test_what_tools_look_for(ask, node):

@@ -24,7 +24,7 @@ from balsadb.server.clients.commands.client import CLIENT, monitor
 from balsadb.server.clients.commands.cluster import CLUSTER
 from balsadb.server.clients.commands.command import COMMAND
 from balsadb.server.clients.commands.config import CONFIG
-from balsadb.server.clients.commands.info import info, role
+from balsadb.server.clients.commands.info import info, last_save, role
 from balsadb.server.clients.commands.memory import MEMORY
 from balsadb.server.clients.commands.pubsub import PUBSUB, SUBSCRIBING
 from balsadb.server.clients.commands.raft import RAFT
@@ -55,6 +55,7 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
     b"COMMAND": COMMAND.run,
     b"CONFIG": CONFIG.run,
     b"INFO": info,
+    b"LASTSAVE": last_save,
     b"LATENCY": LATENCY.run,
     b"MEMORY": MEMORY.run,
     b"MONITOR": monitor,

@@ -10,7 +10,7 @@ from balsadb.kv.commands.spec import CATEGORIES
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command, wrong_arity
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands.subcommands import Container, fits
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -22,6 +22,8 @@ READS: Final = frozenset({b"DRYRUN", b"GETUSER", b"LIST", b"USERS"})
 """Subcommands that the state machine answers."""
 PASSWORD_BITS: Final = 256
 PASSWORD_BITS_MAX: Final = 4096
+LOG_ENTRIES: Final = 10
+"""How many entries ACL LOG returns by default."""
 
 _ARITIES: Final = {subcommand.name: subcommand.arity for subcommand in COMMANDS[b"ACL"].subcommands}
 _BAD_BITS: Final = ErrorReply(
@@ -59,6 +61,32 @@ def _generate(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return token_hex(-(-digits // 2))[:digits].encode()
 
 
+def _log(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    if len(argv) > 3:
+        return wrong_arity(b"acl|log")
+    entries = view.registry.acl_log.entries
+    if len(argv) == 3 and word(argv[2]) == b"RESET":
+        entries.clear()
+        return OK
+    count = LOG_ENTRIES if len(argv) == 2 else integer(argv[2])
+    if count is None:
+        return NOT_AN_INTEGER
+    return [
+        MapReply(
+            [
+                (b"count", entry.count),
+                *zip((b"reason", b"context", b"object", b"username"), entry.what, strict=True),
+                (b"age-seconds", max(0, view.wall_ms() - entry.updated_ms) / 1000),
+                (b"client-info", entry.client),
+                (b"entry-id", entry.number),
+                (b"timestamp-created", entry.created_ms),
+                (b"timestamp-last-updated", entry.updated_ms),
+            ]
+        )
+        for entry in [*entries][: max(0, count)]
+    ]
+
+
 def _who_am_i(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return client.user
 
@@ -73,6 +101,7 @@ ACL: Final = Container(
     {
         b"CAT": _cat,
         b"GENPASS": _generate,
+        b"LOG": _log,
         b"WHOAMI": _who_am_i,
         **dict.fromkeys(CHANGES | READS, _elsewhere),
     },

@@ -20,6 +20,7 @@ from balsadb.kv.protocol.setting_types import BadSettingError, Number
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, FLAGS_APPLIED
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY
 from balsadb.kv.store.databases import DATABASES
+from balsadb.server.clients.commands import statistics
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import split_address
 from balsadb.server.clients.commands.view import NodeView
@@ -32,6 +33,7 @@ from balsadb.server.clients.context.settings import (
     TRACKED_KEYS,
     WITHOUT_EFFECT,
 )
+from balsadb.server.clients.services import acl_log
 
 GLOBS_MAX: Final = 8
 """Limit on the glob patterns in one CONFIG GET. Names without wildcards don't count."""
@@ -58,6 +60,11 @@ class _Live(NamedTuple):
 
 
 _LIVE: Final[Mapping[bytes, _Live]] = {
+    b"acllog-max-len": _Live(
+        acl_log.ENTRIES,
+        lambda view: view.registry.acl_log.entries_max,
+        lambda view, value: view.registry.acl_log.keep(value),
+    ),
     b"latency-monitor-threshold": _Live(
         Number(0),
         lambda view: view.registry.slow_log.latency.threshold_ms,
@@ -199,7 +206,7 @@ def _rewrite(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _reset_statistics(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # CONFIG RESETSTAT does nothing, because monitoring tools could mistake reset counters for a restart.
+    statistics.reset(view)
     return OK
 
 

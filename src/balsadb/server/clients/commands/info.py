@@ -8,50 +8,54 @@ import resource
 import sys
 from collections.abc import Callable, Mapping
 from itertools import zip_longest
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.reply import Reply, Verbatim
 from balsadb.kv.state.memory_limits import POLICY
 from balsadb.raft.types import NO_NODE, NodeId
+from balsadb.server.clients.commands import statistics
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
+from balsadb.server.clients.commands.statistics import Fields
 from balsadb.server.clients.commands.topology import Site, head, sites, split_address
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word
 from balsadb.version import __version__
 
-Fields: TypeAlias = list[tuple[str, str | int]]
-"""The (name, value) lines of one INFO section, in output order."""
-
 _SYSTEM: Final = f"{platform.system()} {platform.release()} {platform.machine()}"
 _PAGE_BYTES: Final = resource.getpagesize()
-_TALLIES: Final = (
-    "instantaneous_ops_per_sec",
-    "rejected_connections",
-    "expired_keys",
-    "evicted_keys",
-    "keyspace_hits",
-    "keyspace_misses",
-    "pubsub_channels",
-    "pubsub_patterns",
-    "pubsubshard_channels",
-    "total_error_replies",
-)
-_EVERYTHING: Final = frozenset((b"ALL", b"DEFAULT", b"EVERYTHING"))
+_TALLIES: Final = ("instantaneous_ops_per_sec", "pubsub_channels", "pubsub_patterns", "pubsubshard_channels")
+_CPU_USERS: Final = {"": resource.RUSAGE_SELF, "_children": resource.RUSAGE_CHILDREN}
+if sys.platform == "linux":
+    _CPU_USERS["_main_thread"] = resource.RUSAGE_THREAD
+_EVERYTHING: Final = frozenset((b"ALL", b"EVERYTHING"))
 
 
 def info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """INFO [section ...]. An unknown section gives nothing, as in Redis."""
-    wanted = {word(argument) for argument in argv[1:]}
+    wanted = {word(argument) for argument in argv[1:]} or {b"DEFAULT"}
     status = view.status()
     parts = []
     for title, section in _SECTIONS.items():
-        if wanted and not wanted & _EVERYTHING and title.upper().encode() not in wanted:
+        is_default = b"DEFAULT" in wanted and title != "Commandstats"
+        if not (is_default or wanted & _EVERYTHING or title.upper().encode() in wanted):
             continue
         lines = "".join(f"{name}:{value}\r\n" for name, value in section(status, view))
         parts.append(f"# {title}\r\n{lines}")
-    return Verbatim("\r\n".join(parts).encode("utf-8", "replace"))
+    return Verbatim("\r\n".join(parts).encode("utf-8", "surrogateescape"))
+
+
+def last_save(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    """LASTSAVE."""
+    return _last_save_s(view.status(), view) if len(argv) == 1 else wrong_arity(b"lastsave")
+
+
+def _last_save_s(status: NodeStatus, view: NodeView) -> int:
+    """Return the Unix time of the newest scheduled backup. Without one it is the start, as in Redis."""
+    figures = view.figures()
+    ages_ms = [int(figures.get(name, -1)) for name in ("backup_age_ms", "cluster_backup_age_ms")]
+    return (view.wall_ms() - min((age for age in ages_ms if age >= 0), default=status.uptime_ms)) // 1000
 
 
 def role(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -90,10 +94,12 @@ def _server(status: NodeStatus, view: NodeView) -> Fields:
         ("os", _SYSTEM),
         ("arch_bits", 64 if sys.maxsize > 2**32 else 32),
         ("process_id", os.getpid()),
+        ("run_id", status.run_id),
         ("tcp_port", split_address(status.client_address)[1]),
         ("server_time_usec", view.wall_us()),
         ("uptime_in_seconds", uptime_s),
         ("uptime_in_days", uptime_s // 86_400),
+        ("io_threads_active", 0),
     ]
 
 
@@ -104,6 +110,7 @@ def _clients(status: NodeStatus, view: NodeView) -> Fields:
         ("maxclients", view.tallies()["maxclients"]),
         ("blocked_clients", view.waiting),
         ("tracking_clients", view.registry.tracking.clients),
+        ("pubsub_clients", sum(any(client.subscribed.values()) for client in view.registry.clients())),
         ("total_blocking_keys", waited),
         ("total_blocking_keys_on_nokey", needed),
     ]
@@ -123,6 +130,8 @@ def _memory(status: NodeStatus, view: NodeView) -> Fields:
         ("used_memory_rss", resident),
         ("used_memory_peak", peak),
         ("used_memory_peak_human", _human(peak)),
+        ("total_system_memory", _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES")),
+        ("active_defrag_running", 0),
         ("mem_clients_normal", view.tallies()["mem_clients_normal"]),
         *_memory_limits(status, view),
         ("number_of_cached_scripts", scripts),
@@ -181,22 +190,27 @@ def _human(count: int) -> str:
 def _persistence(status: NodeStatus, view: NodeView) -> Fields:
     return [
         ("loading", int(status.loading)),
+        ("async_loading", 0),
         ("rdb_changes_since_last_save", 0),
-        *_backups(view),
+        *_backups(status, view),
         ("aof_enabled", 1),
         ("aof_rewrite_in_progress", 0),
+        ("aof_rewrite_scheduled", 0),
+        ("aof_last_bgrewrite_status", "ok"),
         ("aof_last_write_status", "ok"),
+        ("aof_delayed_fsync", 0),
+        ("module_fork_in_progress", 0),
         ("aof_current_size", view.tallies()["aof_current_size"]),
     ]
 
 
-def _backups(view: NodeView) -> Fields:
+def _backups(status: NodeStatus, view: NodeView) -> Fields:
     """Report the node's backups in the fields that Redis uses for RDB snapshots."""
     figures = view.figures()
-    age_ms = int(figures.get("backup_age_ms", -1))
     return [
         ("rdb_bgsave_in_progress", int(figures.get("backups") == "working")),
-        *([("rdb_last_save_time", (view.wall_ms() - age_ms) // 1000)] if age_ms >= 0 else []),
+        ("rdb_last_save_time", _last_save_s(status, view)),
+        ("rdb_saves", view.tallies()["rdb_saves"]),
         ("rdb_last_bgsave_status", "err" if figures.get("backup_problem") else "ok"),
     ]
 
@@ -204,12 +218,15 @@ def _backups(view: NodeView) -> Fields:
 def _statistics(status: NodeStatus, view: NodeView) -> Fields:
     tallies = view.tallies()
     return [
-        ("total_connections_received", status.connections_received),
-        ("total_commands_processed", status.commands_processed),
+        *statistics.counters(view),
         *((name, tallies[name]) for name in _TALLIES),
         ("tracking_total_keys", view.registry.tracking.keys),
         ("tracking_total_items", view.registry.tracking.items),
         ("tracking_total_prefixes", view.registry.tracking.prefixes),
+        # Work that a Redis does and a node never does.
+        *((name, 0) for name in ("total_forks", "latest_fork_usec", "migrate_cached_sockets")),
+        *((f"active_defrag_{name}", 0) for name in ("hits", "misses", "key_hits", "key_misses")),
+        *((f"io_threaded_{name}_processed", 0) for name in ("reads", "writes")),
     ]
 
 
@@ -238,17 +255,25 @@ def _replication(status: NodeStatus, view: NodeView) -> Fields:
             ("slave_read_only", 0),
             ("connected_slaves", 0),
         ]
-    return [*fields, ("master_replid", replication_id), ("master_repl_offset", status.commit_index)]
+    # The Raft log is the replication backlog. Its offsets count entries, not bytes.
+    return [
+        *fields,
+        ("master_replid", replication_id),
+        ("master_repl_offset", status.commit_index),
+        ("second_repl_offset", -1),
+        ("repl_backlog_active", 1),
+        ("repl_backlog_first_byte_offset", status.first_index),
+        ("repl_backlog_histlen", view.tallies()["aof_current_size"]),
+    ]
 
 
 def _cpu(status: NodeStatus, view: NodeView) -> Fields:
-    usage = resource.getrusage(resource.RUSAGE_SELF)
-    return [("used_cpu_sys", f"{usage.ru_stime:.6f}"), ("used_cpu_user", f"{usage.ru_utime:.6f}")]
-
-
-def _errors(status: NodeStatus, view: NodeView) -> Fields:
-    codes = view.registry.counts.codes
-    return [(f"errorstat_{code.decode()}", f"count={number}") for code, number in codes.items() if number]
+    fields: Fields = []
+    for suffix, who in _CPU_USERS.items():
+        usage = resource.getrusage(who)
+        fields.append((f"used_cpu_sys{suffix}", f"{usage.ru_stime:.6f}"))
+        fields.append((f"used_cpu_user{suffix}", f"{usage.ru_utime:.6f}"))
+    return fields
 
 
 def _cluster(status: NodeStatus, view: NodeView) -> Fields:
@@ -315,7 +340,8 @@ _SECTIONS: Final[Mapping[str, Callable[[NodeStatus, NodeView], Fields]]] = {
     "Stats": _statistics,
     "Replication": _replication,
     "CPU": _cpu,
-    "Errorstats": _errors,
+    "Commandstats": lambda status, view: statistics.commands(view),
+    "Errorstats": lambda status, view: statistics.errors(view),
     "Cluster": _cluster,
     "Keyspace": _keyspace,
     "Raft": _raft,

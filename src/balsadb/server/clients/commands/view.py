@@ -18,6 +18,7 @@ from balsadb.server.clients.context.client_state import ClientState
 if TYPE_CHECKING:
     from balsadb.kv.state.cluster_settings import ClusterSettings
     from balsadb.server.clients.context.settings import Settings
+    from balsadb.server.clients.services.acl_log import AclLog
     from balsadb.server.clients.services.hotkeys import KeyFrequency
     from balsadb.server.clients.services.monitors import Monitors
     from balsadb.server.clients.services.pause import Pause
@@ -102,6 +103,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     connect and was rejected (rule W5)."""
     uptime_ms: Millis = 0
     """Time since this process started."""
+    run_id: str = ""
+    """40 random hex digits that identify this process."""
     boot: int = 0
     """Counts the starts of this node on its data directory."""
     stale_ms: Millis | None = None
@@ -131,6 +134,7 @@ class HeartbeatSender(Protocol):
 class RegistryView(Protocol):
     """The part of `ClientRegistry` that command handlers use. See that class for the documentation."""
 
+    acl_log: AclLog
     clients_max: int
     counts: CommandCounts
     monitors: Monitors

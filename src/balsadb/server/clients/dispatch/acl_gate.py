@@ -22,6 +22,7 @@ from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
+from balsadb.server.clients.services.acl_log import AclLog
 from balsadb.server.telemetry.counters import CommandCounts
 
 CHECKED_COMMANDS_MAX: Final = 256
@@ -40,14 +41,16 @@ Dispatch: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
 
 
 def dispatch_for(
-    accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts
+    accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts, log: AclLog
 ) -> Dispatch:
     """Return the function that dispatches a connection's commands with its current user's permissions."""
     if state.user == NO_USER:
         return AuthGate(state, counts).dispatch
     _, state.born = accounts.identify(state.user)
     return (
-        dispatcher.dispatch if state.user == DEFAULT else AclGate(accounts.users, state, dispatcher).dispatch
+        dispatcher.dispatch
+        if state.user == DEFAULT
+        else AclGate(accounts.users, state, dispatcher, log).dispatch
     )
 
 
@@ -58,13 +61,13 @@ class AclGate:
     again: reads when they are served, writes at their position in the log (rule S7).
     """
 
-    __slots__ = ("_born", "_dispatcher", "_user", "_users")
+    __slots__ = ("_born", "_dispatcher", "_log", "_state", "_user", "_users")
 
-    def __init__(self, users: Users, state: ClientState, dispatcher: Dispatcher) -> None:
+    def __init__(self, users: Users, state: ClientState, dispatcher: Dispatcher, log: AclLog) -> None:
         """Remember the logged-in user by name and creation index, since a later user may reuse the name."""
         self._users = users
         self._user, self._born = state.user, state.born
-        self._dispatcher = dispatcher
+        self._state, self._dispatcher, self._log = state, dispatcher, log
 
     def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
         """Dispatch the commands up to the first forbidden one. If the very first is forbidden, reject it."""
@@ -80,7 +83,9 @@ class AclGate:
             refusal = account.refuse(argv)
             if refusal is not None:
                 if not allowed:
-                    return self._dispatcher.refuse(argv, refusal)
+                    group = self._dispatcher.refuse(argv, refusal)
+                    self._log.add_command(self._state, account.rights, argv, refusal)
+                    return group
                 break  # the next call of `dispatch` rejects the forbidden command
             allowed.append(argv)
         return self._dispatcher.dispatch(allowed, self._user, self._born)

@@ -140,7 +140,7 @@ class Dispatcher:
                 transactions.current is not None and command.name not in _ENDING
             ):
                 transactions.take(group, command, argv)
-            elif command is _ONCE and (refusal := _refuse_once(argv)) is not None:
+            elif command is _ONCE and (refusal := self._admit_once(argv)) is not None:
                 transactions.refuse(group, refusal, argv)
             elif (command.waits and _may_block(command, argv)) or (
                 command is _ONCE and inner_name(argv) in _BLOCKING
@@ -167,6 +167,13 @@ class Dispatcher:
         if born or group.database:
             group.sign(user, born)
         return group
+
+    def _admit_once(self, argv: list[bytes]) -> ErrorReply | None:
+        """Count the command inside a ONCE, or return the error for a ONCE that can never run."""
+        refusal = _refuse_once(argv)
+        if refusal is None:
+            self._counts.add_wrapped(lookup(inner_name(argv)))
+        return refusal
 
     def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
         """Return whether an OBJECT or MEMORY subcommand needs node-local data outside the state machine."""
@@ -311,8 +318,10 @@ class Dispatcher:
         else:
             database, began = self._state.database, monotonic_ns()
             group.say(self._state, self._counts, run(self._state, self._view, argv))
-            if (took := monotonic_ns() - began) >= self._view.registry.slow_log.limit_ns:
-                self._view.registry.slow_log.add(self._state, argv, took)
+            took, slow_log = monotonic_ns() - began, self._view.registry.slow_log
+            slow_log.stopwatch.add(command.name, took)
+            if took >= slow_log.limit_ns:
+                slow_log.add(self._state, argv, took)
             if self._state.database != database:
                 self.transactions.change_database()
 

@@ -50,6 +50,7 @@ def _checked(
     if refusal is None:
         connection.user_changed()
     if refusal is WRONG_PASSWORD:
+        registry.deny_login(state, login)
         state.failed_logins += 1
         if state.failed_logins >= FAILURES_PER_CONNECTION_MAX:
             connection.discard_and_close()

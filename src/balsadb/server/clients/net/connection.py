@@ -151,6 +151,9 @@ class ClientConnection(Client):
         if flow.closing:
             return
         registry = self._registry
+        counts = registry.counts
+        counts.reads += 1
+        counts.input_bytes += len(data)
         if self.is_resting:
             registry.heartbeats.watch(self)
         if (
@@ -345,7 +348,9 @@ class ClientConnection(Client):
         registry = self._registry
         if registry.logins is not None:
             registry.user_changed(self)
-            gate = dispatch_for(registry.logins.accounts, self.state, self._dispatcher, registry.counts)
+            gate = dispatch_for(
+                registry.logins.accounts, self.state, self._dispatcher, registry.counts, registry.acl_log
+            )
             self._gate = None if self.state.user == DEFAULT else gate
 
     def _log_in(self, login: Login, silent: bool) -> None:
@@ -422,6 +427,7 @@ class ClientConnection(Client):
             return True
         if self._replies.may_interject(state.heartbeat):
             transport.write(b"-%b\r\n" % state.heartbeat)
+            self._registry.counts.sent(len(state.heartbeat) + 3)
         return True
 
     def answered(self) -> None:
@@ -442,8 +448,9 @@ class ClientConnection(Client):
             if size > OUTPUT_BYTES_HIGH or self._replies.is_partly_sent:
                 # The remaining replies are sent after those of other clients.
                 self._registry.scheduler.write_later(self)
-        if parts:
-            transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
+            if parts:
+                self._registry.counts.sent(size)
+                transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
         # Check for a write-blocked client only after the write, which may have filled the write buffer.
         stall = flow.stall
         if stall is not None:

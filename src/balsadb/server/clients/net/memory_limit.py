@@ -40,6 +40,8 @@ class ClientMemoryLimit:
     def __init__(self, connections: Mapping[int, Client], scheduler: Scheduler) -> None:
         self._connections = connections
         self._scheduler = scheduler
+        self.evicted = 0
+        """Clients that were closed because of the limit."""
         self.total_bytes = 0
         """Memory of all clients, limited by `BUFFERED_BYTES_MAX`."""
         self._large: dict[Client, None] = {}
@@ -74,6 +76,7 @@ class ClientMemoryLimit:
             self._large.pop(largest, None)
             why = f"all clients together held more than {BUFFERED_BYTES_MAX} bytes, and this one the most"
             event_log.say("client-closed", "warning", remote=largest.state.address, message=why)
+            self.evicted += 1
             largest.drop()
 
     def add_write_blocked(self, connection: Client) -> None:

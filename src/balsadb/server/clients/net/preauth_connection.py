@@ -149,6 +149,8 @@ class LoginConnection(asyncio.BufferedProtocol):
     def data_received(self, data: bytes) -> None:
         """Process a chunk of input."""
         self._received += len(data)
+        self._registry.counts.reads += 1
+        self._registry.counts.input_bytes += len(data)
         if self._transport is None:
             return
         if self._received > INPUT_BYTES_MAX:
@@ -205,6 +207,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         if self._sent > OUTPUT_BYTES_MAX:
             self.drop()
         else:
+            self._registry.counts.sent(len(reply))
             self._transport.write(reply)
 
     def _end(self, last_reply: bytes = b"") -> None:
@@ -243,6 +246,8 @@ class LoginConnection(asyncio.BufferedProtocol):
         self._registry.counts.refused(lookup(login.argv[0]), refusal)
         self._write(encode_reply(refusal, False))
         if refusal is WRONG_PASSWORD:
+            self._registry.introduce(self._state, transport)
+            self._registry.deny_login(self._state, login)
             self._state.failed_logins += 1
             if self._state.failed_logins >= FAILURES_PER_CONNECTION_MAX:
                 self._end()
@@ -266,10 +271,13 @@ class LoginConnection(asyncio.BufferedProtocol):
             return
         state = client.state
         reply = logged_in(state, self._registry.view, login)
-        transport.write(encode_reply(reply, state.resp3))
+        encoded = encode_reply(reply, state.resp3)
+        self._registry.counts.sent(len(encoded))
+        transport.write(encoded)
         client.user_changed()
         transport.resume_reading()
         if data:
+            self._registry.counts.input_bytes -= len(data)  # the new protocol object counts them again
             client.data_received(data)
         if self._eof:
             client.eof_received()

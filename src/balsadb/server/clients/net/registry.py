@@ -20,9 +20,11 @@ from balsadb.resp.encode import encode_reply
 from balsadb.server import sockets
 from balsadb.server.auth.logins import Logins
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
+from balsadb.server.clients.commands.client import describe
 from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.cut_off import CutOffClients
 from balsadb.server.clients.net.heartbeats import Heartbeats
@@ -30,6 +32,7 @@ from balsadb.server.clients.net.memory_limit import ClientMemoryLimit
 from balsadb.server.clients.net.preauth_limit import PreAuthConnections
 from balsadb.server.clients.net.scheduler import HELD_BYTES_HIGH, Scheduler
 from balsadb.server.clients.net.timeouts import Sweeper
+from balsadb.server.clients.services.acl_log import AclLog
 from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
@@ -117,6 +120,7 @@ class ClientRegistry:
         self._policies = DEFAULT_SETTINGS.memory.policies
         """The cluster's eviction policies, as `key_frequency` was last told them."""
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
+        self.acl_log = AclLog(clock.wall_ms, describe)
         self.pause = Pause(self._replica)
         driver.on_turn_end = self.flush
 
@@ -189,6 +193,16 @@ class ClientRegistry:
         )
         self._connections[self.connections_received] = connection
         return True
+
+    def introduce(self, client: ClientState, transport: asyncio.Transport) -> None:
+        """Fill in what ACL LOG shows of a connection that has not logged in."""
+        client.address, client.local_address = sockets.remote(transport) or "", sockets.local(transport) or ""
+        client.last_command_ms = self._clock.wall_ms()
+        client.created_ms = client.created_ms or client.last_command_ms
+
+    def deny_login(self, client: ClientState, login: Login) -> None:
+        """Record a wrong password for ACL LOG."""
+        self.acl_log.add_login(client, login.argv[0], login.user if self.has_user(login.user) else None)
 
     def closed(self, connection: Client) -> None:
         """Unregister a client whose connection has closed."""

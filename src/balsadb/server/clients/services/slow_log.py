@@ -42,17 +42,18 @@ class Entry(NamedTuple):
 class SlowLog:
     """The newest slow commands of one node."""
 
-    def __init__(self, wall_ms: Callable[[], int], watch: Callable[[Stopwatch | None], None]) -> None:
-        """`watch` installs the stopwatch that times commands, or removes it when given None."""
+    def __init__(self, wall_ms: Callable[[], int], watch: Callable[[Stopwatch], None]) -> None:
+        """`watch` installs the stopwatch that times commands."""
         self.entries: deque[Entry] = deque()
         """The slow log's entries, newest first."""
         self.slower_than_us, self.entries_max = SLOWER_THAN_US.default, SLOW_COMMANDS.default
         self.latency = Latency(wall_ms)
-        self._wall_ms, self._watch = wall_ms, watch
+        self._wall_ms = wall_ms
         self._number = 0
         self.limit_ns = 0
         """Commands that take at least this long are logged; `NEVER_NS` when the slow log is off."""
         self.stopwatch = Stopwatch(perf_counter_ns, 0)
+        watch(self.stopwatch)
         self._choose_limit()
 
     def choose(self, slower_than_us: int) -> None:
@@ -70,9 +71,8 @@ class SlowLog:
         limits = [self.slower_than_us] if self.slower_than_us >= 0 else []
         if self.latency.threshold_ms:
             limits.append(self.latency.threshold_ms * 1000)
-        self.stopwatch.limit_ns = min(limits, default=0) * 1000
+        self.stopwatch.limit_ns = min(limits) * 1000 if limits else NEVER_NS
         self.stopwatch.of_all_nodes = self.latency.threshold_ms > 0
-        self._watch(self.stopwatch if limits else None)
 
     def keep(self, entries_max: int) -> None:
         """Set `slowlog-max-len`, and drop the oldest entries beyond it."""
