@@ -109,7 +109,9 @@ class Rig:
     def status(self) -> SimpleNamespace:
         """Return the node's status, as far as commands about connections look at it."""
         members = Configuration(voters=(1,))
-        return SimpleNamespace(id=1, role="leader", leader=1, last_leader=1, configuration=members)
+        return SimpleNamespace(
+            id=1, role="leader", leader=1, last_leader=1, configuration=members, sentinel_port=0
+        )
 
     def answer(self, reply: Reply | Callable[[], Reply]) -> None:
         """Give every open request this reply to each of its commands, and end the turn."""

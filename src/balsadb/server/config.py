@@ -133,6 +133,14 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     maxmemory_policy: str = ""
     """The cluster's memory limits and eviction policies: values separated by commas, of which those for
     single databases have the form `db1=VALUE`."""
+    sentinel_listen: str | None = None
+    """A second client port, on which INFO and HELLO say that the node is a Sentinel."""
+    cluster_enabled: bool = True
+    """False makes INFO and CLUSTER INFO say that the node is no part of a Redis Cluster."""
+    unix_socket: str | None = None
+    """Path of a Unix socket on which clients connect too, without TLS."""
+    unix_socket_mode: int = 0o600
+    """The permissions of that socket's file."""
     log_format: str = TEXT
     """How the lines of the event log are written: `text` (key=value) or `json`."""
     watchdog_ms: int = 30_000
@@ -252,6 +260,12 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
         others["tls_client_cert"] = _choice(asked, "tls_client_cert", ("yes", "optional", "no"))
     if (asked := given.get("dashboard_commands")) is not None:
         others["dashboard_commands"] = _choice(asked, "dashboard_commands", ("yes", "read-only", "no"))
+    if "sentinel_listen" in given:
+        others["sentinel_listen"] = _address(given["sentinel_listen"], "sentinel_listen")
+    if "unix_socket_mode" in given:
+        if "unix_socket" not in given:
+            raise UsageError("--unix-socket-mode is of no use without --unix-socket")
+        others["unix_socket_mode"] = _mode(given["unix_socket_mode"], "unix_socket_mode")
     config = ServeConfig(
         id=node_id,
         data_dir=identity.data_dir,
@@ -263,6 +277,7 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
         dial=_members(given.get("dial", ""), "dial"),
         advertise=_address(given.get("advertise", listen), "advertise"),
         insecure=_truth(given.get("insecure", False), "insecure"),
+        cluster_enabled=_yes(given.get("cluster_enabled", True), "cluster_enabled"),
         master_names=_names(given.get("master_names", "mymaster"), "master_names"),
         log_format=_choice(given.get("log_format", TEXT), "log_format", FORMATS),
         **others,
@@ -298,6 +313,7 @@ FILES = (
     "peer_tls_key",
     "peer_tls_ca",
     "peer_secret_file",
+    "unix_socket",
 )
 """Settings that are names of files."""
 
@@ -405,6 +421,10 @@ def _check_relations(config: ServeConfig) -> None:
     listening = [a for a in (config.listen, config.peer_listen, config.http_listen) if a is not None]
     if len(set(listening)) < len(listening):
         raise UsageError("--listen, --peer-listen and --http-listen must be different addresses")
+    if config.sentinel_listen is not None:
+        ports = {parse_address(address)[1] for address in listening if address != AUTO}
+        if parse_address(config.sentinel_listen)[1] in ports:
+            raise UsageError("--sentinel-listen needs a port of its own")
     if parse_address(config.advertise)[0] in ("0.0.0.0", "::"):
         raise UsageError(
             f"clients can't be sent to {config.advertise}; "
@@ -462,6 +482,19 @@ def _truth(value: object, name: str) -> bool:
     if truth is None:
         raise UsageError(f"{_flag(name)} must be true or false")
     return truth
+
+
+def _yes(value: object, name: str) -> bool:
+    """Parse Redis' yes and no, or TOML's true and false."""
+    return _choice(value, name, ("yes", "no", "true", "false")) in ("yes", "true")
+
+
+def _mode(value: object, name: str) -> int:
+    """Parse file permissions in octal digits."""
+    # A TOML number is refused: 0o660 would arrive as 432, which are octal digits too.
+    if not isinstance(value, str) or not re.fullmatch(r"0?[0-7]{3}", value.strip()):
+        raise UsageError(f'{_flag(name)}: {value!r} is not a text of three octal digits, such as "660"')
+    return int(value, 8)
 
 
 def _choice(value: object, name: str, choices: Sequence[str]) -> str:

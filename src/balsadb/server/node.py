@@ -83,6 +83,7 @@ class Node:
         """Commands that raised an exception, and divergences between nodes."""
         self._last_leader: NodeId = NO_NODE
         self._master_names = tuple(name.encode() for name in config.master_names)
+        self._sentinel_port = parse_address(config.sentinel_listen)[1] if config.sentinel_listen else 0
         self._master_watch = MasterWatch()
         self._found: joining.Found | None = None
         """The membership reported by the `--join` address; set only at the first start of a joining node."""
@@ -225,6 +226,13 @@ class Node:
         stack.push_async_callback(self._sender.stop)
         await _listening(self._listener.start, config.listen, "--listen")
         stack.callback(self._listener.close)
+        if config.sentinel_listen is not None:
+            await _listening(self._listener.start, config.sentinel_listen, "--sentinel-listen")
+        if config.unix_socket is not None:
+            try:
+                await self._listener.start_unix(config.unix_socket, config.unix_socket_mode)
+            except OSError as error:
+                raise UsageError(f"--unix-socket {config.unix_socket}: {error.strerror or error}") from None
         stack.push_async_callback(self._drain)
         if config.http_listen == AUTO:
             await self._start_http_anywhere(stack, backups)
@@ -250,6 +258,8 @@ class Node:
             listen=config.listen,
             peer_listen=config.peer_listen,
             http_listen=self.http_address,
+            sentinel_listen=config.sentinel_listen,
+            unix_socket=config.unix_socket,
             advertise=config.advertise,
             data_dir=config.data_dir,
             cluster_id=self._data.directory.meta.cluster_id.hex() or None,
@@ -448,6 +458,9 @@ class Node:
             peer_address=self.config.peer_address,
             http_address=self.http_address or "",
             master_names=self._master_names,
+            sentinel_port=self._sentinel_port,
+            cluster_enabled=self.config.cluster_enabled,
+            unix_socket=(self.config.unix_socket or "", self.config.unix_socket_mode),
             matched=raft.matches(),
             commit_index=raft.commit_index,
             applied_index=machine.applied_index,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import re
 import resource
 import socket
 import struct
@@ -35,12 +36,21 @@ class Transport(Protocol):
 
 def remote(transport: Transport | None) -> str | None:
     """Return the address of the other end, as host:port."""
-    return None if transport is None else _address(transport.get_extra_info("peername"))
+    if transport is None:
+        return None
+    return _unix_address(transport) or _address(transport.get_extra_info("peername"))
 
 
 def local(transport: Transport) -> str | None:
     """Return the local address, as host:port."""
-    return _address(transport.get_extra_info("sockname"))
+    return _unix_address(transport) or _address(transport.get_extra_info("sockname"))
+
+
+def _unix_address(transport: Transport) -> str | None:
+    """Return `path:0`, as Redis shows both ends of a connection to a Unix socket; None for TCP."""
+    path = transport.get_extra_info("sockname")
+    # Spaces and line ends would break the fields of CLIENT LIST.
+    return re.sub(r"[^!-~]", "?", path) + ":0" if isinstance(path, str) else None
 
 
 def _address(name: object) -> str | None:

@@ -24,6 +24,7 @@ from balsadb.server.clients.services.tracking import Tracking
 from balsadb.server.telemetry.counters import CommandCounts
 
 REGISTRY = SimpleNamespace(
+    acl_log=SimpleNamespace(entries_max=128),
     clients_max=9,
     sweeper=SimpleNamespace(idle_ms_max=0),
     forget=lambda client: None,
@@ -38,7 +39,9 @@ VIEW = SimpleNamespace(
     cluster_settings=DEFAULT_SETTINGS,
     level=3,
     may_batch=lambda argv: b"slow" not in argv,
-    status=lambda: SimpleNamespace(client_address="127.0.0.1:7001"),
+    status=lambda: SimpleNamespace(
+        client_address="127.0.0.1:7001", unix_socket=("", 0), cluster_enabled=True
+    ),
 )
 
 

@@ -151,6 +151,34 @@ def serve(
             help="Under which names clients of Redis Sentinel find the cluster.  [default: mymaster]",
         ),
     ] = None,
+    sentinel_listen: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST:PORT",
+            envvar="BALSADB_SENTINEL_LISTEN",
+            help="A second client port, for clients that insist on a real Sentinel.",
+        ),
+    ] = None,
+    cluster_enabled: Annotated[
+        str | None,
+        typer.Option(
+            metavar="yes|no",
+            envvar="BALSADB_CLUSTER_ENABLED",
+            help="Tell clients that this is a Redis Cluster of one shard?  [default: yes]",
+        ),
+    ] = None,
+    unix_socket: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PATH", envvar="BALSADB_UNIX_SOCKET", help="A Unix socket where clients connect too."
+        ),
+    ] = None,
+    unix_socket_mode: Annotated[
+        str | None,
+        typer.Option(
+            metavar="OCTAL", envvar="BALSADB_UNIX_SOCKET_MODE", help="Its permissions.  [default: 600]"
+        ),
+    ] = None,
     tls_cert: Annotated[
         str | None,
         typer.Option(
@@ -319,6 +347,10 @@ def serve(
         "backup_every": backup_every,
         "backup_keep": backup_keep,
         "master_names": master_names,
+        "sentinel_listen": sentinel_listen,
+        "cluster_enabled": cluster_enabled,
+        "unix_socket": unix_socket,
+        "unix_socket_mode": unix_socket_mode,
         "tls_cert": tls_cert,
         "tls_key": tls_key,
         "tls_ca": tls_ca,

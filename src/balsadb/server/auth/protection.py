@@ -7,6 +7,7 @@ needs TLS, a password or a peer secret, or else `--insecure` to declare that its
 
 from __future__ import annotations
 
+import stat
 from typing import TYPE_CHECKING
 
 from balsadb.errors import UsageError
@@ -40,17 +41,25 @@ def check(config: ServeConfig) -> None:
             "database; give --peer-tls-cert, --peer-tls-key and --peer-tls-ca, or "
             "--peer-secret-file"
         )
-    if is_exposed(config.listen):
+    for flag, address in ("--sentinel-listen", config.sentinel_listen), ("--listen", config.listen):
+        if address is None or not is_exposed(address):
+            continue
         if config.tls_cert is None and not _has_passwords(config):
             problems["a client"] = (
-                f"--listen {config.listen} is open to other machines, and any of them can read and "
+                f"{flag} {address} is open to other machines, and any of them can read and "
                 "change everything; give --tls-cert, --tls-key and --tls-ca, or --password-file"
             )
         elif not knows_clients(config):
             event_log.caution(
-                f"connections to {config.listen} are encrypted, but any client can read and change "
+                f"connections to {address} are encrypted, but any client can read and change "
                 "everything; with --tls-ca clients have to show a certificate"
             )
+    is_for_all = config.unix_socket is not None and config.unix_socket_mode & stat.S_IWOTH
+    if is_for_all and config.client_certificates == "yes" and not _has_passwords(config):
+        problems["a client"] = (
+            f"--unix-socket-mode {config.unix_socket_mode:o} lets every user of this machine read and change "
+            "everything without a certificate; give a stricter mode, or --password-file"
+        )
     if not problems:
         return
     if not config.insecure:

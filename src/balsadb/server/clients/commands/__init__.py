@@ -21,7 +21,7 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.server.clients.commands import connection, refused
 from balsadb.server.clients.commands.acl import ACL
 from balsadb.server.clients.commands.client import CLIENT, monitor
-from balsadb.server.clients.commands.cluster import CLUSTER
+from balsadb.server.clients.commands.cluster import cluster
 from balsadb.server.clients.commands.command import COMMAND
 from balsadb.server.clients.commands.config import CONFIG
 from balsadb.server.clients.commands.info import info, last_save, role
@@ -51,7 +51,7 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
     b"WAITAOF": connection.wait,
     b"ACL": ACL.run,
     b"CLIENT": CLIENT.run,
-    b"CLUSTER": CLUSTER.run,
+    b"CLUSTER": cluster,
     b"COMMAND": COMMAND.run,
     b"CONFIG": CONFIG.run,
     b"INFO": info,

@@ -88,6 +88,7 @@ def _flags(client: ClientState) -> bytes:
             (b"O", client.monitoring),
             (b"P", any(client.subscribed.values())),
             (b"x", client.queued >= 0),
+            (b"U", client.local_address.endswith(":0")),
             (b"r", client.readonly),
             (b"t", client.tracking is not None),
             (b"R", client.tracking is not None and client.tracking.broken),

@@ -17,7 +17,7 @@ from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import SLOT_LAST, Site, head, ranked, redis_id, sites
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
-from balsadb.server.clients.context.replies import shown
+from balsadb.server.clients.context.replies import shown, word
 
 SCANNED_KEYS_MAX: Final = 65_536
 """CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT are rejected on a node with more keys than this. Keys are not
@@ -25,6 +25,14 @@ indexed by slot, so both scan all keys, which takes 20 ms for this many."""
 
 _BAD_SLOT: Final = ErrorReply(b"ERR Invalid slot")
 _BAD_SLOT_OR_COUNT: Final = ErrorReply(b"ERR Invalid slot or number of keys")
+_DISABLED: Final = ErrorReply(b"ERR This instance has cluster support disabled")
+
+
+def cluster(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    """CLUSTER. With `--cluster-enabled no` only SLOTS answers, by which the Clerk finds the nodes."""
+    if len(argv) > 1 and word(argv[1]) != b"SLOTS" and not view.status().cluster_enabled:
+        return _DISABLED
+    return CLUSTER.run(client, view, argv)
 
 
 def _slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

@@ -43,7 +43,6 @@ _FIXED: Final[Mapping[bytes, bytes]] = {
     # not configurable here: every acknowledged write is synced on a majority.
     b"appendfsync": b"always",
     b"appendonly": b"yes",
-    b"cluster-enabled": b"yes",
     b"databases": b"%d" % DATABASES,
     b"maxmemory": b"0",  # below feature level 4
     b"proto-max-bulk-len": b"8388608",
@@ -103,7 +102,9 @@ def _replicated(view: NodeView) -> frozenset[bytes]:
 
 
 def _parameters(view: NodeView) -> dict[bytes, bytes]:
-    host, port = split_address(view.status().client_address)
+    status = view.status()
+    host, port = split_address(status.client_address)
+    path, mode = status.unix_socket
     return {
         **_FIXED,
         **view.settings.shown(),
@@ -113,6 +114,9 @@ def _parameters(view: NodeView) -> dict[bytes, bytes]:
         b"maxclients": b"%d" % view.registry.clients_max,
         b"bind": host.encode("utf-8", "replace"),
         b"port": b"%d" % port,
+        b"cluster-enabled": b"yes" if status.cluster_enabled else b"no",
+        b"unixsocket": path.encode("utf-8", "replace"),
+        b"unixsocketperm": b"%o" % (mode if path else 0),
     }
 
 

@@ -10,7 +10,7 @@ from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.auth.passwords import WRONG_PASSWORD
 from balsadb.server.clients.commands.client import SETNAME_REFUSAL, is_name
-from balsadb.server.clients.commands.topology import head
+from balsadb.server.clients.commands.topology import head, sees_sentinel
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.login import Login
@@ -164,14 +164,17 @@ def _hello_options(argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply:
 
 
 def _greeting(client: ClientState, status: NodeStatus) -> Reply:
+    role = b"master" if head(status) == status.id else b"replica"
+    place: list[tuple[Reply, Reply]] = [(b"mode", REDIS_MODE), (b"role", role)]
+    if sees_sentinel(client, status):
+        place = [(b"mode", b"sentinel")]
     return MapReply(
         [
             (b"server", b"redis"),
             (b"version", REDIS_VERSION),
             (b"proto", 3 if client.resp3 else 2),
             (b"id", client.id),
-            (b"mode", REDIS_MODE),
-            (b"role", b"master" if head(status) == status.id else b"replica"),
+            *place,
             (b"modules", []),
         ]
     )

@@ -14,10 +14,10 @@ from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.reply import Reply, Verbatim
 from balsadb.kv.state.memory_limits import POLICY
 from balsadb.raft.types import NO_NODE, NodeId
-from balsadb.server.clients.commands import statistics
+from balsadb.server.clients.commands import sentinel, statistics
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
 from balsadb.server.clients.commands.statistics import Fields
-from balsadb.server.clients.commands.topology import Site, head, sites, split_address
+from balsadb.server.clients.commands.topology import Site, head, sees_sentinel, sites, split_address
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word
@@ -37,7 +37,7 @@ def info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     wanted = {word(argument) for argument in argv[1:]} or {b"DEFAULT"}
     status = view.status()
     parts = []
-    for title, section in _SECTIONS.items():
+    for title, section in (_SENTINEL_SECTIONS if sees_sentinel(client, status) else _SECTIONS).items():
         is_default = b"DEFAULT" in wanted and title != "Commandstats"
         if not (is_default or wanted & _EVERYTHING or title.upper().encode() in wanted):
             continue
@@ -63,6 +63,8 @@ def role(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) != 1:
         return wrong_arity(b"role")
     status = view.status()
+    if sees_sentinel(client, status):
+        return [b"sentinel", [*status.master_names]]
     if status.leader == status.id:
         replicas: list[Reply] = [
             [site.host, b"%d" % site.port, b"%d" % site.offset] for site in _replicas(status)
@@ -85,17 +87,17 @@ def ids_shown(ids: tuple[NodeId, ...]) -> str:
     return ",".join(str(node) for node in ids)
 
 
-def _server(status: NodeStatus, view: NodeView) -> Fields:
+def _server(status: NodeStatus, view: NodeView, as_sentinel: bool = False) -> Fields:
     uptime_s = status.uptime_ms // 1000
     return [
         ("redis_version", REDIS_VERSION.decode()),
         ("balsadb_version", __version__),
-        ("redis_mode", REDIS_MODE.decode()),
+        ("redis_mode", "sentinel" if as_sentinel else REDIS_MODE.decode()),
         ("os", _SYSTEM),
         ("arch_bits", 64 if sys.maxsize > 2**32 else 32),
         ("process_id", os.getpid()),
         ("run_id", status.run_id),
-        ("tcp_port", split_address(status.client_address)[1]),
+        ("tcp_port", status.sentinel_port if as_sentinel else split_address(status.client_address)[1]),
         ("server_time_usec", view.wall_us()),
         ("uptime_in_seconds", uptime_s),
         ("uptime_in_days", uptime_s // 86_400),
@@ -278,7 +280,7 @@ def _cpu(status: NodeStatus, view: NodeView) -> Fields:
 
 def _cluster(status: NodeStatus, view: NodeView) -> Fields:
     # Cluster-aware clients check `cluster_enabled` before they send CLUSTER SLOTS.
-    return [("cluster_enabled", 1)]
+    return [("cluster_enabled", int(status.cluster_enabled))]
 
 
 def _keyspace(status: NodeStatus, view: NodeView) -> Fields:
@@ -345,4 +347,9 @@ _SECTIONS: Final[Mapping[str, Callable[[NodeStatus, NodeView], Fields]]] = {
     "Cluster": _cluster,
     "Keyspace": _keyspace,
     "Raft": _raft,
+}
+_SENTINEL_SECTIONS: Final[Mapping[str, Callable[[NodeStatus, NodeView], Fields]]] = {
+    "Server": lambda status, view: _server(status, view, as_sentinel=True),
+    **{title: _SECTIONS[title] for title in ("Clients", "Stats", "CPU")},
+    "Sentinel": lambda status, view: sentinel.watched(status),
 }

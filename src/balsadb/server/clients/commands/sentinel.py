@@ -16,7 +16,7 @@ from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Publication, Reply, Status
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.subcommands import Container, Handler
-from balsadb.server.clients.commands.topology import Site, redis_id, sites
+from balsadb.server.clients.commands.topology import Site, redis_id, sees_sentinel, sites
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -73,6 +73,16 @@ def _master(status: NodeStatus, name: bytes) -> Reply:
     )
 
 
+def watched(status: NodeStatus) -> list[tuple[str, str | int]]:
+    """Return the section Sentinel of INFO."""
+    site = master(status)
+    state, nodes = "ok" if _serves(status, site) else "odown", len(_others(status, status.id)) + 1
+    rest = f"status={state},address={site.host.decode()}:{site.port},slaves={nodes - 1},sentinels={nodes}"
+    names = enumerate(status.master_names)
+    lines = [(f"master{number}", f"name={name.decode()},{rest}") for number, name in names]
+    return [("sentinel_masters", len(lines)), ("sentinel_tilt", 0), *lines]
+
+
 def _masters(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     status = view.status()
     return [_master(status, name) for name in status.master_names]
@@ -96,7 +106,13 @@ def _replicas(status: NodeStatus, name: bytes) -> Reply:
     ]
 
 
-def _sentinels(status: NodeStatus, name: bytes) -> Reply:
+def _sentinels(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    status = view.status()
+    if argv[2] not in status.master_names:
+        return _NO_SUCH_MASTER
+    if sees_sentinel(client, status):
+        # The other nodes' Sentinel ports are unknown, and this client would reject their client ports.
+        return []
     return [
         _described(site.redis_id, site, b"sentinel" if site.connected else b"s_down,sentinel,disconnected")
         for site in _others(status, status.id)
@@ -164,7 +180,7 @@ SENTINEL: Final = Container(
         b"MASTERS": _masters,
         b"MYID": _my_id,
         b"REPLICAS": _named(_replicas),
-        b"SENTINELS": _named(_sentinels),
+        b"SENTINELS": _sentinels,
         b"SLAVES": _named(_replicas),
     },
 )

@@ -13,6 +13,7 @@ import msgspec
 from balsadb.errors import UsageError
 from balsadb.raft.types import NO_NODE, Index, NodeId
 from balsadb.server.clients.commands.view import NodeStatus
+from balsadb.server.clients.context.client_state import ClientState
 from balsadb.util.address import parse_address
 
 SLOT_LAST: Final = 16383
@@ -47,6 +48,11 @@ def split_address(address: str) -> tuple[str, int]:
         return parse_address(address)
     except UsageError:
         return "", 0
+
+
+def sees_sentinel(client: ClientState, status: NodeStatus) -> bool:
+    """Tell whether a client has connected to the port on which the node poses as a Sentinel."""
+    return status.sentinel_port > 0 and client.local_address.endswith(f":{status.sentinel_port}")
 
 
 def redis_id(status: NodeStatus, node: NodeId) -> bytes:

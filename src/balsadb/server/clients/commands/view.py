@@ -64,6 +64,12 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     """host:port of the HTTP port; empty if the node has no HTTP port."""
     master_names: tuple[bytes, ...] = (b"mymaster",)
     """The master names under which Sentinel clients find this cluster (`--master-names`)."""
+    sentinel_port: int = 0
+    """The port of `--sentinel-listen`; 0 if there is none."""
+    cluster_enabled: bool = True
+    """Whether clients are told that this is a Redis Cluster (`--cluster-enabled`)."""
+    unix_socket: tuple[str, int] = ("", 0)
+    """The path and the permissions of the Unix socket; the path is empty if there is none."""
     cluster_id: str = ""
     """The cluster's id as hex digits; empty until the first leader has generated it."""
     connected: frozenset[NodeId] | None = None

@@ -1,4 +1,4 @@
-"""The client port: accepts connections, with or without TLS, and chooses their protocol object."""
+"""The client ports: accepts connections, with or without TLS, and chooses their protocol object."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from balsadb.server import sockets
 from balsadb.server.clients.net.connection import ClientConnection
 from balsadb.server.clients.net.preauth_connection import LoginConnection
 from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.clients.net.unix_socket import UnixSocket
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.server.tls.listener import TlsListener
@@ -34,20 +35,22 @@ class Listener:
         self.certificates = certificates
         self.tls_failures = 0
         """Connections whose TLS handshake failed."""
-        self._server: asyncio.Server | TlsListener | None = None
+        self._servers: list[asyncio.Server | TlsListener] = []
+        self._unix: UnixSocket | None = None
         self._held: list[int] = []
         """High-numbered duplicates of the listening sockets' descriptors. Linux closes a killed process's
         descriptors from the highest down, so the port closes before the client connections do, and a
         reconnecting client is refused at once (`sockets.hold_high`)."""
 
     async def start(self, host: str, port: int) -> None:
-        """Listen. Raises OSError when the address is taken."""
+        """Listen on one more TCP port. Raises OSError when the address is taken."""
         loop = asyncio.get_running_loop()
         protocol = cast("Callable[[], asyncio.BaseProtocol]", self.protocol)
+        server: asyncio.Server | TlsListener
         if self.certificates is None:
-            self._server = await loop.create_server(protocol, host, port, backlog=BACKLOG, reuse_address=True)
+            server = await loop.create_server(protocol, host, port, backlog=BACKLOG, reuse_address=True)
         else:
-            self._server = TlsListener(
+            server = TlsListener(
                 self.certificates,
                 protocol,
                 # Connections in a TLS handshake use file descriptors, so they count against `maxclients`.
@@ -56,8 +59,9 @@ class Listener:
                 lambda: min(HANDSHAKES_MAX, self._registry.room),
                 self._handshake_failed,
             )
-            await self._server.start(host, port, BACKLOG)
-        for listening in self._server.sockets:
+            await server.start(host, port, BACKLOG)
+        self._servers.append(server)
+        for listening in server.sockets:
             sockets.keep_alive(listening)
             sockets.keep_unsent(listening, KERNEL_UNSENT_BYTES)
             if (held := sockets.hold_high(listening.fileno())) is not None:
@@ -65,6 +69,13 @@ class Listener:
         self._registry.sweeper.start()
         for task in self._registry.periodic:
             task.start()
+
+    async def start_unix(self, path: str, mode: int) -> None:
+        """Listen on a Unix socket too, always without TLS. Raises OSError."""
+        protocol = cast("Callable[[], asyncio.BaseProtocol]", self.protocol)
+        self._unix = UnixSocket(path, mode)
+        loop = asyncio.get_running_loop()
+        self._servers.append(await loop.create_unix_server(protocol, sock=self._unix.socket, backlog=BACKLOG))
 
     def _handshake_failed(self, why: str) -> None:
         self.tls_failures += 1
@@ -74,8 +85,11 @@ class Listener:
         """Take no new clients."""
         while self._held:
             os.close(self._held.pop())
-        if self._server is not None:
-            self._server.close()
+        while self._servers:
+            self._servers.pop().close()
+        if self._unix is not None:
+            self._unix.remove()
+            self._unix = None
         self._registry.sweeper.stop()
         for task in self._registry.periodic:
             task.stop()
