@@ -107,9 +107,10 @@ def kill_under_load(ours: Ours, fit: int) -> None:
             for batch in itertools.islice(batches, 100):
                 serve(client, batch)
         cluster.wait_ready()
-    index, digest = resp_call(cluster.servers[0], "RAFT", "DIGEST")
+    digest = resp_call(cluster.servers[0], "RAFT", "DIGEST", seconds=60)
+    assert isinstance(digest, list)
     for server in cluster.servers:
-        if resp_call(server, "RAFT", "DIGEST", str(index))[1] != digest:
+        if resp_call(server, "RAFT", "DIGEST", str(digest[0]), seconds=60) != digest:
             raise BenchError(f"{server} has another digest")
     print("the digests are equal after each node was killed")
 

@@ -1,8 +1,7 @@
-"""Certificates for tests, made as docs/security.md says, and some that must be refused."""
+"""Certificates for tests, made with openssl, and some that must be refused."""
 
 from __future__ import annotations
 
-import re
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -12,16 +11,8 @@ import pytest
 from balsadb.client.tls import Tls
 from installed import require
 
-PAGE = Path(__file__).parent.parent / "docs" / "security.md"
+SCRIPT = Path(__file__).with_suffix(".sh")
 KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-
-
-def run_the_page(directory: Path) -> None:
-    """Run every command of the page that makes something."""
-    blocks = re.findall(r"^<!-- run -->\n```sh\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
-    assert len(blocks) == 3
-    for block in blocks:
-        subprocess.run(["sh", "-euc", block], cwd=directory, check=True, capture_output=True)
 
 
 def sign(
@@ -47,7 +38,7 @@ def sign_itself(directory: Path, name: str, alternative: str) -> None:
 @cache
 def made(directory: Path) -> Path:
     """Return a directory with everything that tests need, made once."""
-    run_the_page(directory)
+    subprocess.run(["sh", "-eu", SCRIPT], cwd=directory, check=True, capture_output=True)
     sign(directory, "expired-2", "URI:balsadb://node/2", days=-1)
     sign_itself(directory, "itself-2", "URI:balsadb://node/2")
     sign_itself(directory, "other-ca", "DNS:other-ca")

@@ -66,6 +66,13 @@ def silent(node: int, error: str = "connection refused") -> Answer:
     return Answer(f"db{node}:7001", error=error)
 
 
+def gone(error: str) -> list[Answer]:
+    """Return the answers of a cluster whose node 3 answers neither here nor its leader."""
+    leader = well(1)
+    leader.members[2]["silent_ms"] = 900
+    return [leader, well(2), silent(3, error)]
+
+
 def only(findings: list[Finding], severity: Severity) -> Finding:
     """Return the only finding, of this severity."""
     (finding,) = findings
@@ -107,14 +114,14 @@ def test_a_leader_that_clients_do_not_reach():
 
 
 def test_one_dead_node_of_three_leaves_nothing_to_spare():
-    finding = only(diagnose([well(1), well(2), silent(3)]), Severity.WARNING)
+    finding = only(diagnose(gone("connection refused")), Severity.WARNING)
     assert finding.problem == (
         "node 3 at db3:7001 does not answer (connection refused); with one more loss the cluster stops"
     )
 
 
 def test_a_node_that_hangs_is_not_to_be_started():
-    finding = only(diagnose([well(1), well(2), silent(3, "no answer in time")]), Severity.WARNING)
+    finding = only(diagnose(gone("no answer in time")), Severity.WARNING)
     assert finding.remedy.startswith("Its process hangs")
 
 
@@ -363,3 +370,28 @@ def test_old_backups_that_take_room_are_a_note():
         "old backups of node 1 still take room",
         "it keeps versions.",
     )
+
+
+@pytest.mark.parametrize(
+    ("error", "advice"),
+    [
+        (
+            "its certificate is refused: IP address mismatch, certificate is not valid for '10.0.0.3'",
+            "lacks the name",
+        ),
+        ("its certificate is refused: certificate has expired", "certs renew"),
+        ("its certificate is refused: unable to get local issuer certificate", "--tls-ca signed"),
+        ("it refuses our certificate: it does not know the CA", "client certificate"),
+        ("it does not speak TLS", "TLS settings differ"),
+        ("WRONGPASS invalid username-password pair or user is disabled.", "another password"),
+        ("ERR max number of clients reached", "--max-clients"),
+        ("unknown host name", "DNS"),
+        ("it is no BalsaDB server", "Another program"),
+        ("no answer in time", "Its leader hears it"),
+    ],
+)
+def test_a_node_that_runs_is_not_to_be_replaced(error, advice):
+    (finding,) = diagnose([well(1), well(2), silent(3, error)])
+    assert advice in finding.remedy
+    assert "replace" not in finding.remedy
+    assert "cluster stops" not in finding.problem

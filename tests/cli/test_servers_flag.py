@@ -6,7 +6,9 @@ import typer
 
 from balsadb.cli.main import app
 
-WITHOUT_SERVERS = {"demo", "inspect", "restore", "serve", "sim"}
+WITHOUT_SERVERS = {"demo", "inspect", "restore", "serve", "sim"} | {
+    f"certs {one}" for one in ("init", "add", "client", "renew")
+}
 """Commands that start servers or work on files."""
 
 

@@ -27,6 +27,7 @@ from balsadb.client.servers import SERVERS_VARIABLE, find_target
 from balsadb.client.tls import CA_VARIABLE, from_environment
 from balsadb.errors import ClientError, NoServer, OutcomeUnknown, UsageError
 from balsadb.util.address import format_address, format_addresses, is_loopback
+from balsadb.util.certs_directory import CERTS_VARIABLE, find_files
 from balsadb.util.password_file import read_password, read_password_file
 
 PASSWORD_VARIABLE: Final = "BALSADB_PASSWORD"
@@ -119,6 +120,9 @@ def find_credentials(user: str | None, password_file: str | None) -> Credentials
         password = read_password_file(password_file)
     elif given := os.environ.get(PASSWORD_VARIABLE):
         password = read_password(os.fsencode(given), PASSWORD_VARIABLE)
+    elif user is None and (directory := os.environ.get(CERTS_VARIABLE)):
+        file = find_files(directory).get("password_file")
+        password = None if file is None else read_password_file(file)
     if password is None and user is not None:
         raise UsageError(f"--user needs a password; give it with --password-file FILE or {PASSWORD_VARIABLE}")
     return make_credentials(user, password)

@@ -1,18 +1,17 @@
 """get, put, append, del: one call each.
 
-Keys and values are the raw bytes of the command-line arguments, regardless of the locale, and values are
-printed unchanged.
+Keys and values are the raw bytes of the command-line arguments, regardless of the locale.
 """
 
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable
 from typing import TypeVar
 
 from balsadb.cli.clerk import make_clerk
 from balsadb.cli.contact import Contact
+from balsadb.cli.output import say_value
 from balsadb.cli.survey import explain
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.call import ClerkOptions
@@ -29,7 +28,7 @@ def get(contact: Contact, seconds: float, database: int | None, key: str) -> boo
     value = _once(contact, seconds, database, lambda clerk: clerk.get(os.fsencode(key)))
     if value is None:
         return False
-    sys.stdout.buffer.write(value + b"\n")
+    say_value(value)
     return True
 
 

@@ -21,6 +21,8 @@ TURN_SLOW_US: Final = 100_000
 LAG_MAX: Final = 20_000
 """A node is reported as lagging if it has more than this many committed entries left to apply."""
 SILENT_MS_MAX: Final = 3_000
+HEARD_MS_MAX: Final = 150
+"""A node that the leader has heard within this time runs; one that was just killed must not pass."""
 CLOCKS_MS_MAX: Final = 1_000
 LEADER_CHANGES_MAX: Final = 4
 """More leader changes than this within ten minutes cause a warning."""
@@ -30,6 +32,41 @@ LOG_BYTES_MAX: Final = 1 << 30
 RECENT_MS: Final = 600_000
 """A failed command or a repair by snapshot is reported as a warning for this long, and then as a note."""
 MANUAL: Final = 'docs/operations.md, "A command fails, or a node diverges"'
+
+
+_ACCESS: Final = (
+    (
+        "mismatch",
+        "It runs, but its certificate lacks the name by which it is reached. Issue one with that name.",
+    ),
+    (
+        "its certificate is refused: certificate has expired",
+        "It runs. Renew its certificate: balsadb certs renew.",
+    ),
+    ("its certificate is refused", "It runs. Check that --tls-ca signed its certificate, and both clocks."),
+    (
+        "certificate",
+        "It runs, and wants a valid client certificate: check --certs, or --tls-cert and --tls-key.",
+    ),
+    ("TLS", "It runs, but its TLS settings differ from these: compare its flags with those of the others."),
+    ("WRONGPASS", "It runs, and has another password: compare its --password-file with that of the others."),
+    ("NOAUTH", "It runs, and wants a password: give --password-file."),
+    ("without any password", "It runs without a password: give it the --password-file of the others."),
+    ("NOPERM", "It runs, but this user may not run RAFT STATUS: ask as another one."),
+    (
+        "max number of clients",
+        "It runs, and is at its --max-clients: look for a program that leaks connections.",
+    ),
+    ("unknown host name", "Its name does not resolve here: check DNS, and the node's --advertise."),
+    (
+        "network is unreachable",
+        "This machine has no route to it: check the node's --advertise, or ask from elsewhere.",
+    ),
+    ("no BalsaDB server", "Another program listens there: check the address."),
+    ("unknown command", "Another program listens there: check the address."),
+    ("a reply begins with", "Another program listens there: check the address."),
+)
+"""Parts of error messages, each with its remedy. The first match applies."""
 
 
 class Severity(IntEnum):
@@ -157,6 +194,7 @@ def _no_server_answers(answers: Sequence[Answer]) -> Finding:
         "Start the servers, or say with --servers where they are. If they end again, the last lines of their "
         f"logs say why; if these name a log entry, see {MANUAL}."
     )
+    remedy = next(filter(None, (_advice_on_access(answer.error) for answer in answers)), remedy)
     return Finding(Severity.BROKEN, f"no server answers ({reasons})", remedy)
 
 
@@ -211,13 +249,14 @@ def _absent(cluster: Cluster) -> Iterator[Finding]:
         if answer.facts is None:
             node = cluster.node_at(answer.address)
             who = f"node {node} at {answer.address}" if node else f"{answer.address}"
-            yield Finding(
-                Severity.WARNING,
-                f"{who} does not answer ({answer.error})" + _consequence(cluster, node, spare),
-                _revive(answer.error)
-                if node
-                else "No member that the others know is there; check the address.",
-            )
+            remedy = _advice_on_access(answer.error)
+            if remedy is None and not node:
+                remedy = "No member that the others know is there; check the address."
+            elif remedy is None and _is_heard(cluster, node):
+                remedy = "Its leader hears it. Check its --advertise, and the firewall of its client port."
+            consequence = _consequence(cluster, node, spare) if remedy is None else ""
+            problem = f"{who} does not answer ({answer.error}){consequence}"
+            yield Finding(Severity.WARNING, problem, remedy or _revive(answer.error))
     for node in cluster.missing():
         if node not in known:
             yield Finding(
@@ -228,11 +267,23 @@ def _absent(cluster: Cluster) -> Iterator[Finding]:
             )
 
 
+def _is_heard(cluster: Cluster, node: int) -> bool:
+    """Tell whether the leader hears a node now."""
+    members = cluster.best.members if cluster.best is not None and cluster.leader else ()
+    silences = [member.get("silent_ms") for member in members if member["id"] == node]
+    return any(silent_ms is not None and silent_ms < HEARD_MS_MAX for silent_ms in silences)
+
+
 def _revive(error: str) -> str:
     # A refused connection means that the machine is up, but the server process is not running.
     if error == "connection refused":
         return "Start it again; its log says why it stopped. If it is lost for good: balsadb member replace."
     return "Its process hangs, or its machine or the network is gone. If it is lost: balsadb member replace."
+
+
+def _advice_on_access(error: str) -> str | None:
+    """Return the remedy for an error that keeps this client out, but does not show that a node is down."""
+    return next((advice for part, advice in _ACCESS if part in error), None)
 
 
 def _consequence(cluster: Cluster, node: int, spare: int) -> str:

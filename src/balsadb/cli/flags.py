@@ -11,6 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from balsadb.client.tls import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE
+from balsadb.util.certs_directory import CERTS_VARIABLE, find_files
 
 Servers = Annotated[
     str | None,
@@ -30,12 +31,23 @@ Database = Annotated[
     typer.Option(
         "-n",
         "--db",
+        metavar="N",
         envvar="BALSADB_DB",
         min=0,
         help="The database.  [default: that of a URL, or 0]",
     ),
 ]
 Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print JSON.")]
+
+Certs = Annotated[
+    str | None,
+    typer.Option(
+        "--certs",
+        metavar="DIR",
+        envvar=CERTS_VARIABLE,
+        help="A directory from balsadb certs; it replaces the TLS flags and --password-file.",
+    ),
+]
 
 _TLS_FLAGS = {
     CA_VARIABLE: ("--tls-ca", 'The CAs of the servers\' certificates; "system": those of this machine.'),
@@ -53,8 +65,12 @@ def talks(command: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(*args: Any, **options: Any) -> None:
+        files = {}
+        if directory := options.pop("certs"):
+            os.environ[CERTS_VARIABLE], files = directory, find_files(directory, "tls_ca")
         for variable in _TLS_FLAGS:
-            if value := options.pop(variable.lower()):
+            name = variable.lower()
+            if value := options.pop(name) or files.get(name.removeprefix("balsadb_")):
                 os.environ[variable] = value
         command(*args, **options)
 
@@ -68,6 +84,9 @@ def talks(command: Callable[..., None]) -> Callable[..., None]:
         )
         for variable, (flag, text) in _TLS_FLAGS.items()
     ]
+    parameters.insert(
+        0, inspect.Parameter("certs", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=Certs)
+    )
     run.__signature__ = signature.replace(parameters=[*signature.parameters.values(), *parameters])  # type: ignore[attr-defined]
     run.__annotations__ = {p.name: p.annotation for p in run.__signature__.parameters.values()}  # type: ignore[attr-defined]
     return run

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -12,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from balsadb.cli.output import say_value
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import RUN_AS
@@ -91,7 +91,7 @@ def get(directory: str, key: str, database: int) -> bool:
         case ErrorReply(text):
             raise UsageError(f"{key}: {text.decode()}")
         case bytes():
-            sys.stdout.buffer.write(value + b"\n")
+            say_value(value)
         case MapReply(elements) | Pairs(elements) | SetReply(elements) | list(elements):
             for element in elements:
                 print("\t".join(map(_quote, _words(element))))

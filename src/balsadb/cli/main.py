@@ -12,6 +12,7 @@ from typing import Annotated
 import typer
 
 from balsadb.cli.bench.command import bench
+from balsadb.cli.certs import command as certs
 from balsadb.cli.contact import Contact, with_contact
 from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
 from balsadb.cli.flags import Database, Json, Seconds
@@ -34,6 +35,7 @@ app = typer.Typer(
 )
 
 app.add_typer(member.app, name="member")
+app.add_typer(certs.app, name="certs")
 Key = Annotated[str, typer.Argument(metavar="KEY", show_default=False)]
 Value = Annotated[str, typer.Argument(metavar="VALUE", show_default=False)]
 Silence = Annotated[
@@ -78,7 +80,8 @@ def balsadb(
 @app.command()
 def demo(
     nodes: Annotated[
-        int | None, typer.Option(min=1, envvar="BALSADB_NODES", help="How many servers.  [default: 3]")
+        int | None,
+        typer.Option(metavar="N", min=1, envvar="BALSADB_NODES", help="How many servers.  [default: 3]"),
     ] = None,
     directory: Annotated[
         str | None,
@@ -178,6 +181,9 @@ def put(key: Key, value: Value, contact: Contact, db: Database = None, timeout: 
     from balsadb.cli import data
 
     data.put(contact, timeout, db, key, value)
+
+
+app.command(name="set", short_help="The same as put.")(put)
 
 
 @app.command()
@@ -314,7 +320,9 @@ def backup(
 @app.command()
 def restore(
     file: Annotated[str, typer.Argument(metavar="FILE|DIR|s3://BUCKET/PREFIX", show_default=False)],
-    id: Annotated[int | None, typer.Option(envvar="BALSADB_ID", help="The new node's id.")] = None,
+    id: Annotated[
+        int | None, typer.Option(metavar="ID", envvar="BALSADB_ID", help="The new node's id.")
+    ] = None,
     data_dir: Annotated[
         str | None,
         typer.Option(
@@ -438,6 +446,7 @@ def inspect(
     db: Annotated[
         int | None,
         typer.Option(
+            metavar="N",
             envvar="BALSADB_DB",
             min=0,
             max=15,
@@ -481,20 +490,23 @@ def inspect(
 def sim(
     seed: Annotated[
         int | None,
-        typer.Option(envvar="BALSADB_SEED", min=0, help="Run this seed, or many from it on."),
+        typer.Option(metavar="N", envvar="BALSADB_SEED", min=0, help="Run this seed, or many from it on."),
     ] = None,
     runs: Annotated[
-        int | None, typer.Option(envvar="BALSADB_RUNS", min=1, help="Run this many seeds.")
+        int | None, typer.Option(metavar="N", envvar="BALSADB_RUNS", min=1, help="Run this many seeds.")
     ] = None,
     minutes: Annotated[
-        float | None, typer.Option(envvar="BALSADB_MINUTES", min=0.01, help="Run seeds for this long.")
+        float | None,
+        typer.Option(metavar="MINUTES", envvar="BALSADB_MINUTES", min=0.01, help="Run seeds for this long."),
     ] = None,
     trace: Annotated[
         bool, typer.Option("--trace", envvar="BALSADB_TRACE", help="Print every event of the seed.")
     ] = False,
     jobs: Annotated[
         int | None,
-        typer.Option(envvar="BALSADB_JOBS", min=1, help="Processes to use.  [default: one per CPU]"),
+        typer.Option(
+            metavar="N", envvar="BALSADB_JOBS", min=1, help="Processes to use.  [default: one per CPU]"
+        ),
     ] = None,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.

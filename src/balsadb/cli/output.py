@@ -6,6 +6,7 @@ import json
 import sys
 from collections.abc import Iterable, Sequence
 
+from balsadb.cli.quoting import quoted
 from balsadb.util.printable import printable
 
 
@@ -13,6 +14,14 @@ def say(text: str, *, error: bool = False) -> None:
     """Print lines, with control characters escaped."""
     stream = sys.stderr if error else sys.stdout
     stream.write("\n".join(map(printable, text.split("\n"))) + "\n")
+
+
+def say_value(value: bytes) -> None:
+    """Print a stored value unchanged, except that a terminal gets one with control characters in quotes."""
+    text = value.decode(errors="surrogateescape")
+    is_safe = not sys.stdout.isatty() or text.replace("\n", "").replace("\t", "").isprintable()
+    sys.stdout.buffer.write((value if is_safe else quoted(value).encode()) + b"\n")
+    sys.stdout.buffer.flush()
 
 
 def say_columns(rows: Iterable[Sequence[str]]) -> None:

@@ -88,7 +88,14 @@ def _check_texts(servers: object, what: str) -> list[str]:
 def _read_addresses(text: str, what: str) -> Target:
     if "@" in text:  # don't echo the text, which may contain a password
         raise UsageError(f"{what}: a user or password stands in a URL: redis://USER:PASSWORD@HOST:PORT")
-    return Target(parse_addresses(text, what))
+    hosts = [part.strip() for part in text.split(",")]
+    # A number is more likely a port without its host than a host without its port.
+    named = [one if one.isdigit() or not one else _with_port(one, SCHEMES["balsadb"]) for one in hosts]
+    return Target(parse_addresses(",".join(named), what))
+
+
+def _with_port(host: str, port: int) -> str:
+    return host if ":" in host.rpartition("]")[2] else f"{host}:{port}"
 
 
 def _read_url(text: str, what: str) -> Target:
@@ -106,9 +113,7 @@ def _read_url(text: str, what: str) -> Target:
     name, _, value = (options or more).partition("=")
     if name not in ("", "db"):
         raise UsageError(f"{what}: a URL has no other options here than db: {place!r}")
-    addresses = ",".join(
-        host if host.rpartition("]")[2].count(":") else f"{host}:{port}" for host in hosts.split(",")
-    )
+    addresses = ",".join(_with_port(host, port) for host in hosts.split(","))
     name, _, password = login.partition(":")
     number = value or database.strip("/")
     return Target(

@@ -24,6 +24,8 @@ from balsadb.kv.state.memory_limits import MEMORY_SETTINGS
 from balsadb.raft.types import NUMBER_MAX
 from balsadb.server.telemetry.event_log import FORMATS, TEXT
 from balsadb.util.address import format_address, parse_address
+from balsadb.util.certs_directory import FILES as CERTS_FILES
+from balsadb.util.certs_directory import find_files
 from balsadb.util.text_file import read_text
 
 MIB = 1024 * 1024
@@ -113,6 +115,8 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """File of the cluster's own CA. A certificate signed by this CA authenticates the node that it names."""
     peer_secret_file: str | None = None
     """File with the shared secret by which the servers authenticate each other."""
+    certs: str | None = None
+    """A directory of `balsadb certs`, which has the defaults of all TLS settings and of `password_file`."""
     insecure: bool = False
     """Allow non-loopback ports without authentication. The HTTP port then serves backups to any caller."""
     max_clients: int = 10_000
@@ -226,6 +230,8 @@ SIZES = ("snapshot_log_bytes", "cache_bytes")
 def make_config(settings: Mapping[str, object]) -> ServeConfig:
     """Build and check a configuration from settings by field name. A `None` means "not given"."""
     given = {name: value for name, value in settings.items() if value is not None}
+    if "certs" in given:
+        given = _from_certs(_text(given["certs"], "certs")) | given
     # A node that joins, or joined at an earlier start, needs --peer-listen. An initial member's peer address
     # comes from --cluster.
     joining = "cluster" not in given and ("join" in given or "peer_listen" in given)
@@ -288,6 +294,12 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
     return config
 
 
+def _from_certs(directory: str) -> dict[str, object]:
+    """Return the settings that a directory of `balsadb certs` stands for."""
+    files = find_files(directory, *(setting for setting in CERTS_FILES if setting != "password_file"))
+    return {**files, "tls_client_cert": "optional" if "password_file" in files else "yes"}
+
+
 def _by_database(text: str, name: str) -> list[tuple[bytes, bytes]]:
     """Parse a value such as `2gb,db1=500mb` into the names and values of CONFIG SET."""
     found: dict[bytes, bytes] = {}
@@ -305,6 +317,7 @@ def _by_database(text: str, name: str) -> list[tuple[bytes, bytes]]:
 
 FILES = (
     "backup_dir",
+    "certs",
     "password_file",
     "tls_cert",
     "tls_key",

@@ -24,22 +24,31 @@ def bench(
         ),
     ] = None,
     clients: Annotated[
-        int, typer.Option(min=1, max=10_000, envvar="BALSADB_CLIENTS", help="How many connections.")
+        int,
+        typer.Option(metavar="N", min=1, max=10_000, envvar="BALSADB_CLIENTS", help="How many connections."),
     ] = 64,
     pipeline: Annotated[
         int,
-        typer.Option(min=1, max=4096, envvar="BALSADB_PIPELINE", help="Commands that each has in flight."),
+        typer.Option(
+            metavar="N", min=1, max=4096, envvar="BALSADB_PIPELINE", help="Commands that each has in flight."
+        ),
     ] = 1,
     seconds: Annotated[
         float,
-        typer.Option(min=0.1, envvar="BALSADB_SECONDS", help="How long to measure each operation."),
+        typer.Option(
+            metavar="SECONDS", min=0.1, envvar="BALSADB_SECONDS", help="How long to measure each operation."
+        ),
     ] = 10.0,
     keys: Annotated[
-        int, typer.Option(min=1, max=10**9, envvar="BALSADB_KEYS", help="Number of keys, chosen uniformly.")
+        int,
+        typer.Option(
+            metavar="N", min=1, max=10**9, envvar="BALSADB_KEYS", help="Number of keys, chosen uniformly."
+        ),
     ] = 10_000,
     value_bytes: Annotated[
         int,
         typer.Option(
+            metavar="BYTES",
             min=0,
             max=8 * 1024 * 1024,
             envvar="BALSADB_VALUE_BYTES",

@@ -35,12 +35,16 @@ def import_(
     from_db: Annotated[
         int | None,
         typer.Option(
-            envvar="BALSADB_FROM_DB", min=0, help="Only this database.  [default: that of the URL, or all]"
+            metavar="N",
+            envvar="BALSADB_FROM_DB",
+            min=0,
+            help="Only this database.  [default: that of the URL, or all]",
         ),
     ] = None,
     to_db: Annotated[
         int | None,
         typer.Option(
+            metavar="N",
             envvar="BALSADB_TO_DB",
             min=0,
             max=15,

@@ -6,9 +6,13 @@ from typing import Annotated
 
 import typer
 
+from balsadb.cli.flags import Certs
+
 
 def serve(
-    id: Annotated[int | None, typer.Option(envvar="BALSADB_ID", help="This node's id, 1 or greater.")] = None,
+    id: Annotated[
+        int | None, typer.Option(metavar="ID", envvar="BALSADB_ID", help="This node's id, 1 or greater.")
+    ] = None,
     data_dir: Annotated[
         str | None, typer.Option(metavar="DIR", envvar="BALSADB_DATA_DIR", help="Where its data is.")
     ] = None,
@@ -67,13 +71,17 @@ def serve(
     election_timeout_ms: Annotated[
         int | None,
         typer.Option(
-            envvar="BALSADB_ELECTION_TIMEOUT_MS", help="Leader silence before an election.  [default: 500]"
+            metavar="MS",
+            envvar="BALSADB_ELECTION_TIMEOUT_MS",
+            help="Leader silence before an election.  [default: 500]",
         ),
     ] = None,
     heartbeat_ms: Annotated[
         int | None,
         typer.Option(
-            envvar="BALSADB_HEARTBEAT_MS", help="Interval between a leader's heartbeats.  [default: 50]"
+            metavar="MS",
+            envvar="BALSADB_HEARTBEAT_MS",
+            help="Interval between a leader's heartbeats.  [default: 50]",
         ),
     ] = None,
     snapshot_log_bytes: Annotated[
@@ -95,6 +103,7 @@ def serve(
     request_timeout_ms: Annotated[
         int | None,
         typer.Option(
+            metavar="MS",
             envvar="BALSADB_REQUEST_TIMEOUT_MS",
             help="When a request without an outcome is answered with an error.  [default: 2500]",
         ),
@@ -109,11 +118,12 @@ def serve(
     ] = None,
     max_clients: Annotated[
         int | None,
-        typer.Option(envvar="BALSADB_MAX_CLIENTS", help="Clients at once.  [default: 10000]"),
+        typer.Option(metavar="N", envvar="BALSADB_MAX_CLIENTS", help="Clients at once.  [default: 10000]"),
     ] = None,
     max_clients_per_address: Annotated[
         int | None,
         typer.Option(
+            metavar="N",
             envvar="BALSADB_MAX_CLIENTS_PER_ADDRESS",
             help="Clients of one address at once; 0: no other bound.  [default: 0]",
         ),
@@ -121,6 +131,7 @@ def serve(
     client_idle_ms: Annotated[
         int | None,
         typer.Option(
+            metavar="MS",
             envvar="BALSADB_CLIENT_IDLE_MS",
             help="Close a client that is idle for this long; 0: never.  [default: 0]",
         ),
@@ -141,7 +152,9 @@ def serve(
     ] = None,
     backup_keep: Annotated[
         int | None,
-        typer.Option(envvar="BALSADB_BACKUP_KEEP", help="How many of them stay there.  [default: 24]"),
+        typer.Option(
+            metavar="N", envvar="BALSADB_BACKUP_KEEP", help="How many of them stay there.  [default: 24]"
+        ),
     ] = None,
     master_names: Annotated[
         str | None,
@@ -263,6 +276,7 @@ def serve(
             help="File with any of these settings, named like the flags. Flags and variables win.",
         ),
     ] = None,
+    certs: Certs = None,
     maxmemory: Annotated[
         str | None,
         typer.Option(
@@ -282,6 +296,7 @@ def serve(
     watchdog_ms: Annotated[
         int | None,
         typer.Option(
+            metavar="MS",
             envvar="BALSADB_WATCHDOG_MS",
             help="When a node whose event loop makes no progress ends; 0: never.  [default: 30000]",
         ),
@@ -362,6 +377,7 @@ def serve(
         "password_file": password_file,
         "insecure": insecure,
         "log_format": log_format,
+        "certs": certs,
         "maxmemory": maxmemory,
         "maxmemory_policy": maxmemory_policy,
         "watchdog_ms": watchdog_ms,

@@ -10,6 +10,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from balsadb.cli.quoting import quoted, text_of
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply, Status
 from balsadb.util.printable import printable
 
@@ -24,28 +25,6 @@ TEXTS: Final = re.compile(
 """Commands whose reply is human-readable text."""
 SHORT: Final = 60
 """Maximum length of a value in a table, in characters."""
-_SPECIAL: Final = re.compile(r'["\\]')
-_ESCAPES: Final = {"\n": r"\n", "\r": r"\r", "\t": r"\t", "\a": r"\a", "\b": r"\b"}
-
-
-def quoted(value: bytes) -> str:
-    """Return a value in double quotes, escaped so that it can be typed at the prompt."""
-    return f'"{_escaped(_SPECIAL.sub(lambda found: chr(92) + found[0], _text(value)))}"'
-
-
-def _text(value: bytes) -> str:
-    """Decode a value; bytes that are not UTF-8 become unprintable surrogates."""
-    return value.decode(errors="surrogateescape")
-
-
-def _escaped(text: str) -> str:
-    if text.isprintable():
-        return text
-    return "".join(c if c.isprintable() else _ESCAPES.get(c) or _hex(c) for c in text)
-
-
-def _hex(character: str) -> str:
-    return "".join(rf"\x{byte:02x}" for byte in character.encode(errors="surrogateescape"))
 
 
 def plain(reply: Reply) -> bytes:
@@ -127,7 +106,7 @@ def _entries(reply: list[Reply]) -> list[list[str]] | None:
 
 def _cell(value: Reply) -> str:
     """Format a table cell, with quotes only if they are needed."""
-    text = _text(value) if isinstance(value, bytes) else str(value)
+    text = text_of(value) if isinstance(value, bytes) else str(value)
     text = (
         text
         if text and text == text.strip() and text.isprintable()

@@ -14,8 +14,9 @@ from threading import Thread
 from typing import TYPE_CHECKING, Final
 
 from balsadb.cli.contact import Contact
-from balsadb.cli.output import say
-from balsadb.cli.shell.answers import plain, quoted, shown
+from balsadb.cli.output import say, say_value
+from balsadb.cli.quoting import quoted
+from balsadb.cli.shell.answers import plain, shown
 from balsadb.cli.shell.conversation import LISTENING, Conversation
 from balsadb.cli.shell.guidance import candidates, describe, overview
 from balsadb.client.servers import find_target
@@ -36,6 +37,8 @@ SECRETS: Final = frozenset(("AUTH", "HELLO", "ACL", "MIGRATE"))
 UNBALANCED: Final = "a quote is not closed, or something follows a closing quote"
 KEYS_SHOWN: Final = 50
 """Maximum number of keys that completion offers."""
+COMPLETION_SECONDS: Final = 2.0
+"""How long completion looks for keys."""
 REFRESH_SECONDS: Final = 1.0
 """Interval at which the toolbar rereads the values of the keys under WATCH."""
 
@@ -61,22 +64,22 @@ def shell(contact: Contact, seconds: float, database: int | None, command: list[
 def _run_line(conversation: Conversation, line: bytes) -> bool:
     argv = split_arguments(line.rstrip(b"\r\n"))
     if argv is None:
-        _write(f"ERR {UNBALANCED}".encode())
+        say_value(f"ERR {UNBALANCED}".encode())
         return False
     return not argv or _run_plainly(conversation, argv)
 
 
 def _run_plainly(conversation: Conversation, argv: list[bytes]) -> bool:
-    """Run a command, print its raw replies, and return whether it succeeded."""
+    """Run a command, print its replies (raw, unless to a terminal), and return whether it succeeded."""
     try:
         for reply in _answers(conversation, argv):
-            _write(plain(reply))
+            say_value(shown(argv, reply).encode() if sys.stdout.isatty() else plain(reply))
             if isinstance(reply, ErrorReply):
                 return False
     except NotApplied:
         raise  # no server answers, so stop instead of letting every further command time out
     except BalsaError as error:
-        _write(str(error).encode())
+        say_value(str(error).encode())
         return False
     return True
 
@@ -84,11 +87,6 @@ def _run_plainly(conversation: Conversation, argv: list[bytes]) -> bool:
 def _answers(conversation: Conversation, argv: list[bytes]) -> Iterable[Reply]:
     listens = argv[0].upper() in LISTENING
     return conversation.listen(argv) if listens else [conversation.run(argv)]
-
-
-def _write(answer: bytes) -> None:
-    sys.stdout.buffer.write(answer + b"\n")
-    sys.stdout.buffer.flush()
 
 
 class _Prompt:
@@ -182,11 +180,18 @@ class _Prompt:
     def _find_keys(self, begun: bytes) -> list[bytes]:
         """Return some of the keys with this prefix."""
         pattern = b"".join(b"\\%c" % byte if byte in b"*?[]\\" else b"%c" % byte for byte in begun) + b"*"
+        found: set[bytes] = set()
+        cursor, end = b"0", time.monotonic() + COMPLETION_SECONDS
         with suppress(BalsaError):
-            match self._conversation.look([b"SCAN", b"0", b"MATCH", pattern, b"COUNT", b"1000"]):
-                case [_, [*keys]]:
-                    return sorted(key for key in keys if isinstance(key, bytes))[:KEYS_SHOWN]
-        return []
+            while len(found) < KEYS_SHOWN and time.monotonic() < end:
+                match self._conversation.look([b"SCAN", cursor, b"MATCH", pattern, b"COUNT", b"1000"]):
+                    case [bytes(cursor), [*keys]]:
+                        found.update(key for key in keys if isinstance(key, bytes))
+                    case _:
+                        break
+                if cursor == b"0":
+                    break
+        return sorted(found)[:KEYS_SHOWN]
 
     def _follow(self) -> None:
         """Poll the watched keys, so that the toolbar shows their current values."""

@@ -73,8 +73,8 @@ def scan(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | None) -> Reply:
-    start = space.cursors.resume(cursor)
-    keys, then, _ = space.slice(start, count)
+    start = max(space.cursors.resume(cursor), glob.prefix)  # no other keys can match
+    keys, then, _ = space.slice(start, count, glob.prefix)
     found: list[Reply] = []
     left = SCAN_BYTES_MAX
     for key in keys:

@@ -126,6 +126,7 @@ class _Site(web.BaseSite):
         certificates: Certificates | None,
     ) -> None:
         super().__init__(runner, backlog=BACKLOG)
+        self._ready = runner.app[_READY]
         self._certificates = certificates
         self._tls_listener: TlsListener | None = None
         self._host, self._port = host, port
@@ -150,6 +151,7 @@ class _Site(web.BaseSite):
             self._accept,
             lambda: self._connections_max,
             lambda why: event_log.say("tls-refused", "warning", port="http", message=why),
+            self._answer_plain,
         )
         await self._tls_listener.start(self._host, self._port, self._backlog)
 
@@ -158,6 +160,17 @@ class _Site(web.BaseSite):
         if self._tls_listener is not None:
             self._tls_listener.close()
         await super().stop()
+
+    def _answer_plain(self, request: bytes) -> bytes:
+        """Answer a request without TLS. Health checks get their status, which is no secret."""
+        path = request.partition(b" ")[2].partition(b" ")[0].partition(b"?")[0]
+        status, text = b"400 Bad Request", b"this port speaks TLS: use https"
+        if path == b"/livez":
+            status, text = b"200 OK", b"ok"
+        elif path == b"/readyz":
+            is_ready = self._ready() is None
+            status, text = (b"200 OK", b"ready") if is_ready else (b"503 Service Unavailable", b"not ready")
+        return b"HTTP/1.1 %b\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%b" % (status, len(text), text)
 
     def _accept(self) -> web.RequestHandler:
         """Accept a connection, evicting the oldest at the limit so that health checks always get through."""

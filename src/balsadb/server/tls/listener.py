@@ -20,6 +20,21 @@ from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX, descri
 
 ACCEPT_PAUSE_SECONDS = 0.5
 """Pause after `accept` has failed, as when the process is out of file descriptors."""
+PLAIN_BYTES_MAX = 8_192
+"""How much is read from a caller that does not speak TLS."""
+_HANDSHAKE_RECORD = b"\x16"
+
+
+async def _is_plain(connection: socket.socket) -> bool:
+    """Wait for a connection's first byte, and tell whether it is not that of a TLS handshake."""
+    loop, readable, number = asyncio.get_running_loop(), asyncio.Event(), connection.fileno()
+    loop.add_reader(number, readable.set)
+    try:
+        async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
+            await readable.wait()
+    finally:
+        loop.remove_reader(number)
+    return connection.recv(1, socket.MSG_PEEK) not in (_HANDSHAKE_RECORD, b"")
 
 
 class TlsListener:
@@ -31,12 +46,14 @@ class TlsListener:
         make: Callable[[], asyncio.BaseProtocol],
         room: Callable[[], int],
         refused: Callable[[str], None],
+        answer_plain: Callable[[bytes], bytes] | None = None,
     ) -> None:
         """`make` creates the protocol of an established connection.
 
         `room` returns the limit on concurrent handshakes; `refused` is called with the reason for each failed
-        one.
+        one. With `answer_plain`, a caller that does not speak TLS gets one response to its first bytes.
         """
+        self._answer_plain = answer_plain
         self.sockets: list[socket.socket] = []
         """The listening sockets."""
         self._certificates = certificates
@@ -107,6 +124,9 @@ class TlsListener:
         where = "a client that has left"
         try:
             where = format_address(*connection.getpeername()[:2])
+            if self._answer_plain is not None and await _is_plain(connection):
+                await self._serve_plain(connection, self._answer_plain)
+                return
             context = self._certificates.accepting
             self._ours.discard(connection)
             await asyncio.get_running_loop().connect_accepted_socket(
@@ -119,8 +139,18 @@ class TlsListener:
         except OSError as error:
             self._refused(f"{where}: {describe(error)}")
 
+    async def _serve_plain(self, connection: socket.socket, answer: Callable[[bytes], bytes]) -> None:
+        loop, request = asyncio.get_running_loop(), b""
+        async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
+            # Closing a socket with unread data would reset the connection, so the whole request is read.
+            while b"\r\n\r\n" not in request and (
+                data := await loop.sock_recv(connection, PLAIN_BYTES_MAX - len(request))
+            ):
+                request += data
+            await loop.sock_sendall(connection, answer(request))
+
     def _ended(self, task: asyncio.Task[None]) -> None:
         connection = self._arriving.pop(task, None) or self._leaving.pop(task)
-        if connection in self._ours:  # the handshake task was cancelled before it took over the socket
+        if connection in self._ours:  # the event loop has not taken over the socket
             self._ours.remove(connection)
             connection.close()

@@ -1,0 +1,1 @@
+"""`balsadb certs`: a private CA, and a directory of certificates for each node and client."""

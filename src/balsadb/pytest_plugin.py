@@ -1,0 +1,60 @@
+"""pytest fixtures with a real cluster. pytest loads them wherever the package is installed.
+
+def test_a_failover(balsadb_url, balsadb_kill_leader):
+    client = balsadb.redis.Redis.from_url(balsadb_url)
+    client.set("greeting", "hello")
+    balsadb_kill_leader()
+    assert client.get("greeting") == b"hello"
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from balsadb import BlockingClerk
+from balsadb.testing import LocalCluster
+
+
+@pytest.fixture(scope="session")
+def balsadb_cluster() -> Iterator[LocalCluster]:
+    """Three nodes on free ports, for all tests of a run."""
+    with LocalCluster(nodes=3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def balsadb_url(balsadb_cluster: LocalCluster) -> str:
+    """The `balsadb://` URL of all nodes, without a database number. All databases are empty."""
+    with BlockingClerk(balsadb_cluster.servers, tls=False) as clerk:
+        clerk.execute("FLUSHALL")
+    return "balsadb://" + ",".join(balsadb_cluster.servers)
+
+
+@pytest.fixture
+def balsadb_redis_url(balsadb_cluster: LocalCluster, balsadb_url: str) -> str:
+    """The `redis://` URL of a follower, for a plain Redis client. All databases are empty."""
+    leader = balsadb_cluster.wait_leader()
+    follower = next(node for node in balsadb_cluster.nodes.values() if node.id != leader)
+    return f"redis://{follower.client_address}"
+
+
+@pytest.fixture
+def balsadb_kill_leader(balsadb_cluster: LocalCluster) -> Iterator[Callable[[], int]]:
+    """A function that kills the leader and returns its id. The next call or the test's end restarts it."""
+    killed: list[int] = []
+
+    def restart() -> None:
+        if killed:
+            balsadb_cluster.start(killed.pop())
+            balsadb_cluster.wait_ready()
+
+    def kill_leader() -> int:
+        restart()
+        killed.append(balsadb_cluster.wait_leader())
+        balsadb_cluster.kill(killed[0])
+        return killed[0]
+
+    yield kill_leader
+    restart()

@@ -1,0 +1,74 @@
+"""Every line of docs/django.md, on three machines that have networks of their own."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from e2e.network import Network
+from installed import require, require_package
+from operations_page import Block, read, steps
+
+pytestmark = pytest.mark.slow
+
+TEXT = (Path(__file__).parents[2] / "docs" / "django.md").read_text()
+PROGRAMS = {
+    "balsadb": f'exec "{sys.executable}" -P -m balsadb "$@"',
+    "celery": f'exec "{sys.executable}" -m celery "$@"',
+    "python": f'exec "{sys.executable}" "$@"',
+    "scp": 'exec cp "$1" "$2" "../${3%%:*}/${3#*:}"',
+}
+
+
+def end(process):
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
+
+
+@pytest.mark.timeout(600)
+def test_the_page_leads_from_nothing_to_a_project_that_survives_a_machine(tmp_path):
+    require("curl")
+    require_package("celery")
+    require_package("django")
+    for name in "bin", "desk", "db1", "db2", "db3":
+        (tmp_path / name).mkdir()
+    for name, script in PROGRAMS.items():
+        (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / "bin" / name).chmod(0o755)
+    for block in read(TEXT):
+        if isinstance(block, Block) and block.language == "python":
+            (tmp_path / "desk" / block.lines[0].removeprefix("# ")).write_text("\n".join(block.lines))
+    clean = {name: value for name, value in os.environ.items() if not name.startswith("BALSADB_")}
+    clean |= {"PATH": f"{tmp_path / 'bin'}:{clean['PATH']}", "no_proxy": "*"}
+    exported, jobs = {}, {}
+    with Network(["desk", "db1", "db2", "db3"], tmp_path) as network, contextlib.ExitStack() as stack:
+        for step in steps(TEXT):
+            name = step.machine or "desk"
+            if step.command.startswith("export "):
+                exported |= dict(word.split("=", 1) for word in step.command.split()[1:])
+                continue
+            if step.command == "kill -9 %1":
+                end(jobs[name])
+                continue
+            line = f"cd '{tmp_path / name}' && {step.command.removesuffix('&')}"
+            output = tmp_path / f"line-{step.line}.log"
+            with output.open("w") as log:
+                process = subprocess.Popen(
+                    network.machines[name].inside("bash", "-c", line),
+                    env=clean if step.machine else clean | exported,
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    start_new_session=True,
+                )
+            stack.callback(end, process)
+            if step.command.endswith("&"):
+                jobs[name] = process
+                continue
+            assert process.wait(180) == 0, f"{step.command}\n{output.read_text()}"
+            assert not step.shown or output.read_text().splitlines() == step.shown, step.command
