@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 
 import pytest
+import xxhash
 
+from balsadb.kv.apply.permissions import Permissions
 from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from kv.conftest import words
 from kv.transcript import FOLDER, Machine, answered
@@ -20,6 +22,7 @@ BAD_ID = "-ERR Invalid stream ID specified as stream command argument"
 NEW_OPTIONS = {
     "BITOP diff r a b": SYNTAX,
     "BITOP ONE r a": SYNTAX,
+    "SET a 1 GET EX 9 IFNE 2": SYNTAX,
     "XADD s NOMKSTREAM MAXLEN ~ 5 LIMIT 9 ACKED * f v": BAD_ID,
     "XADD s IDMP p m * f v": BAD_ID,
     "XTRIM s MINID 5 delref": SYNTAX,
@@ -28,6 +31,7 @@ NEW_OPTIONS = {
 """Each with the reply of release 0.3.0."""
 LOOKALIKES = [
     "BITOP AND ONE DIFF",
+    "SET IFNE IFNE IFEQ IFNE",
     "XADD ACKED MAXLEN 5 * ACKED IDMP",
     "XREADGROUP GROUP CLAIM CLAIM STREAMS CLAIM >",
 ]
@@ -87,3 +91,16 @@ def test_a_client_is_told_that_a_member_is_too_old(line):
 def test_the_keys_of_msetex_are_every_second_argument():
     [spec] = COMMANDS[b"MSETEX"].specs
     assert list(spec.places(words("MSETEX 2 a 1 b 2 EX 10"))) == [2, 4]
+
+
+def test_the_digest_of_a_long_edited_string_is_that_of_its_bytes(fed):
+    fed.batch("RAFT.LEVEL 4", "SETRANGE a 2500000 end", "SETRANGE a 5 start")
+    assert fed.read("DIGEST a") == xxhash.xxh3_64_hexdigest(fed.read("GET a")).encode()
+
+
+def test_a_condition_on_the_value_needs_the_permission_to_read():
+    writer = Permissions(b"writer", [b"+@all"], [b"%W~*"])
+    for line in ("SET a 1 IFNE 2", "SET a 1 IFDEQ 2", "DELEX a IFEQ 1", "DELIFEQ a 1"):
+        assert writer.refuse(words(line)) is not None
+    assert writer.refuse(words("DELEX a")) is None
+    assert writer.refuse(words("SET a 1 IFNE 2"), TYPES) is None  # older members get to the syntax error

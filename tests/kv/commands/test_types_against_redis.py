@@ -234,6 +234,10 @@ HSETEX key [FNX|FXX] [KEEPTTL] FIELDS 1 field value [PXAT moment_ms]
 HGETEX key [EXAT moment] [PERSIST] FIELDS 2 field field
 HGETDEL key FIELDS 2 field field
 MSETEX 2 key value key value [NX|XX] [EXAT 4000000000] [KEEPTTL]
+SET key value IFEQ|IFNE value [GET] [KEEPTTL]
+SET key value IFDEQ|IFDNE 2d06800538d394c2
+DELEX key [IFEQ|IFNE|IFDEQ value]
+DIGEST key
 BITOP DIFF|DIFF1|ANDOR|ONE key key [key] [key]
 XADD key [policy] [MAXLEN count] id (field value)+
 XTRIM key MAXLEN|MINID count [policy]

@@ -70,9 +70,9 @@ class Account:
         """Tell whether the user may read every key."""
         return self.rights.reads_all_keys
 
-    def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
+    def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
         """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
-        return self.rights.refuse(argv) if self.user.on else USER_GONE
+        return self.rights.refuse(argv, level) if self.user.on else USER_GONE
 
 
 class _Stored(msgspec.Struct, array_like=True, frozen=True):
@@ -121,7 +121,7 @@ class Users:
         """Tell whether `caller` has the ACL permissions for a command; None if the command is unknown."""
         if lookup(argv[0]) is None or is_too_new(argv[0], level):
             return None
-        return caller is None or caller.refuse(argv) is None
+        return caller is None or caller.refuse(argv, level) is None
 
     def dry_run(self, name: bytes, argv: list[bytes]) -> Reply:
         """Return the reply of ACL DRYRUN."""

@@ -136,7 +136,7 @@ def _run_for(
             checked = (
                 account is not None and not (argv and argv[0] in HEADERS) and not _skips(space, position)
             )
-            refusal = account.refuse(argv) if account is not None and checked else None
+            refusal = account.refuse(argv, space.level) if account is not None and checked else None
             if refusal is None:
                 start, position = position, _run(space, commands, position, position + 1, replies)
                 if account is not None and type(replies[-1]) is not Status:

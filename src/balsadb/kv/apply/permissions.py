@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from balsadb.kv.commands.conditions import CONDITIONS
 from balsadb.kv.commands.spec import CATEGORIES, Command
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
-from balsadb.kv.protocol.features import TYPES, UNSHARED
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES, UNSHARED
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -23,8 +24,9 @@ BACKUP: Final = b"RAFT|BACKUP"
 READ: Final = 1
 WRITE: Final = 2
 _USES: Final = {b"access": READ, b"update": WRITE, b"insert": WRITE, b"delete": WRITE}
-_READING_OPTIONS: Final = frozenset({b"GET", b"IFEQ"})
+_READING_OPTIONS: Final = CONDITIONS | {b"GET"}
 """The options with which SET reveals something about the old value."""
+_LEGACY_READING_OPTIONS: Final = frozenset({b"GET", b"IFEQ"})
 
 _CHANNELS: Final = {
     **dict.fromkeys((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"), None),
@@ -158,7 +160,7 @@ class Permissions:
         self._patterns = [(uses, Glob(pattern)) for uses, pattern in self._split]
         self._channels = {pattern: Glob(pattern) for pattern in channels}
 
-    def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
+    def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
         """Return the NOPERM error if the user may not run a command; None if the user may."""
         command = lookup(argv[0]) if argv else None
         name = _MEANT.get(argv[0] if command is None else command.name) if argv else None
@@ -176,7 +178,7 @@ class Permissions:
             return NO_KEY_PERMISSION  # a backup contains every key, so it needs access to all keys
         if command is None:
             return None
-        if command.specs and not self._all_keys and self.find_closed_key(command, argv) is not None:
+        if command.specs and not self._all_keys and self.find_closed_key(command, argv, level) is not None:
             return NO_KEY_PERMISSION
         if command.name in _CHANNELS and self.find_closed_channel(command, argv) is not None:
             return NO_CHANNEL_PERMISSION
@@ -200,16 +202,19 @@ class Permissions:
         """Tell whether the user may read every key."""
         return any(uses & READ and pattern == b"*" for uses, pattern in self._split)
 
-    def find_closed_key(self, command: Command, argv: Sequence[bytes]) -> bytes | None:
+    def find_closed_key(self, command: Command, argv: Sequence[bytes], level: int = NEWEST) -> bytes | None:
         """Return a command's first key that the user's key patterns forbid; None if all are allowed."""
+        reading = _READING_OPTIONS if level >= ROBUST else _LEGACY_READING_OPTIONS
         for spec in command.specs:
             if b"not_key" in spec.access:
                 continue
             if not spec.first and not spec.keyword:
                 continue  # keys that depend on the data, as for SORT BY, are checked by the handler
             uses = _uses(spec.access)
-            if command.name == b"SET" and _READING_OPTIONS.isdisjoint(map(bytes.upper, argv[3:])):
+            if command.name == b"SET" and reading.isdisjoint(map(bytes.upper, argv[3:])):
                 uses = WRITE
+            elif command.name in (b"DELEX", b"DELIFEQ") and len(argv) > 2:
+                uses = READ | WRITE  # the reply reveals whether the condition held
             elif command.name == b"BITFIELD" and all(word.upper() == b"GET" for word in argv[2::3]):
                 uses = READ
             for place in spec.places(argv):

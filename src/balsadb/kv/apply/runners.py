@@ -149,7 +149,7 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
             return unknown_command(argv)
     if space.level < _ROBUST and argv and is_too_new(argv[0], space.level):
         return UNKNOWN_IN_SCRIPT if space.scripting else unknown_command(argv)
-    if space.caller is not None and (denied := space.caller.refuse(argv)) is not None:
+    if space.caller is not None and (denied := space.caller.refuse(argv, space.level)) is not None:
         return denied
     if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
         return denied

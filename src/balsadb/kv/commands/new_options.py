@@ -12,8 +12,13 @@ from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 
 _THRESHOLDS: Final = (b"MAXLEN", b"MINID")
 _TRIMMING: Final = {b"MAXLEN": 1, b"MINID": 1, b"LIMIT": 1, b"NOMKSTREAM": 0}
+_SETTING: Final = {
+    **dict.fromkeys((b"NX", b"XX", b"GET", b"KEEPTTL"), 0),
+    **dict.fromkeys((b"EX", b"PX", b"EXAT", b"PXAT", b"IFEQ"), 1),
+}
 _POLICIES: Final = frozenset({b"KEEPREF", b"DELREF", b"ACKED"})
 _OPTIONS: Final[dict[bytes, tuple[int, dict[bytes, int], frozenset[bytes]]]] = {
+    b"SET": (3, _SETTING, frozenset({b"IFNE", b"IFDEQ", b"IFDNE"})),
     b"BITOP": (1, {}, frozenset({b"DIFF", b"DIFF1", b"ANDOR", b"ONE"})),
     b"XADD": (2, _TRIMMING, _POLICIES | {b"IDMP", b"IDMPAUTO"}),
     b"XTRIM": (2, _TRIMMING, _POLICIES),

@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from balsadb.kv.commands.conditions import CONDITIONS
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, invalid_expire_time
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
@@ -35,8 +37,10 @@ class Options:
     """True with KEEPTTL: keep the key's expiry time."""
     persist: bool = False
     """True with PERSIST: remove the key's expiry time."""
-    equal: bytes | None = None
-    """The argument of IFEQ: the value that the key must have. None without IFEQ."""
+    condition: bytes = b""
+    """IFEQ, IFNE, IFDEQ or IFDNE; empty without such an option."""
+    operand: bytes = b""
+    """The value or digest that follows `condition`."""
     unit_ms: int = 0
     relative: bool = False
     time: bytes | None = None
@@ -49,7 +53,7 @@ class Options:
         return positive_deadline(space, self.time, self.unit_ms, self.relative, command)
 
 
-def parse_options(words: list[bytes], *, setting: bool) -> Options | ErrorReply:
+def parse_options(words: list[bytes], *, setting: bool, level: int = 0) -> Options | ErrorReply:
     """Parse the options of SET if `setting`, or else of GETEX. Of a repeated option, the last wins."""
     options = Options()
     expiring = b""
@@ -64,17 +68,19 @@ def parse_options(words: list[bytes], *, setting: bool) -> Options | ErrorReply:
             options.unit_ms, options.relative = EXPIRING[word]
             position += 1
             options.time = words[position]
-        elif setting and word == b"NX" and not options.present and options.equal is None:
+        elif setting and word == b"NX" and not options.present and not options.condition:
             options.absent = True
-        elif setting and word == b"XX" and not options.absent and options.equal is None:
+        elif setting and word == b"XX" and not options.absent and not options.condition:
             options.present = True
         elif setting and word == b"GET":
             options.old = True
         elif setting and word == b"KEEPTTL" and not expiring:
             options.keep = True
-        elif setting and word == b"IFEQ" and more and not (options.absent or options.present):
+        elif setting and more and (word == b"IFEQ" or (word in CONDITIONS and level >= ROBUST)):
+            if options.absent or options.present or options.condition not in (b"", word):
+                return SYNTAX_ERROR
             position += 1
-            options.equal = words[position]
+            options.condition, options.operand = word, words[position]
         elif not setting and word == b"PERSIST" and not expiring:
             options.persist = True
         else:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
+from balsadb.kv.commands.conditions import CONDITIONS, SYNTAX, holds
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.prefetch import Headers, Need, Overwrite, Prefetch
@@ -21,19 +22,20 @@ from balsadb.kv.store.records import VALUE, Record
 _string = Family("string", level=PLAIN)
 
 _OK: Final = OK  # module-level alias: mypyc looks up an imported name on every use
+_READING: Final = CONDITIONS | {b"GET"}
 _KEYS_MAX: Final = 2**31 - 1
 _BAD_NUMBER: Final = ErrorReply(b"ERR invalid numkeys value")
 _OTHER_NUMBER: Final = ErrorReply(b"ERR wrong number of key-value pairs")
 
 
 class _SetPrefetch(Prefetch):
-    """Prefetching for SET: the old value with GET or IFEQ, the header with other options, else nothing."""
+    """Prefetching for SET: the value with GET or a condition, the header with other options, else nothing."""
 
     def is_blind(self, argv: list[bytes]) -> bool:
         return len(argv) == 3
 
     def need(self, argv: list[bytes]) -> Need:
-        return Need.VALUE if any(word[:5].upper() in (b"GET", b"IFEQ") for word in argv[3:]) else Need.HEADER
+        return Need.VALUE if any(word[:6].upper() in _READING for word in argv[3:]) else Need.HEADER
 
 
 @_string.command(
@@ -42,19 +44,19 @@ class _SetPrefetch(Prefetch):
     "1.0.0",
     "write denyoom",
     "1:RW access update variable_flags",
-    "key value [NX | XX | IFEQ value] [GET] "
+    f"key value [NX | XX | {SYNTAX}] [GET] "
     "[EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]",
     notes="Reads the old value only with GET",
     prefetch=_SetPrefetch(),
 )
 def set_(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Set the value of a key: with NX only if the key is absent, with XX only if it exists, with IFEQ only if
-    it has the given value."""
+    """Set the value of a key: with NX only if the key is absent, with XX only if it exists, with IFEQ or IFNE
+    only if it has or has not the given value, and likewise with IFDEQ or IFDNE for its DIGEST."""
     if len(argv) == 3 and not space.events:
         return space.write(argv[1], argv[2]) or _OK
     if len(argv) == 3:
         return _write(space, argv[1], argv[2]) or _OK
-    options = parse_options(argv[3:], setting=True)
+    options = parse_options(argv[3:], setting=True, level=space.level)
     if isinstance(options, ErrorReply):
         return options
     deadline = options.deadline(space, b"set")
@@ -62,7 +64,7 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
         return deadline
     key = argv[1]
     old = None
-    if options.old or options.equal is not None:
+    if options.old or options.condition:
         former: Record | None = space.string(key)
         old = space.value(key)
     else:
@@ -70,7 +72,7 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
     if (
         (options.absent and former is not None)
         or (options.present and former is None)
-        or (options.equal is not None and old != options.equal)
+        or (options.condition and not holds(space, options.condition, options.operand, old))
     ):
         return old if options.old else None
     return _store(space, key, argv[2], former, options.keep, deadline) or (old if options.old else OK)
@@ -209,7 +211,7 @@ def msetex(space: Keyspace, argv: list[bytes]) -> Reply:
     if end > len(argv):
         return _OTHER_NUMBER
     options = parse_options(argv[end:], setting=True)
-    if isinstance(options, ErrorReply) or options.old or options.equal is not None:
+    if isinstance(options, ErrorReply) or options.old or options.condition:
         return SYNTAX_ERROR
     deadline = options.deadline(space, b"msetex")
     if isinstance(deadline, ErrorReply):

@@ -13,6 +13,7 @@ from balsadb.kv.commands import (
     bitmaps,
     changes,
     cluster,
+    conditions,
     connection,
     counters,
     databases,
@@ -71,6 +72,7 @@ COMMANDS: Final[dict[bytes, Command]] = {
     command.name: command
     for family in (
         strings,
+        conditions,
         string_ranges,
         counters,
         expiry,

@@ -12,6 +12,7 @@ from typing import Protocol
 
 import msgspec
 
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 
 
@@ -50,7 +51,7 @@ class AccountView(Protocol):
         """Tell whether the user may read every key."""
         ...
 
-    def refuse(self, argv: Sequence[bytes]) -> ErrorReply | None:
+    def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
         """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
         ...
 
