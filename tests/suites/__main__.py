@@ -62,12 +62,14 @@ def load(path: Path) -> dict[str, Result]:
 
 
 def passing_on_redis(suite: Suite, folder: Path, version: str) -> list[str]:
-    """Return the tests that use a Redis and pass."""
+    """Return the tests that use a Redis and pass; if the suite says so, also those for a newer Redis."""
     kept, log = folder / f"redis-{version}.json", folder / "redis.log"
     if not kept.exists():
         log.write_text("")
         kept.write_text(json.dumps(run_tests(suite, folder, redis_server, log), indent=1))
     tests = [test for test, result in load(kept).items() if result.outcome == "passed" and result.used]
+    if suite.newer:
+        tests += [test for test, result in load(kept).items() if "version required >=" in result.message]
     if not tests:
         kept.unlink()
         raise BrokenSuite(f"{suite.name}: no test passes on Redis; see {log}")
@@ -137,8 +139,9 @@ def main() -> None:
             sys.exit(str(error))
         unknown += report(results, known_differences(name, options.proxy))
         passed = sum(result.outcome == "passed" for result in results.values())
+        reference = f"{version} or need a newer one" if suite.newer else version
         print(
-            f"{name}: {len(results)} tests pass on Redis {version}, {passed} of them on BalsaDB", flush=True
+            f"{name}: {len(results)} tests pass on Redis {reference}, {passed} of them on BalsaDB", flush=True
         )
     print(f"{unknown} unknown differences")
     sys.exit(unknown and 1)

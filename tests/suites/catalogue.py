@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
@@ -20,6 +20,8 @@ class Suite:
     """Where its source expects a Redis. Connections to these ports go to the server under test."""
     conftest: str = ""
     """Added to the end of its tests/conftest.py."""
+    newer: bool = field(default=False, repr=False)
+    """Whether the tests that Redis skips for its old version must pass on a node too."""
 
 
 REDIS_PY = "redis==8.2.1"
@@ -29,6 +31,19 @@ NOT_SHARDED = """
 def _get_info(redis_url, theirs=_get_info):
     return {**theirs(redis_url), "cluster_enabled": 0}
 """
+
+AS_REDIS_8_8 = """
+# A node says version 7.4 and cluster_enabled:1, but has the commands of these tests.
+def _get_info(redis_url, theirs=_get_info):
+    info = theirs(redis_url)
+    return {**info, "redis_version": "8.8.0", "cluster_enabled": 0} if "balsadb_version" in info else info
+"""
+
+OF_REDIS_8 = (
+    "hgetdel hgetex hsetex msetex delex digest set_if set_with_get_returns set_mutual_exclusion bitop "
+    "xackdel xdelex xreadgroup_with_claim xadd_with_options xtrim_with_options xadd_idmp xcfgset"
+)
+"""Parts of the names of redis-py's tests of the commands that a node has from Redis 8."""
 
 DOCKET_WITHOUT_DOCKER = """
 del pytest_runtestloop
@@ -74,6 +89,26 @@ SUITES = (
             *_without("test_bloom.py", "test_json.py", "test_search*", "test_timeseries.py", "test_vsets.py"),
         ),
         conftest=NOT_SHARDED,
+    ),
+    Suite(
+        "redis-py-8",
+        "redis",
+        "8.2.1",
+        "pytest-asyncio packaging pybreaker numpy xxhash",
+        (
+            *(
+                f"tests/{folder}test_{name}.py"
+                for folder in ("", "test_asyncio/")
+                for name in ("commands", "hash", "pipeline")
+            ),
+            "--redis-url=redis://localhost:{port}/0",
+            "-m",
+            "not onlycluster",
+            "-k",
+            " or ".join(OF_REDIS_8.split()),
+        ),
+        conftest=AS_REDIS_8_8,
+        newer=True,
     ),
     # With redis-py 8.2 a worker that ends may wait a minute for its subscription, on a Redis too.
     Suite("rq", "rq", "3.1.0", "redis==7.* psutil", ("tests",)),
