@@ -176,7 +176,8 @@ def test_commands_about_the_node_work_in_a_transaction(url):
         pipeline = client.pipeline().set("a", 1).info("keyspace").client_getname().acl_whoami().incr("a")
         done, keyspace, name, user, count = pipeline.execute()
         assert (done, keyspace["db0"]["keys"], name, user, count) == (True, 1, "me", "default", 2)
-        pipeline.info("server").role().memory_stats().command_count().execute_command("RAFT STATUS")
+        pipeline.info("server").role().lastsave().memory_stats().command_count()
+        pipeline.execute_command("RAFT STATUS").acl_log_reset()
         server, *others = pipeline.execute()
         assert "redis_version" in server
         assert all(others)
