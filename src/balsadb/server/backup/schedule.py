@@ -114,6 +114,8 @@ class BackupSchedule:
         self.busy = False
         self.made = self.failed = 0
         self.newest_bytes = 0
+        self.took_ms = -1
+        """How long the last backup took; -1 before the first."""
 
     @property
     def age_ms(self) -> Millis:
@@ -217,7 +219,7 @@ class BackupSchedule:
             self.busy = False
         self._made_at_ms, self._known_ms, self.newest_bytes = began_ms, saved.newest_ms, saved.length
         self.made, self._backoff_ms = self.made + 1, FIRST_PROBLEM_MS
-        took_ms = self._clock.monotonic_ms() - began_ms
+        took_ms = self.took_ms = self._clock.monotonic_ms() - began_ms
         event_log.say("backup", file=saved.path, index=saved.index, bytes=saved.length, took_ms=took_ms)
         if saved.retention and saved.retention != self.retention:
             event_log.caution(saved.retention)

@@ -97,6 +97,8 @@ class SnapshotSender:
         """Bytes transferred and total bytes, for each follower that is being sent a snapshot."""
         self.sent_bytes = 0
         """Snapshot bytes sent since startup."""
+        self.begun = 0
+        """Transfers begun since startup."""
         self._copy: Outgoing | None = None
         """The newest snapshot."""
         self._copied: StateStore | None = None
@@ -137,6 +139,7 @@ class SnapshotSender:
         try:
             copy = await self._current_copy(follower, least)
             offer = copy.offer
+            self.begun += 1
             event_log.say(
                 "state-sending", peer=follower, index=offer.index, term=offer.term, bytes=offer.length
             )

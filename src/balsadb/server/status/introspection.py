@@ -224,6 +224,11 @@ class Introspection:
             "total_net_repl_output_bytes": parts.peers.sent_bytes + parts.sender.sent_bytes,
             "eventloop_cycles": self.stages.turn.total,
             "eventloop_duration_sum": round(self.stages.turn.sum * 1e6),
+            "sync_full": parts.sender.begun,
+            "cluster_connections": len(parts.peers.inbound) + len(parts.peers.connected),
+            "rdb_last_bgsave_time_sec": -1
+            if self.backup_schedule is None
+            else self.backup_schedule.took_ms // 1000,
             "rdb_saves": 0 if self.backup_schedule is None else self.backup_schedule.made,
             "expired_keys": observed.expired,
             "evicted_keys": observed.evicted,

@@ -139,7 +139,10 @@ class FakeNode:
 
     def tallies(self) -> dict[str, int]:
         return {
-            **dict.fromkeys((*_TALLIES, *COUNTED_TALLIES, "rdb_saves"), 3),
+            **dict.fromkeys(
+                (*_TALLIES, *COUNTED_TALLIES, "rdb_saves", "rdb_last_bgsave_time_sec", "cluster_connections"),
+                3,
+            ),
             "maxclients": 50,
             "mem_clients_normal": 5,
             "aof_current_size": 9,

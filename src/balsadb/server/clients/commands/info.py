@@ -87,6 +87,11 @@ def ids_shown(ids: tuple[NodeId, ...]) -> str:
     return ",".join(str(node) for node in ids)
 
 
+def _tallied(view: NodeView, *names: str) -> Fields:
+    tallies = view.tallies()
+    return [(name, tallies[name]) for name in names]
+
+
 def _server(status: NodeStatus, view: NodeView, as_sentinel: bool = False) -> Fields:
     uptime_s = status.uptime_ms // 1000
     return [
@@ -109,7 +114,7 @@ def _clients(status: NodeStatus, view: NodeView) -> Fields:
     waited, needed = view.waited_keys
     return [
         ("connected_clients", len(view.registry.clients())),
-        ("maxclients", view.tallies()["maxclients"]),
+        *_tallied(view, "cluster_connections", "maxclients"),
         ("blocked_clients", view.waiting),
         ("tracking_clients", view.registry.tracking.clients),
         ("pubsub_clients", sum(any(client.subscribed.values()) for client in view.registry.clients())),
@@ -198,10 +203,13 @@ def _persistence(status: NodeStatus, view: NodeView) -> Fields:
         ("aof_enabled", 1),
         ("aof_rewrite_in_progress", 0),
         ("aof_rewrite_scheduled", 0),
+        ("aof_last_rewrite_time_sec", -1),
+        ("aof_current_rewrite_time_sec", -1),
         ("aof_last_bgrewrite_status", "ok"),
         ("aof_last_write_status", "ok"),
         ("aof_delayed_fsync", 0),
         ("module_fork_in_progress", 0),
+        *((f"{name}_last_cow_size", 0) for name in ("rdb", "aof", "module_fork")),
         ("aof_current_size", view.tallies()["aof_current_size"]),
     ]
 
@@ -212,21 +220,28 @@ def _backups(status: NodeStatus, view: NodeView) -> Fields:
     return [
         ("rdb_bgsave_in_progress", int(figures.get("backups") == "working")),
         ("rdb_last_save_time", _last_save_s(status, view)),
-        ("rdb_saves", view.tallies()["rdb_saves"]),
+        *_tallied(view, "rdb_saves", "rdb_last_bgsave_time_sec"),
         ("rdb_last_bgsave_status", "err" if figures.get("backup_problem") else "ok"),
     ]
 
 
 def _statistics(status: NodeStatus, view: NodeView) -> Fields:
-    tallies = view.tallies()
     return [
         *statistics.counters(view),
-        *((name, tallies[name]) for name in _TALLIES),
+        *_tallied(view, *_TALLIES),
         ("tracking_total_keys", view.registry.tracking.keys),
         ("tracking_total_items", view.registry.tracking.items),
         ("tracking_total_prefixes", view.registry.tracking.prefixes),
         # Work that a Redis does and a node never does.
-        *((name, 0) for name in ("total_forks", "latest_fork_usec", "migrate_cached_sockets")),
+        *(
+            (name, 0)
+            for name in (
+                "total_forks",
+                "latest_fork_usec",
+                "migrate_cached_sockets",
+                "slave_expires_tracked_keys",
+            )
+        ),
         *((f"active_defrag_{name}", 0) for name in ("hits", "misses", "key_hits", "key_misses")),
         *((f"io_threaded_{name}_processed", 0) for name in ("reads", "writes")),
     ]

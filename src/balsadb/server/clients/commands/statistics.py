@@ -26,6 +26,7 @@ COUNTED_TALLIES: Final = (
     "total_error_replies",
     "total_net_repl_input_bytes",
     "total_net_repl_output_bytes",
+    "sync_full",
     "eventloop_cycles",
     "eventloop_duration_sum",
 )
