@@ -56,7 +56,7 @@ class Scene:
     def accepts(self) -> bool:
         try:
             return bool(self.clients[0].set("probe", "x"))
-        except redis.OutOfMemoryError:
+        except redis.ResponseError:  # full, or still working off the writes in flight
             return False
 
     def wait(self, condition: Callable[[], object], what: str) -> None:
@@ -76,6 +76,12 @@ class Scene:
             ",".join(self.cluster.servers),
         ]
         return subprocess.run(line, capture_output=True, text=True)
+
+    def rests(self) -> bool:
+        """Tell whether all nodes write nothing for two seconds."""
+        before = [disk.free_kib for disk in self.disks]
+        time.sleep(2)
+        return before == [disk.free_kib for disk in self.disks]
 
     def check_running(self) -> None:
         for node in self.cluster.nodes.values():
@@ -147,6 +153,34 @@ def overwrite(scene: Scene) -> None:
         scene.clients[number % 3].set(b"key:%d" % (number % keys), VALUE)
 
 
+def warning(scene: Scene) -> None:
+    """The warning comes before any refusal, and ends after a deletion."""
+    client = scene.clients[0]
+    while scene.status(0)[b"disk_state"] == b"ok":
+        client.set(b"key:%d" % next(scene.numbers), VALUE)
+    for _ in range(scene.mib * MIB // 20 // len(VALUE)):
+        client.set(b"key:%d" % next(scene.numbers), VALUE)
+    assert "disk is filling up" in scene.run("doctor").stdout
+    client.flushdb()
+    scene.wait(lambda: all(scene.status(n)[b"disk_state"] == b"ok" for n in range(3)), "the warning ends")
+
+
+def burst(scene: Scene) -> None:
+    """Far more is in flight than the margin holds."""
+
+    def write(client: redis.Redis) -> None:
+        while not scene.status(0)[b"writes_refused"]:
+            pipeline = client.pipeline(transaction=False)
+            for _ in range(10):
+                pipeline.set(b"key:%d" % next(scene.numbers), VALUE)
+            pipeline.execute(raise_on_error=False)
+
+    with ThreadPoolExecutor(90) as pool:
+        list(pool.map(write, 30 * scene.clients))
+    scene.wait(lambda: scene.clients[0].pipeline(False).flushdb().execute(False) == [True], "FLUSHDB runs")
+    scene.wait_emptied()
+
+
 def minority(scene: Scene) -> None:
     """One full disk stops no writes until the cluster depends on it."""
     scene.disks[0].leave_room(4 * KIB)
@@ -165,7 +199,7 @@ def minority(scene: Scene) -> None:
 def crowded(scene: Scene) -> None:
     """Another program takes the reserve, so that no compaction of the data fits. FLUSHDB helps even then."""
     scene.fill()
-    scene.wait(lambda: all(disk.free_kib > scene.mib * KIB // 4 for disk in scene.disks), "all is at rest")
+    scene.wait(scene.rests, "no compaction runs")
     for disk in scene.disks:
         disk.leave_room(10 * KIB)
     scene.wait(lambda: not scene.accepts(), "writes are refused")
@@ -175,7 +209,9 @@ def crowded(scene: Scene) -> None:
     scene.wait_emptied()
 
 
-SCENARIOS = {one.__name__: one for one in (flush, delete, flood, overwrite, minority, crowded)}
+SCENARIOS = {
+    one.__name__: one for one in (flush, delete, flood, overwrite, warning, burst, minority, crowded)
+}
 
 
 def main(name: str, directory: Path, mib: int) -> None:

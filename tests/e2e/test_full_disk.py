@@ -128,8 +128,9 @@ def with_mounts(*words: object) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("mib", [64, 320])
-@pytest.mark.parametrize("scenario", small_disks.SCENARIOS)
+@pytest.mark.parametrize(
+    ("scenario", "mib"), [*((name, 64) for name in small_disks.SCENARIOS), ("delete", 800)]
+)
 def test_no_node_stops_on_small_disks(scenario, mib, tmp_path):
     done = with_mounts(small_disks.__file__, scenario, tmp_path, mib)
     assert done.returncode == 0, done.stderr

@@ -10,7 +10,7 @@ from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.messages import ApplyReport
 from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
-from balsadb.replica.room import Room
+from balsadb.replica.room import STUCK_TICKS, Room
 from replica.rig import Rig, write_of
 from replica.test_following import do
 
@@ -101,3 +101,30 @@ def test_writes_are_refused_when_the_voters_with_room_are_no_majority(disks, is_
         if disk == "down":
             rig.replica.peer_lost(node)
     assert Room(rig.node, rig.machine, rig.replica.repair.reports).is_exhausted() is is_exhausted
+
+
+def test_writes_wait_while_a_node_is_behind_but_not_while_it_is_silent(rig):
+    rig.replica.step(ApplyReport(2, 1, 0, boot=1, sequence=1, disk_behind=True))
+    rig.tick()
+    (request,) = rig.submit("key")
+    rig.tick(5)
+    assert request.replies is None
+    rig.replica.peer_lost(2)
+    rig.tick()
+    assert request.replies == [1]
+
+
+def test_a_node_asks_for_a_pause_while_it_applies_slowly_but_not_once_it_is_stuck(rig):
+    reports = rig.replica.repair.reports
+    rig.replica.note_disk(False, MIB, 100)
+    rig.submit(*(f"key{number}" + 1_000 * "x" for number in range(8)))
+    rig.tick()  # nobody writes the checkpoints, so applying has stalled
+    assert reports.disk_behind
+    rig.tick(STUCK_TICKS)
+    assert not reports.disk_behind
+
+
+def test_the_refusal_does_not_wait_for_a_pause_to_end(rig):
+    rig.replica.step(ApplyReport(2, 1, 0, boot=1, sequence=1, disk_behind=True))
+    note(rig, True)
+    assert rig.machine.settings.disks_full

@@ -251,6 +251,8 @@ class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
     """True if only the reserve is left on the sender's disk (`replica/room.py`)."""
     disk_room: Number = 0
     """How many bytes one request may add to the sender's disk; 0 if that is unknown."""
+    disk_behind: bool = False
+    """True if the sender's unapplied entries take so much of its disk that new writes should wait."""
 
 
 ChannelCount: TypeAlias = tuple[

@@ -54,9 +54,11 @@ class Checkpoints:
         self._release_bytes = min(size, self._options.release_bytes)
         self._kept_bytes_max = KEPT_STEPS_MAX * size
 
-    def logged(self, write: WriteBatch) -> None:
-        """Add a WAL write's size to the total of logged bytes, whose growth triggers checkpoints."""
-        self._logged_bytes += WRITE_BYTES + sum([len(e.encoded) for e in write.entries])
+    def logged(self, write: WriteBatch) -> int:
+        """Return a WAL write's size, and add it to the logged bytes, whose growth triggers checkpoints."""
+        size = WRITE_BYTES + sum([len(e.encoded) for e in write.entries])
+        self._logged_bytes += size
+        return size
 
     @property
     def urgent(self) -> bool:

@@ -82,6 +82,8 @@ class Proposals:
         self._queued_commands = 0
         self._first: Request | None = None
         """The request that stays ahead of all others."""
+        self.is_paused = False
+        """True while a node's disk can't keep up (`replica/room.py`). Only `add_first` gets through."""
         self.held = HeldWrites()
         self._window: deque[Payload] = deque()
         self._window_bytes, self._window_bytes_max = 0, options.window_bytes_max
@@ -141,7 +143,10 @@ class Proposals:
             self._queued_commands = sum([len(request.commands) for request in self._queue])
         while self._queue and node.leader:
             # Payloads of an older term may still commit, and newer ones must not overtake them (rule P2).
-            if window and (window[-1].term != node.term or self._window_bytes >= self._window_bytes_max):
+            if window and window[-1].term != node.term:
+                return
+            is_blocked = self.is_paused or (len(window) > 0 and self._window_bytes >= self._window_bytes_max)
+            if is_blocked and self._queue[0] is not self._first:
                 return
             in_flight = sum(len(payload.requests) for payload in window)
             waiting, commands = len(self._queue), self._queued_commands

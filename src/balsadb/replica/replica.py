@@ -456,6 +456,7 @@ class Replica:
         reports = self.repair.reports
         reports.wanted |= is_full != reports.disk_full
         reports.disk_full, reports.disk_room = is_full, max(1, room)
+        self._room.step = step
         self._checkpoints.limit(step)
         self._proposals.limit_window(step)
 
@@ -552,6 +553,7 @@ class Replica:
         for request, refusal in self._levels.overdue(late_ms):
             requests.refuse(request, refusal)
         self._executor.blocked.end_waits(now_ms, late_ms + self._timeout_ms)
+        self._proposals.is_paused = self._room.tick()
         self.repair.tick()
         if is_usable:
             self._own_entries.tick()
@@ -770,7 +772,7 @@ class Replica:
         if ready.write is not None:
             effects.write = ready.write
             self._disk.began(self.now_ms)
-            self._checkpoints.logged(ready.write)
+            self._room.logged(ready.write, self._checkpoints.logged(ready.write))
         effects.messages += ready.messages
         effects.fetches += ready.fetches
         for follower, least in ready.snapshots:
@@ -815,6 +817,11 @@ class Replica:
     def snapshot_index(self) -> Index:
         """Index of the newest durable checkpoint, from which a restart recovers."""
         return self._checkpoints.durable_index
+
+    @property
+    def unapplied_bytes(self) -> int:
+        """The size of the log's entries that were not applied at the last tick."""
+        return self._room.unapplied_bytes
 
     @property
     def has_unsaved_keys(self) -> bool:

@@ -52,7 +52,7 @@ class Reports:
         self._newest: dict[NodeId, ApplyReport] = {}
         self._heard: dict[NodeId, int] = {}
         """The tick at which each peer's newest report arrived."""
-        self.disk_full, self.disk_room = False, 0
+        self.disk_full, self.disk_room, self.disk_behind = False, 0, False
         """What this node reports about its disk."""
 
     def take(self, report: ApplyReport) -> bool:
@@ -93,6 +93,14 @@ class Reports:
         """Tell whether this node's disk is full, or a peer's was at its last report."""
         return self.disk_full or any(report.disk_full for report in self._newest.values())
 
+    @property
+    def any_disk_behind(self) -> bool:
+        """Tell whether this node, or a peer that is not silent, asks for a pause of the writes."""
+        for node, report in self._newest.items():
+            if report.disk_behind and not self.is_silent(node):
+                return True
+        return self.disk_behind
+
     def disks(self) -> dict[NodeId, tuple[bool, int]]:
         """Return `disk_full` and `disk_room` of this node and of the peers that are not silent."""
         found = {self._node.id: (self.disk_full, self.disk_room or UNLIMITED_BYTES)}
@@ -129,6 +137,7 @@ class Reports:
             checksums=checksums,
             disk_full=self.disk_full,
             disk_room=self.disk_room,
+            disk_behind=self.disk_behind,
         )
 
     def send(self, donor: NodeId) -> list[Message]:

@@ -3,10 +3,14 @@
 Each node measures its own disk, and tells the others in its `ApplyReport`s. Once the voters that have room no
 longer form a quorum, the leader logs `RAFT.FULL`, and from that entry on every state machine rejects the
 commands that add data. So one full disk of three does not stop the writes, unless another node is down.
+
+A node that applies more slowly than the majority collects entries in its log, without a limit. Before they
+fill its disk, it asks all nodes to pause their writes.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
@@ -15,6 +19,7 @@ from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.node import Node
 from balsadb.raft.quorum import agreed_number, halves_of, is_quorum_of
+from balsadb.raft.ready import WriteBatch
 from balsadb.replica.limits import UNLIMITED_BYTES
 from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
 from balsadb.replica.reports import Reports
@@ -25,6 +30,11 @@ CHECKED_BYTES: Final = 1024 * 1024
 COPIES: Final = 4
 """How often a large request can be on a disk at once: in the log, as stored parts, as a value, and in the
 output of a compaction."""
+BEHIND_STEPS: Final = 6
+"""A node asks for a pause while its unapplied entries exceed this multiple of `Room.step`, until half of them
+are applied."""
+STUCK_TICKS: Final = 200
+"""A node that has applied nothing for this long no longer holds up the others."""
 
 
 class Room:
@@ -34,6 +44,33 @@ class Room:
         self._node = node
         self._machine = machine
         self._reports = reports
+        self.step = UNLIMITED_BYTES
+        """The limit that this node's free space puts on a checkpoint."""
+        self.unapplied_bytes = 0
+        self._unapplied: deque[tuple[int, int]] = deque()
+        """The last index and the size of each log write with unapplied entries."""
+        self._progress = 0
+        """The tick at which a log write was last applied completely, or none was unapplied."""
+
+    def logged(self, write: WriteBatch, size: int) -> None:
+        """Note a write of `size` bytes to the log."""
+        if write.entries:
+            self._unapplied.append((write.entries[-1].index, size))
+            self.unapplied_bytes += size
+
+    def tick(self) -> bool:
+        """Decide whether this node asks for a pause of the writes, and tell whether any node does."""
+        unapplied, reports, now = self._unapplied, self._reports, self._node.core.now
+        while unapplied and unapplied[0][0] <= self._machine.applied_index:
+            self.unapplied_bytes -= unapplied.popleft()[1]
+            self._progress = now
+        if not unapplied:
+            self._progress = now
+        bytes_max = BEHIND_STEPS * self.step // (2 if reports.disk_behind else 1)
+        is_behind = self.unapplied_bytes > bytes_max and now - self._progress < STUCK_TICKS
+        if is_behind != reports.disk_behind:
+            reports.disk_behind, reports.wanted = is_behind, True
+        return reports.any_disk_behind
 
     def is_exhausted(self) -> bool:
         """Tell whether the cluster should refuse writes. Without enough reports, the last decision stays."""

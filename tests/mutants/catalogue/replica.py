@@ -9,11 +9,11 @@ REPLICA = (
         40,
         (
             "replica.proposals:Proposals.flush",
-            "if window and (window[-1].term != node.term or",
+            "if window and window[-1].term != node.term:",
             "if window and window[-1].term != node.term:\n"
             "            self.discard_dead(node.term)\n"
             "            continue\n"
-            "        if window and (False or",
+            "        if False:",
         ),
     ),
     mutant(

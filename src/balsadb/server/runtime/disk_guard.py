@@ -23,6 +23,10 @@ RECLAIM_SECONDS: Final = 1.0
 PAUSED_RECLAIM_SECONDS: Final = 5.0
 """Interval between the checkpoints that make deletions take effect on a full disk. It is longer while no
 compaction merges their files."""
+SWEEP_SECONDS: Final = 30.0
+SWEPT_SHARE: Final = 0.1
+"""A node that is low on space compacts eagerly for `SWEEP_SECONDS` once this share of its keys is deleted, so
+that the warning ends although no more writes follow."""
 TAIL_STEPS: Final = 4
 """The log that is kept for lagging followers, in steps of the budget."""
 
@@ -51,7 +55,9 @@ class DiskGuard:
         self._is_copied = is_copied
         self._wake = wake
         self._is_refusing = False
-        self._reclaimed = 0.0
+        self._reclaimed = self._sweep_end = 0.0
+        self._keys_peak = 0
+        """The most keys since the last sweep began."""
         self._live = LiveSize(checkpoints.store)
         self.budget = Budget()
         self._looking = Periodic("measuring the disk", LOOK_SECONDS, self.look)
@@ -75,23 +81,33 @@ class DiskGuard:
             usage = checkpoints.store.usage()
         except OSError:
             return  # out of file descriptors; any real fault of the disk stops the node at its next write
-        unsaved = replica.machine.changed_bytes + checkpoints.waiting_bytes
+        unsaved = replica.unapplied_bytes + replica.machine.changed_bytes + checkpoints.waiting_bytes
         if self._live.store is not checkpoints.store:
             self._live = LiveSize(checkpoints.store)
         # A compaction keeps the dead records that a read view still sees.
         live = None if checkpoints.store.open_views else self._live.bound(checkpoints.written_bytes)
         budget = self.budget = plan(before, usage, self._wal.bytes, unsaved, live, self._is_copied())
+        is_sweeping = self._is_sweeping()
+        if is_sweeping and budget.compaction is Compaction.LAZY:
+            budget = self.budget = budget._replace(compaction=Compaction.EAGER)
         replica.note_disk(budget.is_full, budget.room - budget.margin // 2, budget.step)
         checkpoints.limit_tail(TAIL_STEPS * budget.step)
         self._wal.save_space(budget.step, budget.is_tight)
         try:
             checkpoints.store.save_space(budget.compaction, budget.is_tight)
-            self._reclaim(usage)
+            self._reclaim(usage, budget.is_full or is_sweeping)
         except LocalFault as error:
             event_log.say("disk", "warning", state=budget.state, message=str(error))
         self._tell(before, usage)
 
-    def _reclaim(self, usage: Usage) -> None:
+    def _is_sweeping(self) -> bool:
+        keys = self._replica.machine.keys_about
+        self._keys_peak = max(self._keys_peak, keys)
+        if self.budget.is_low and keys < (1 - SWEPT_SHARE) * self._keys_peak:
+            self._keys_peak, self._sweep_end = keys, monotonic() + SWEEP_SECONDS
+        return self.budget.is_low and monotonic() < self._sweep_end
+
+    def _reclaim(self, usage: Usage, is_urgent: bool) -> None:
         """Make deletions free their space, although few writes follow them."""
         replica, store, compaction = self._replica, self._checkpoints.store, self.budget.compaction
         if compaction is Compaction.PAUSED and not self._checkpoints.waiting:
@@ -100,7 +116,7 @@ class DiskGuard:
         if compaction is Compaction.LAZY or monotonic() - self._reclaimed < seconds or store.is_writing():
             return
         self._reclaimed = monotonic()
-        if self.budget.is_full and replica.has_unsaved_keys:
+        if is_urgent and replica.has_unsaved_keys:
             replica.take_snapshot()
             self._wake()
         elif compaction is Compaction.EAGER and not usage.is_merged:
