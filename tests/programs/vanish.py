@@ -42,8 +42,9 @@ from programs.place import eventually  # noqa: E402
 
 FAULTS = "link cut", "frozen", "one-way loss", "kill"
 PAUSE_MAX = 2.0
-INTERVAL = 0.2
-"""Seconds between two tasks of a program."""
+INTERVAL, PLAIN_INTERVAL = 0.2, 1.0
+"""Seconds between two tasks of a program. Plain clients get fewer, to work off the backlog of a long
+pause."""
 SETTLE_SECONDS = 30
 TIMEOUTS = {"socket_timeout": 3, "socket_connect_timeout": 1, "retry_on_timeout": True}
 """What a plain client needs. The timeout must exceed the nodes' request timeout of 2.5 s."""
@@ -246,7 +247,7 @@ def main() -> None:
             "NODES": servers,
             "PYTHONPATH": ":".join(path),
             "STOP": str(folder / "stop"),
-            "INTERVAL": str(INTERVAL),
+            "INTERVAL": str(PLAIN_INTERVAL if options.plain else INTERVAL),
         }
         for name, way, url, settings in clients(options, servers, proxy):
             programs.append(

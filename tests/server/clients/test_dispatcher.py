@@ -252,6 +252,7 @@ def test_a_transaction_that_needs_no_replica_asks_none(dispatcher):
     assert not group.answers
 
 
+@pytest.mark.patches
 def test_a_transaction_has_a_bound(dispatcher, monkeypatch):
     monkeypatch.setattr(transaction, "QUEUED_COMMANDS_MAX", 1_000)
     dispatch(dispatcher, "MULTI")

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from balsadb.cli.shell.answers import quoted
+from balsadb.cli.quoting import quoted
 from balsadb.kv.commands.spec import Command
 from balsadb.kv.commands.table import COMMANDS, lookup
 from balsadb.kv.protocol.key_specs import key_places
