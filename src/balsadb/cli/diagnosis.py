@@ -255,8 +255,11 @@ def _absent(cluster: Cluster) -> Iterator[Finding]:
             elif remedy is None and _is_heard(cluster, node):
                 remedy = "Its leader hears it. Check its --advertise, and the firewall of its client port."
             consequence = _consequence(cluster, node, spare) if remedy is None else ""
-            problem = f"{who} does not answer ({answer.error}){consequence}"
-            yield Finding(Severity.WARNING, problem, remedy or _revive(answer.error))
+            yield Finding(
+                Severity.WARNING,
+                f"{who} does not answer ({answer.error}){consequence}",
+                remedy or _revive(answer.error),
+            )
     for node in cluster.missing():
         if node not in known:
             yield Finding(
