@@ -1,5 +1,5 @@
-# An image of one BalsaDB server. It needs an id, the members and a volume; see deploy/compose.yaml and
-# deploy/kubernetes/ for whole clusters.
+# An image of one BalsaDB server. It needs a name, its peers and a volume; see deploy/compose.yaml and
+# deploy/helm/ for whole clusters.
 #
 #   docker build -t balsadb .
 
@@ -19,7 +19,7 @@ RUN groupadd --system --gid 10001 balsadb \
                --shell /usr/sbin/nologin balsadb \
     && install --directory --owner=balsadb --group=balsadb --mode=0700 /var/lib/balsadb
 COPY --from=build /opt/balsadb /opt/balsadb
-# Flags win over these. What clients and peers are told must be said where it is known: --advertise, --cluster.
+# Flags win over these. Clients and peers are sent to the host of --name.
 ENV PATH=/opt/balsadb/bin:$PATH \
     BALSADB_DATA_DIR=/var/lib/balsadb \
     BALSADB_LISTEN=0.0.0.0:7001 \

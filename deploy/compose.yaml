@@ -10,16 +10,14 @@
 # (10001 is the user in the image: compose mounts the files as they are, and a server takes a secret only from a
 # file that only its user may read.)
 #
-# The three must come up together once; later a majority is enough.
+# The three must come up together once; later a majority is enough. A node whose volume is deleted joins again
+# under a new id.
 
 name: balsadb
 
 x-node: &node
   image: balsadb
-  pull_policy: build  # it is made here; no registry has it
-  build:
-    context: ..
-    dockerfile: Dockerfile
+  pull_policy: never  # the first service builds it; no registry has it
   # Also after status 3, by which a node says that it can't trust its data: compose can't tell them apart.
   # Such a node stops again with the same sentence and does no harm.
   restart: on-failure
@@ -52,10 +50,13 @@ x-node: &node
 services:
   balsadb-1:
     <<: *node
+    build:
+      context: ..
+      dockerfile: Dockerfile
     command:
       - serve
-      - --id=1
-      - --cluster=1=balsadb-1:8001,2=balsadb-2:8001,3=balsadb-3:8001
+      - --name=balsadb-1
+      - --peers=balsadb-1,balsadb-2,balsadb-3
       - --advertise=127.0.0.1:7001
       - --peer-secret-file=/run/secrets/peer-secret
       - --password-file=/run/secrets/password
@@ -69,8 +70,8 @@ services:
     <<: *node
     command:
       - serve
-      - --id=2
-      - --cluster=1=balsadb-1:8001,2=balsadb-2:8001,3=balsadb-3:8001
+      - --name=balsadb-2
+      - --peers=balsadb-1,balsadb-2,balsadb-3
       - --advertise=127.0.0.1:7002
       - --peer-secret-file=/run/secrets/peer-secret
       - --password-file=/run/secrets/password
@@ -84,8 +85,8 @@ services:
     <<: *node
     command:
       - serve
-      - --id=3
-      - --cluster=1=balsadb-1:8001,2=balsadb-2:8001,3=balsadb-3:8001
+      - --name=balsadb-3
+      - --peers=balsadb-1,balsadb-2,balsadb-3
       - --advertise=127.0.0.1:7003
       - --peer-secret-file=/run/secrets/peer-secret
       - --password-file=/run/secrets/password

@@ -19,11 +19,15 @@ PACKAGES: Final[Mapping[str, str]] = {
     "actionlint": "",  # checks the release workflow; Debian does not have it
     "bash": "bash",  # runs the commands of the documentation
     "chromium": "chromium",  # opens the dashboard
-    "cp": "coreutils",  # in the start script of a pod
     "curl": "curl",  # asks /readyz, as operators do
+    "etcd": "",  # this and the Kubernetes programs run the Helm chart; conda-forge has them
     "gcc": "gcc libc6-dev",  # compiles the package and the load generator
     "git": "git",  # gives a checkout to pip, and the code of earlier releases
+    "helm": "",
     "ip": "iproute2",  # makes networks of several machines
+    "kube-apiserver": "",
+    "kube-controller-manager": "",
+    "kubectl": "",
     "make": "make",
     "node": "nodejs",  # runs Redis clients in JavaScript
     "npm": "npm",  # installs them

@@ -25,7 +25,7 @@ def test_every_command_stands_where_the_test_of_the_page_runs_it():
             for line in part.lines:
                 assert not re.match(r"(\$ |db\d# |balsadb |systemctl )", line), f"line {part.line}: {line}"
     assert len(steps(TEXT)) > 50
-    assert set(settings(TEXT)) == {"db1", "db4"}
+    assert set(settings(TEXT)) == {"db1", "db5"}
 
 
 def test_a_page_is_read_as_it_is_meant():

@@ -12,6 +12,7 @@ parent closes, which the kernel does even if the parent is killed with SIGKILL.
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import random
@@ -421,14 +422,19 @@ class LocalCluster:
 
 def _choose_ports(nodes: int, base_port: int | None, host: str) -> list[tuple[int, int, int]]:
     if base_port is None:
-        # Use SystemRandom, so that tests that seed the global generator don't pick the same ports.
-        ports = _own_ports(os.environ.get("PYTEST_XDIST_WORKER", ""))
-        drawn = iter(random.SystemRandom().sample(ports, len(ports)))
-        free = (port for port in drawn if is_free(host, port))
+        free = iter(free_ports(3 * nodes, host))
         return [(next(free), next(free), next(free)) for _ in range(nodes)]
     if nodes > PEER_PORT_OFFSET or not 1 <= base_port <= 65_535 - HTTP_PORT_OFFSET - nodes:
         raise UsageError(f"base port {base_port} leaves no room for {nodes} nodes below port 65536")
     return [(p, p + PEER_PORT_OFFSET, p + HTTP_PORT_OFFSET) for p in range(base_port, base_port + nodes)]
+
+
+def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
+    """Return random ports that are free now."""
+    # Use SystemRandom, so that tests that seed the global generator don't pick the same ports.
+    ports = _own_ports(os.environ.get("PYTEST_XDIST_WORKER", ""))
+    drawn = random.SystemRandom().sample(ports, len(ports))
+    return list(itertools.islice((port for port in drawn if is_free(host, port)), count))
 
 
 def _own_ports(worker: str) -> range:

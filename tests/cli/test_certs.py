@@ -49,6 +49,16 @@ def test_a_node_gets_its_names_and_its_id_and_no_key_of_a_ca(root):
     assert {stat.S_IMODE(file.stat().st_mode) for file in root.glob("*/*")} == {0o600}
 
 
+def test_a_named_node_needs_a_certificate_for_any_id(root, tmp_path):
+    done = balsadb(
+        "serve", "--name", "db1", "--peers", "db1", "--data-dir", tmp_path, "--certs", root / "db1"
+    )
+    assert (done.returncode, "--any-id" in done.stdout + done.stderr) == (2, True)
+    assert balsadb("certs", "init", tmp_path / "certs", "--any-id", "db1").returncode == 0
+    assert balsadb("certs", "add", tmp_path / "certs", "db2").returncode == 0
+    assert names(tmp_path / "certs/db2/peer-cert.pem") == ["balsadb://node/any"]
+
+
 @pytest.mark.parametrize(
     ("words", "said"),
     [

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-import shlex
 from collections.abc import Sequence
 
 import typer
@@ -37,23 +35,3 @@ def _with_values_joined(words: Sequence[str]) -> list[str]:
             assert "=" not in joined[-1], f"{word} belongs to no flag"
             joined[-1] += f"={word}"
     return joined
-
-
-def serve_lines(script: str, variables: dict[str, str]) -> list[list[str]]:
-    """Return the words of every `balsadb serve` in a shell script, with variables filled in."""
-    lines = script.replace("\\\n", " ").splitlines()
-    values = dict(variables)
-    found = []
-    for line in lines:
-        if assigned := re.fullmatch(r"\s*(\w+)=(\S+)\s*", line):
-            values[assigned[1]] = _filled(assigned[2], values).strip('"')
-        if "balsadb serve" in line:
-            words = shlex.split(_filled(line, values))
-            found.append(words[words.index("serve") :])
-    return found
-
-
-def _filled(text: str, values: dict[str, str]) -> str:
-    filled = re.sub(r"\$(\w+)", lambda match: values[match[1]], text)
-    assert "$" not in filled
-    return filled

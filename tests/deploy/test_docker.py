@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from balsadb.server.config import parse_members
 from balsadb.server.http import server as http
 from balsadb.util.address import parse_address
 from deploy.settings import parse_serve
@@ -178,5 +177,9 @@ def test_a_service_is_probed_where_it_answers_and_has_time_to_stop(service):
 def test_addresses_of_the_comment_are_those_of_the_file():
     text = (ROOT / "deploy/compose.yaml").read_text()
     assert "docker compose -f deploy/compose.yaml up --build" in text
-    members = parse_members(SERVICES["balsadb-1"]["command"][2].partition("=")[2])
-    assert list(members) == [1, 2, 3]
+    assert parse_serve(SERVICES["balsadb-1"]["command"], ENVIRONMENT).advertise == "127.0.0.1:7001"
+
+
+def test_the_image_is_built_once():
+    assert sum("build" in service for service in SERVICES.values()) == 1
+    assert {(one["image"], one["pull_policy"]) for one in SERVICES.values()} == {("balsadb", "never")}

@@ -56,10 +56,10 @@ class Network:
         hosts = "127.0.0.1 localhost\n"
         hosts += "".join(f"{NET}.{number} {name}\n" for number, name in enumerate(names, 1))
         (directory / "hosts").write_text(hosts)
-        for number, (name, machine) in enumerate(self.machines.items(), 1):
+        for number, machine in enumerate(self.machines.values(), 1):
             self._switch.run(
-                f"ip link add {name} type veth peer name eth0 netns {machine.pid}"
-                f" && ip link set {name} master switch up"
+                f"ip link add port{number} type veth peer name eth0 netns {machine.pid}"
+                f" && ip link set port{number} master switch up"
             )
             machine.run(
                 f"ip address add {NET}.{number}/24 dev eth0 && ip link set eth0 up"

@@ -95,10 +95,8 @@ class Operator:
 
     @staticmethod
     def _settings(name: str) -> str:
-        """Return a machine's settings: those of the page, for its id and its own name."""
-        model = "db1" if name in ("db1", "db2", "db3") else "db4"
-        text = settings(TEXT)[model].replace(f"id = {model[2]}\n", f"id = {name[2]}\n")
-        return re.sub(rf'(advertise|peer-listen) = "{model}:', rf'\g<1> = "{name}:', text)
+        """Return a machine's settings: those of the page, or those of db1 with its own name."""
+        return settings(TEXT).get(name) or settings(TEXT)["db1"].replace('name = "db1"', f'name = "{name}"')
 
     def _resolve(self, text: str, machine: str) -> str:
         """Put what is here in the place of the page's paths, times and words."""

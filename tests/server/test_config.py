@@ -229,3 +229,27 @@ def test_a_password_file_is_a_setting_like_others(tmp_path):
     assert make_config({**given, "password_file": "/etc/p"}).password_file == "/etc/p"
     with pytest.raises(UsageError, match="--password-file must be a text"):
         make_config({**given, "password_file": 5})
+
+
+NAMED = {"name": "DB2", "peers": "db1, db2,db3", "data_dir": "data"}
+
+
+def test_a_name_and_peers_stand_for_an_id_a_cluster_and_all_addresses():
+    config = make_config(NAMED)
+    assert (config.id, config.cluster_text) == (2, "1=db1:8001,2=db2:8001,3=db3:8001")
+    assert (config.listen, config.advertise, config.peer_address) == ("0.0.0.0:7001", "db2:7001", "db2:8001")
+    assert make_config(NAMED | {"name": "db4"}).cluster == {}
+
+
+@pytest.mark.parametrize(
+    ("change", "sentence"),
+    [
+        ({"id": 1}, "omit --id"),
+        ({"peers": None}, "--peers is missing"),
+        ({"peers": "db1:8001"}, "without a port"),
+        ({"peers": ["db1", "DB1"]}, "each of them once"),
+    ],
+)
+def test_wrong_names_are_refused(change, sentence):
+    with pytest.raises(UsageError, match=sentence):
+        make_config(NAMED | change)

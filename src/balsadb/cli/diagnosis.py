@@ -31,6 +31,7 @@ DISK_FREE_BYTES_MIN: Final = 512 * 1024 * 1024
 LOG_BYTES_MAX: Final = 1 << 30
 RECENT_MS: Final = 600_000
 """A failed command or a repair by snapshot is reported as a warning for this long, and then as a note."""
+_LOST = "If its data is lost, start it empty (with --name), or run balsadb member replace."
 MANUAL: Final = 'docs/operations.md, "A command fails, or a node diverges"'
 
 
@@ -280,8 +281,8 @@ def _is_heard(cluster: Cluster, node: int) -> bool:
 def _revive(error: str) -> str:
     # A refused connection means that the machine is up, but the server process is not running.
     if error == "connection refused":
-        return "Start it again; its log says why it stopped. If it is lost for good: balsadb member replace."
-    return "Its process hangs, or its machine or the network is gone. If it is lost: balsadb member replace."
+        return f"Start it again; its log says why it stopped. {_LOST}"
+    return f"Its process hangs, or its machine or the network is gone. {_LOST}"
 
 
 def _advice_on_access(error: str) -> str | None:

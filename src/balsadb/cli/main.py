@@ -323,6 +323,10 @@ def restore(
     id: Annotated[
         int | None, typer.Option(metavar="ID", envvar="BALSADB_ID", help="The new node's id.")
     ] = None,
+    name: Annotated[
+        str | None,
+        typer.Option(metavar="HOST", envvar="BALSADB_NAME", help="Or its name, among the peers in --config."),
+    ] = None,
     data_dir: Annotated[
         str | None,
         typer.Option(
@@ -383,7 +387,9 @@ def restore(
     if only_list:
         commands.list_saved(file, timeout)
         return
-    commands.restore(file, {"id": id, "data_dir": data_dir, "cluster": cluster}, config, at, timeout)
+    commands.restore(
+        file, {"id": id, "name": name, "data_dir": data_dir, "cluster": cluster}, config, at, timeout
+    )
 
 
 app.command("import")(import_)

@@ -23,7 +23,7 @@ from balsadb.kv.protocol.setting_types import BadSettingError
 from balsadb.kv.state.memory_limits import MEMORY_SETTINGS
 from balsadb.raft.types import NUMBER_MAX
 from balsadb.server.telemetry.event_log import FORMATS, TEXT
-from balsadb.util.address import format_address, parse_address
+from balsadb.util.address import format_address, is_ip_address, parse_address
 from balsadb.util.certs_directory import FILES as CERTS_FILES
 from balsadb.util.certs_directory import find_files
 from balsadb.util.text_file import read_text
@@ -63,7 +63,12 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """All settings of `balsadb serve`. Addresses are validated `HOST:PORT` strings."""
 
     id: int
-    """This node's id, 1 or greater."""
+    """This node's id, 1 or greater. With `name`, `server.bootstrap` sets it and `cluster` before the
+    start."""
+    name: str | None = None
+    """The host name at which peers and clients reach this node, if it gets its id from the cluster."""
+    peers: tuple[str, ...] = ()
+    """The names of all nodes, which have the same ports as this one."""
     data_dir: str
     """Directory of this node's data; made when it does not exist."""
     listen: str
@@ -204,6 +209,8 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def peer_address(self) -> str:
         """Where the other servers reach this node."""
+        if self.name is not None:
+            return format_address(self.name, parse_address(self.peer_listen)[1])
         return self.cluster.get(self.id, self.peer_listen)
 
 
@@ -214,6 +221,8 @@ SETTINGS = tuple(
 
 _EXAMPLES = {
     "id": "N",
+    "name": "HOST",
+    "peers": "HOST,HOST,HOST",
     "data_dir": "DIR",
     "listen": "HOST:7001",
     "peer_listen": "HOST:8001",
@@ -232,11 +241,16 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
     given = {name: value for name, value in settings.items() if value is not None}
     if "certs" in given:
         given = _from_certs(_text(given["certs"], "certs")) | given
-    # A node that joins, or joined at an earlier start, needs --peer-listen. An initial member's peer address
-    # comes from --cluster.
-    joining = "cluster" not in given and ("join" in given or "peer_listen" in given)
-    _demand(given, ("id", "data_dir", "listen", "peer_listen" if joining else "cluster"))
-    identity = _make_identity(given, {}) if joining else make_identity(given)
+    if "name" in given or "peers" in given:
+        given, identity = _from_name(given)
+    elif "cluster" not in given and ("join" in given or "peer_listen" in given):
+        # A node that joins, or joined at an earlier start, needs --peer-listen. An initial member's peer
+        # address comes from --cluster.
+        _demand(given, ("id", "data_dir", "listen", "peer_listen"))
+        identity = _make_identity(given, {})
+    else:
+        _demand(given, ("id", "data_dir", "listen", "cluster"))
+        identity = make_identity(given)
     node_id, cluster = identity.id, identity.cluster
     if cluster and "join" in given:
         raise UsageError("--join is for a new node, and --cluster names the initial ones; give one of them")
@@ -255,6 +269,7 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
     ):
         if name in given:
             others[name] = _number(given[name], name, low, high)
+    others |= {name: given[name] for name in ("name", "peers") if name in given}
     others |= {name: _bytes(given[name], name) for name in SIZES if name in given}
     others |= {name: _text(given[name], name) for name in FILES if name in given}
     for name in ("maxmemory", "maxmemory_policy"):
@@ -342,6 +357,11 @@ class Identity(msgspec.Struct, frozen=True):
 def make_identity(settings: Mapping[str, object]) -> Identity:
     """Validate only the settings that are needed to create a data directory."""
     given = {name: value for name, value in settings.items() if value is not None}
+    if "name" in given or "peers" in given:
+        named, identity = _from_name(given)
+        if not identity.cluster:
+            raise UsageError(f"--peers does not name {named['name']}")
+        return identity
     _demand(given, ("id", "data_dir", "cluster"))
     cluster = _members(given["cluster"], "cluster")
     identity = _make_identity(given, cluster)
@@ -350,6 +370,36 @@ def make_identity(settings: Mapping[str, object]) -> Identity:
             f"--cluster does not name node {identity.id}; it must be the same text on every node"
         )
     return identity
+
+
+def _from_name(given: Mapping[str, object]) -> tuple[dict[str, object], Identity]:
+    """Complete the settings of a named node; its identity is the one that it has in a new cluster.
+
+    A node that `--peers` does not name can only join: it gets the id 0 and no initial members.
+    """
+    _demand(given, ("name", "peers", "data_dir"))
+    if other := next((name for name in ("id", "cluster", "join", "dial") if name in given), None):
+        raise UsageError(f"a node with --name gets its id and its cluster from --peers; omit {_flag(other)}")
+    name, peers = _host(given["name"], "name"), given["peers"]
+    text = ",".join(map(str, peers)) if isinstance(peers, list | tuple) else _text(peers, "peers")
+    hosts = tuple(_host(host, "peers") for host in re.split(r"[,;\s]+", text) if host)
+    if not 1 <= len(set(hosts)) == len(hosts) <= CLUSTER_MEMBERS_MAX:
+        raise UsageError(f"--peers must name 1 to {CLUSTER_MEMBERS_MAX} nodes, each of them once")
+    named = {"listen": "0.0.0.0:7001", "peer_listen": "0.0.0.0:8001", **given, "name": name, "peers": hosts}
+    port, peer_port = (parse_address(_address(named[one], one))[1] for one in ("listen", "peer_listen"))
+    named.setdefault("advertise", format_address(name, port))
+    data_dir = _text(given["data_dir"], "data_dir")
+    if name not in hosts:
+        return named, Identity(0, data_dir, {})
+    cluster = {node: format_address(host, peer_port) for node, host in enumerate(hosts, 1)}
+    return named, Identity(hosts.index(name) + 1, data_dir, cluster)
+
+
+def _host(value: object, name: str) -> str:
+    host = _text(value, name).strip().lower()
+    if not (is_ip_address(host) or re.fullmatch(r"[a-z0-9_][a-z0-9_.-]{0,252}", host)):
+        raise UsageError(f"{_flag(name)}: {host!r} is no host name or IP address; write it without a port")
+    return host
 
 
 def _make_identity(given: Mapping[str, object], cluster: dict[int, str]) -> Identity:

@@ -41,6 +41,7 @@ from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
+from balsadb.server.peers.discovery import Discovery
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.peers.trust import PeerTrust, Secrets
 from balsadb.server.runtime import descriptors
@@ -298,9 +299,10 @@ class Node:
     async def _find_cluster(self) -> tuple[Configuration, tuple[NodeId, ...]]:
         """Ask the `--join` address for the cluster's members, which a new data directory does not know."""
         config = self.config
-        if config.join is None:
+        if config.join is None and config.name is None:
             raise UsageError("this node does not know where its cluster is; start it with --join once more")
-        self._found = await joining.find(config.join, config.id, config.password_file, self._calling)
+        server = config.join or (await Discovery(config, self._calling).find()).server
+        self._found = await joining.find(server, config.id, config.password_file, self._calling)
         return self._found.configuration, self._found.ever
 
     def _ask_in(self, stack: contextlib.AsyncExitStack) -> None:
@@ -308,12 +310,10 @@ class Node:
         found = self._found
         if found is None or found.known:
             return
-        assert self.config.join is not None
-        servers = list(dict.fromkeys([self.config.join, *found.servers]))
         config = self.config
         asking = joining.ask_in(
             self.replica,
-            servers,
+            found.servers,
             config.peer_address,
             config.advertise,
             self._calls.introduce,

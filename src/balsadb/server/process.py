@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from collections.abc import Coroutine
 from typing import Any
 
 from balsadb.errors import UsageError
+from balsadb.server.bootstrap import Bootstrap
 from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.node import Node
 from balsadb.server.peers import names
+from balsadb.server.peers.joining import RemovedError
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.watchdog import Watchdog
 from balsadb.server.telemetry.event_log import event_log, forward_logging
@@ -43,23 +46,55 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
 
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, on_signal)
-    node = Node(config)
-    loop.add_signal_handler(signal.SIGHUP, node.reload)
+
+    async def run_node(config: ServeConfig, bootstrap: Bootstrap | None) -> str | None:
+        """Run a node until it is told to stop, or return why its cluster rejects its data directory."""
+        nonlocal starting
+        node = Node(config)
+        loop.add_signal_handler(signal.SIGHUP, node.reload)
+        async with node:
+            starting = None
+            watchdog.watch(node.replica)
+            if bootstrap is not None and (reason := await _unless(stop, bootstrap.watch(node))):
+                return reason
+            await stop.wait()
+            event_log.say("stopping", signal=told[0])
+        return None
+
     try:
         for flag in ("--listen", "--peer-listen", "--http-listen"):
             if (address := getattr(config, flag[2:].replace("-", "_"))) not in (None, AUTO):
                 await names.wait_for_own(flag, address)
-        async with node:
-            starting = None
-            watchdog.watch(node.replica)
-            await stop.wait()
-            event_log.say("stopping", signal=told[0])
+        if config.name is None:
+            await run_node(config, None)
+        else:
+            bootstrap = Bootstrap(config)
+            while not stop.is_set():
+                starting = asyncio.current_task()
+                try:
+                    reason = await run_node(await bootstrap.identify(), bootstrap)
+                except RemovedError as error:
+                    reason = str(error).partition(",")[0]
+                watchdog.finish()
+                if reason is not None:
+                    bootstrap.set_aside(reason)
     except asyncio.CancelledError:
         if not told:
             raise
     finally:
         watchdog.finish()
     event_log.say("stopped", status=0)
+
+
+async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, str | None]) -> str | None:
+    """Return the result of `work`, or None if `stop` is set first."""
+    working, stopping = asyncio.create_task(work), asyncio.create_task(stop.wait())
+    try:
+        await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
+        return working.result() if working.done() else None
+    finally:
+        working.cancel()
+        stopping.cancel()
 
 
 def _tell_unexpected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

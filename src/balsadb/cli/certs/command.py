@@ -34,6 +34,10 @@ def _tree(root: Path) -> Tree:
     return Tree(root)
 
 
+def _say_node(directory: Path, node: str) -> None:
+    say(f"{directory}: for node {node}" if node.isdecimal() else f"{directory}: for a node with --name")
+
+
 @app.command()
 def init(
     root: Root,
@@ -42,6 +46,10 @@ def init(
         bool,
         typer.Option(envvar="BALSADB_WITH_PASSWORD", help="Without one, every client needs a certificate."),
     ] = True,
+    any_id: Annotated[
+        bool,
+        typer.Option("--any-id", envvar="BALSADB_ANY_ID", help="For nodes that are started with --name."),
+    ] = False,
     days: Days = DAYS,
 ) -> None:
     """Make a CA, a password, and a directory for each node and for a client.
@@ -54,14 +62,14 @@ def init(
     balsadb certs init certs db1,10.0.0.1 db2,10.0.0.2 db3,10.0.0.3
     """
     tree = _tree(root)
-    from balsadb.cli.certs.tree import AUTHORITY, split_hosts
+    from balsadb.cli.certs.tree import ANY_ID, AUTHORITY, split_hosts
 
     names = [split_hosts(node) for node in nodes]
     if len({"client", *(hosts[0] for hosts in names)}) <= len(names):
         raise UsageError("each node needs a first name of its own, other than client")
     tree.create(password)
     for hosts in names:
-        say("{}: for node {}".format(*tree.add_node(hosts, None, days)))
+        _say_node(*tree.add_node(hosts, ANY_ID if any_id else None, days))
     say(f"{tree.add_client('client', days)}: for clients")
     say(f"{root / AUTHORITY}: the keys of the CAs; keep them off the servers")
 
@@ -84,7 +92,7 @@ def add(
     tree = _tree(root)
     from balsadb.cli.certs.tree import split_hosts
 
-    say("{}: for node {}".format(*tree.add_node(split_hosts(node), id, days)))
+    _say_node(*tree.add_node(split_hosts(node), None if id is None else str(id), days))
 
 
 @app.command()

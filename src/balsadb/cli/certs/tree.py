@@ -15,6 +15,7 @@ from balsadb.util.address import is_ip_address
 from balsadb.util.certs_directory import FILES
 
 AUTHORITY: Final = "authority"
+ANY_ID: Final = "any"
 LOCAL_NAMES: Final = "localhost", "127.0.0.1", "::1"
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]*")
 _NODE_URI: Final = "balsadb://node/"
@@ -46,11 +47,11 @@ class Tree:
         self._root.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._write(self._new(AUTHORITY), files)
 
-    def add_node(self, hosts: Sequence[str], node: int | None, days: int) -> tuple[Path, int]:
-        """Make a node's directory; return it and the node's id, by default the next one."""
+    def add_node(self, hosts: Sequence[str], node: str | None, days: int) -> tuple[Path, str]:
+        """Make a node's directory; return it and the node's id: by default the next one, or `ANY_ID`."""
         ids = self._node_ids()
-        node = node or max(ids, default=0) + 1
-        if node in ids:
+        node = node or (ANY_ID if ANY_ID in ids else str(max(map(int, ids), default=0) + 1))
+        if node in ids and node != ANY_ID:
             raise UsageError(
                 f"{ids[node]} has the certificate of node {node} already; an id is used only once"
             )
@@ -98,12 +99,10 @@ class Tree:
         found = sorted(file.parent for file in self._root.glob(f"*/{FILES['tls_cert']}"))
         return [directory for directory in found if directory.name != AUTHORITY]
 
-    def _node_ids(self) -> dict[int, Path]:
+    def _node_ids(self) -> dict[str, Path]:
         nodes = [one for one in self._holders() if (one / FILES["peer_tls_cert"]).exists()]
         return {
-            int(name.value.removeprefix(_NODE_URI)): one
-            for one in nodes
-            for name in _read(one, "peer_").names[:1]
+            name.value.removeprefix(_NODE_URI): one for one in nodes for name in _read(one, "peer_").names[:1]
         }
 
     def _new(self, name: str) -> Path:

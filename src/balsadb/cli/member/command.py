@@ -67,6 +67,26 @@ def remove(
 
 @app.command()
 @with_contact
+def keep(
+    names: Annotated[list[str], typer.Argument(metavar="NAME", show_default=False)],
+    contact: Contact,
+    timeout: Seconds = 120.0,
+    as_json: Json = False,
+) -> None:
+    """Remove all members except those with these names, and wait until it is done.
+
+    A member's name is the host of its peer address. Use this to shrink a cluster before you stop nodes.
+
+    \b
+    balsadb member keep db1 db2 db3
+    """
+    from balsadb.cli.member import run
+
+    run.keep(contact, timeout, as_json, names)
+
+
+@app.command()
+@with_contact
 def replace(
     old: Node,
     new: Annotated[str, typer.Argument(metavar="ID=PEER-ADDRESS,CLIENT-ADDRESS", show_default=False)],

@@ -34,10 +34,7 @@ Facts = dict[str, Any]
 
 def show(contact: Contact, seconds: float, as_json: bool) -> None:
     """Print the members as the leader sees them, or as another node does if there is no leader."""
-    status, members = _look(contact, seconds)
-    if not status:
-        answers_of(contact, seconds)  # raises an error that says why no server answers
-        raise NoServer("the servers do not say who the members are")
+    status, members = _demand_look(contact, seconds)
     if as_json:
         print_json({"members": members, **{n: status[n] for n in ("voters", "learners", "removed")}})
         return
@@ -67,6 +64,19 @@ def remove(contact: Contact, seconds: float, as_json: bool, nodes: Sequence[int]
     _change(contact, seconds, as_json, ["RAFT", "REMOVE", *nodes])
 
 
+def keep(contact: Contact, seconds: float, as_json: bool, names: Sequence[str]) -> None:
+    """Remove the members whose peer address has none of the host names."""
+    status, members = _demand_look(contact, ASK_SECONDS)
+    kept = {name.lower() for name in names}
+    hosts = {member["id"]: parse_address(member["peer_address"])[0].lower() for member in members}
+    if kept.isdisjoint(hosts.values()):
+        raise UsageError(f"no member would be left; their names are {', '.join(hosts.values())}")
+    if others := [node for node, host in hosts.items() if host not in kept]:
+        remove(contact, seconds, as_json, others)
+    else:
+        _say_done(status, as_json)
+
+
 def replace(contact: Contact, seconds: float, as_json: bool, old: int, new: str) -> None:
     """Put a new node in the place of another one."""
     _change(contact, seconds, as_json, ["RAFT", "REPLACE", old, *_new_node(new)])
@@ -86,7 +96,10 @@ def transfer(contact: Contact, seconds: float, as_json: bool, node: int | None) 
 def _change(contact: Contact, seconds: float, as_json: bool, words: Sequence[Word]) -> None:
     with _Progress(contact):
         _insist(contact, words, seconds)
-    status, _ = _look(contact, ASK_SECONDS)
+    _say_done(_look(contact, ASK_SECONDS)[0], as_json)
+
+
+def _say_done(status: Facts, as_json: bool) -> None:
     voters = status.get("voters", [])
     if as_json:
         print_json({"voters": voters, "learners": status.get("learners", [])})
@@ -187,6 +200,14 @@ def _stage(status: Facts, members: Sequence[Facts]) -> str:
 
 def _absent(node: int) -> str:
     return f"node {node} is a learner and was not heard yet; start it with balsadb serve --join"
+
+
+def _demand_look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:
+    status, members = _look(contact, seconds)
+    if not status:
+        answers_of(contact, seconds)  # raises an error that says why no server answers
+        raise NoServer("the servers do not say who the members are")
+    return status, members
 
 
 def _look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:

@@ -13,6 +13,22 @@ def serve(
     id: Annotated[
         int | None, typer.Option(metavar="ID", envvar="BALSADB_ID", help="This node's id, 1 or greater.")
     ] = None,
+    name: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST",
+            envvar="BALSADB_NAME",
+            help="This node's host name. It gets its id from the cluster; instead of --id.",
+        ),
+    ] = None,
+    peers: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST,HOST,...",
+            envvar="BALSADB_PEERS",
+            help="With --name: the names of all nodes; instead of --cluster and --join.",
+        ),
+    ] = None,
     data_dir: Annotated[
         str | None, typer.Option(metavar="DIR", envvar="BALSADB_DATA_DIR", help="Where its data is.")
     ] = None,
@@ -346,6 +362,8 @@ def serve(
         "peer_listen": peer_listen,
         "http_listen": http_listen,
         "dashboard_commands": dashboard_commands,
+        "name": name,
+        "peers": peers,
         "cluster": cluster,
         "join": join,
         "dial": dial,

@@ -32,7 +32,7 @@ def _has_passwords(config: ServeConfig) -> bool:
     return config.password_file is not None
 
 
-def check(config: ServeConfig) -> None:
+def check(config: ServeConfig, *, warn: bool = True) -> None:
     """Raise UsageError if a non-loopback port is unprotected; with `--insecure`, only warn."""
     problems: dict[str, str] = {}
     if is_exposed(config.peer_listen) and not knows_peers(config):
@@ -49,7 +49,7 @@ def check(config: ServeConfig) -> None:
                 f"{flag} {address} is open to other machines, and any of them can read and "
                 "change everything; give --tls-cert, --tls-key and --tls-ca, or --password-file"
             )
-        elif not knows_clients(config):
+        elif warn and not knows_clients(config):
             event_log.caution(
                 f"connections to {address} are encrypted, but any client can read and change "
                 "everything; with --tls-ca clients have to show a certificate"
@@ -66,8 +66,9 @@ def check(config: ServeConfig) -> None:
         raise UsageError(
             "; ".join(problems.values()) + ". If only members and clients can reach this network: --insecure"
         )
-    roles = " and as ".join(problems)
-    event_log.caution(f"--insecure: any program that reaches this node is accepted as {roles}")
+    if warn:
+        roles = " and as ".join(problems)
+        event_log.caution(f"--insecure: any program that reaches this node is accepted as {roles}")
 
 
 def is_exposed(address: str) -> bool:

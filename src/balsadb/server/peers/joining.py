@@ -37,6 +37,10 @@ PAUSE_SECONDS = 0.5
 REPLY_BYTES_MAX = 1024 * 1024
 
 
+class RemovedError(UsageError):
+    """Raised when the cluster has removed the id under which this node wants to join."""
+
+
 class Found(msgspec.Struct, frozen=True):
     """The membership that the cluster to be joined reports."""
 
@@ -45,7 +49,7 @@ class Found(msgspec.Struct, frozen=True):
     ever: tuple[NodeId, ...]
     """Ids of all current and former members, which are the possible origins of log entries (rule P5)."""
     servers: tuple[str, ...]
-    """Client addresses of the members."""
+    """Client addresses: the one that was asked, then those of the members."""
     known: bool
     """True when the new node is a member already."""
 
@@ -64,7 +68,7 @@ async def find(
                 await _check_plain(address)
             # TLS errors are permanent, so they are not retried.
             if isinstance(error, SSLError) or asyncio.get_running_loop().time() >= deadline:
-                raise UsageError(f"--join {address}: no cluster is found there ({_why(error)})") from None
+                raise UsageError(f"--join {address}: no cluster is found there ({why(error)})") from None
         await asyncio.sleep(PAUSE_SECONDS)
 
 
@@ -97,11 +101,11 @@ async def _find(address: str, node: NodeId, password_file: str | None, tls: SSLC
     if not configuration.voters:
         raise ProtocolError("its only voter has the id of this node")
     if node in _ids(status, b"removed"):
-        raise UsageError(
+        raise RemovedError(
             f"node {node} was removed from this cluster, and an id never comes back; choose a new one"
         )
     ever = tuple(sorted({*everyone, *_ids(status, b"removed")} - {node}))
-    servers = tuple(member.client_address for member in others if member.client_address)
+    servers = tuple(dict.fromkeys([address, *(one.client_address for one in others if one.client_address)]))
     return Found(configuration, ever, servers, node in everyone)
 
 
@@ -133,7 +137,7 @@ async def ask_in(
                 reply = await ask(address, words, password_file, tls)
                 problem = _text(reply.text) if isinstance(reply, ErrorReply) else ""
         except (OSError, ProtocolError, TimeoutError, UsageError) as error:
-            problem = f"no answer from {address} ({_why(error)})"
+            problem = f"no answer from {address} ({why(error)})"
         except Exception as error:
             problem = ""
             event_log.unexpected(f"asking {address} to be added failed and is tried again", error)
@@ -205,7 +209,8 @@ async def _exchange(
     raise ProtocolError("it gave no answer")
 
 
-def _why(error: Exception) -> str:
+def why(error: Exception) -> str:
+    """Describe the failure of `ask`."""
     return describe(error) if isinstance(error, SSLError) else str(error) or "no answer"
 
 

@@ -110,14 +110,19 @@ class Certificates:
         return f"{self.files.prefix}-cert {self.files.cert}, valid until {end:%Y-%m-%d %H:%M} UTC"
 
 
+ANY_NODE = "balsadb://node/any"
+"""The URI in the peer certificate of a node with `--name`, whose id may change."""
+
+
 def node_uri(node: NodeId) -> str:
     """Return the URI that a node's peer certificate must have among its subject alternative names."""
     return f"balsadb://node/{node}"
 
 
 def names_node(certificate: Certificate | None, node: NodeId) -> bool:
-    """Tell whether a CA-verified certificate has the URI of `node` among its subject alternative names."""
-    return ("URI", node_uri(node)) in (certificate or {}).get("subjectAltName", ())
+    """Tell whether a CA-verified certificate has the URI of `node`, or that of any node, among its names."""
+    names = (certificate or {}).get("subjectAltName", ())
+    return ("URI", node_uri(node)) in names or ("URI", ANY_NODE) in names
 
 
 def names_in(certificate: Certificate | None) -> str:
@@ -150,6 +155,11 @@ def _make_for_peers(files: Files, node: NodeId) -> _Contexts:
         files.show(context)
     what = f"{files.prefix}-cert {files.cert}"
     tried = _try(accepting, calling, what)
+    if not node and not names_node(tried, node):
+        raise UsageError(
+            f"{what} names {names_in(tried)}, but the id of a node with --name may change; it needs the URI "
+            f"{ANY_NODE}: balsadb certs init --any-id"
+        )
     if not names_node(tried, node):
         raise UsageError(
             f"{what} is not that of node {node}: it names {names_in(tried)}, and not {node_uri(node)} "

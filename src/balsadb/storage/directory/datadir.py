@@ -3,6 +3,7 @@
     LOCK           held by the process that uses the directory
     META           the node's identity; replaced atomically by renaming a synced temporary file
     group-0/wal/   the write-ahead log
+    former/        the `META` and the data of this node's former id, if any
 
 A new identity is generated only for an empty directory. A log without its `META`, or a `META` of a cluster
 member without its log, means that the node has lost data, and it must not vote again (rule W5).
@@ -33,7 +34,8 @@ def random_store_id() -> bytes:
     return secrets.token_bytes(STORE_ID_BYTES)
 
 
-OURS = frozenset({"LOCK", "META", "META.tmp", "group-0", "lost+found"})
+FORMER = "former"
+OURS = frozenset({"LOCK", "META", "META.tmp", "group-0", FORMER, "lost+found"})
 """The entries allowed in a data directory; `lost+found` exists if it is a mount point."""
 RESTORING = "restoring"
 """The working directory of `storage.backup.restore` until the restore is complete."""
@@ -79,6 +81,17 @@ def check_permissions(path: str) -> str | None:
             f"chmod 700 {path}"
         )
     return None
+
+
+def read_meta(path: str, files: Files) -> Meta:
+    """Read a `META` file. Raises DataError if it is invalid."""
+    file = files.open(path)
+    try:
+        if file.size > META_BYTES_MAX:
+            raise DataError(path, META_BYTES_MAX, f"the file has {file.size} bytes", REPLACE)
+        return decode_meta(path, file.read(file.size, 0))
+    finally:
+        file.close()
 
 
 class DataDirectory:
@@ -151,7 +164,7 @@ class DataDirectory:
             if has_log:
                 raise DataError(path, None, f"the file is missing, and {self.wal_path} holds a log", RESTORE)
             return None
-        meta = decode_meta(path, self._content(path))
+        meta = read_meta(path, self._files)
         if meta.unknown and not cluster_text:
             meta = msgspec.structs.replace(meta, node_id=node_id)
         if meta.node_id != node_id:
@@ -169,12 +182,3 @@ class DataDirectory:
         if not has_log and (meta.admitted or meta.cluster_id or meta.met or meta.restored):
             raise DataError(self.wal_path, None, f"the log that belongs to {path} is missing", RESTORE)
         return meta
-
-    def _content(self, path: str) -> bytes:
-        file = self._files.open(path)
-        try:
-            if file.size > META_BYTES_MAX:
-                raise DataError(path, META_BYTES_MAX, f"the file has {file.size} bytes", REPLACE)
-            return file.read(file.size, 0)
-        finally:
-            file.close()

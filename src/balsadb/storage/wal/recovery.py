@@ -56,7 +56,8 @@ from balsadb.storage.wal.records import (
 REPLACE = (
     "This node can no longer prove what it has acknowledged: check the disk, start a new node under a new id "
     "on an empty directory (balsadb serve --join), and put it in this one's place (balsadb member replace); "
-    "never start this id again on an emptied directory"
+    "never start this id again on an emptied directory. A node with --name does all this by itself when it "
+    "starts on an empty directory"
 )
 RESTORE = "Put the missing files back from where they were moved; if they are lost: " + REPLACE
 

@@ -1,0 +1,29 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}
+  labels: { {{- include "balsadb.labels" . -}} }
+spec:
+  podSelector:
+    matchLabels: { {{- include "balsadb.labels" . -}} }
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: { {{- include "balsadb.labels" . -}} }
+      ports: [{port: peers}, {port: clients}, {port: http}]
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}-shrink}
+      ports: [{port: clients}]
+    {{- /* A rule with an empty `from` would admit everybody. */}}
+    {{- with .Values.networkPolicy.clients }}
+    - from: {{ toJson . }}
+      ports: [{port: clients}, {port: http}]
+    {{- end }}
+    {{- with .Values.networkPolicy.monitoring }}
+    - from: {{ toJson . }}
+      ports: [{port: http}]
+    {{- end }}
+{{- end }}

@@ -1,0 +1,98 @@
+"""Decides under which id a node with `--name` starts, and when it must give up its data directory.
+
+| the data directory | the peers | the node |
+|---|---|---|
+| has an identity | | starts under that id |
+| is empty | have a leader | gets a new id, and replaces the former member of its name |
+| is empty | have none, or don't answer | starts as an initial member, with its place in `--peers` as its id |
+
+The last row can't found a second cluster: an initial member votes only after all the others have confirmed
+that they never knew another directory for its id (rule W5). If the peers turn out to have a cluster that
+refuses the directory, or has removed its id, the node sets the directory aside and starts empty.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from msgspec.structs import replace
+
+from balsadb.errors import UsageError
+from balsadb.server.auth import protection
+from balsadb.server.config import ServeConfig, parse_members
+from balsadb.server.node import Node, make_certificates, make_trust
+from balsadb.server.peers.discovery import Discovery
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.directory import former
+from balsadb.storage.io.files import OsFiles
+
+LOOK_SECONDS: Final = 1.0
+REFUSED_LOOKS: Final = 5
+"""For how many looks in a row the peers must have a leader that this node does not hear. One is not enough,
+since the last initial member to connect is in that state for a moment."""
+ADVICE_LOOKS: Final = 10
+"""After how many looks at a cluster without a leader the log says what to do. An election is shorter."""
+
+
+class Bootstrap:
+    """The identity of one named node."""
+
+    def __init__(self, config: ServeConfig) -> None:
+        """Raise UsageError for wrong credentials, before the node asks for any membership change."""
+        protection.check(config, warn=False)
+        make_trust(replace(config, id=0))  # no node has the id 0, so only a certificate for any id passes
+        certificates = make_certificates(config)
+        self._config, self._files = config, OsFiles()
+        self._discovery = Discovery(config, None if certificates is None else certificates.calling)
+
+    async def identify(self) -> ServeConfig:
+        """Return the settings with the id and the initial members under which the node starts."""
+        config = self._config
+        meta = former.read_identity(config.data_dir, self._files)
+        if meta is not None:
+            cluster = parse_members(meta.cluster_text)
+            if (address := cluster.get(meta.node_id, config.peer_address)) != config.peer_address:
+                raise UsageError(
+                    f"{config.data_dir} is the data of the node at {address}, not at {config.peer_address}; "
+                    "correct --name, --peer-listen or --data-dir"
+                )
+            if meta.admitted or meta.joined or meta.restored or cluster == config.cluster:
+                return replace(config, id=meta.node_id, cluster=cluster)
+            self.set_aside("--peers has changed before the cluster began")
+        view = await self._discovery.look()
+        if config.cluster and (view is None or not view.serves):
+            return config
+        node, server = await self._discovery.claim()
+        return replace(config, id=node, cluster={}, join=server)
+
+    async def watch(self, node: Node) -> str | None:
+        """Return why the cluster rejects the node's data directory, or None once the node serves.
+
+        So a node that is removed while it serves, or after it has asked to be added, stays out until its next
+        start.
+        """
+        replica, refused, leaderless = node.replica, 0, 0
+        is_new = node.config.join is not None
+        while not (is_new or (replica.node.eligible and node.unready() is None)):
+            await asyncio.sleep(LOOK_SECONDS)
+            view = await self._discovery.look()
+            if view is None:
+                continue
+            is_unproven = bool(node.config.cluster) and not replica.node.eligible and not replica.node.leader
+            refused = refused + 1 if is_unproven and view.serves else 0
+            leaderless = leaderless + 1 if is_unproven and not view.serves else 0
+            if leaderless == ADVICE_LOOKS:
+                self._discovery.tell_no_leader(view)
+            if refused == REFUSED_LOOKS:
+                return "the cluster began without this data directory"
+            is_ours = view.cluster_id == replica.configuration.cluster_id
+            if view.serves and (replica.removed or (is_ours and node.config.id in view.removed)):
+                return f"node {node.config.id} was removed from the cluster"
+        return None
+
+    def set_aside(self, reason: str) -> None:
+        """Empty the data directory of a stopped node, and keep its contents."""
+        path = former.set_aside(self._config.data_dir, self._files)
+        message = f"{reason}; starting empty. The old data is in {path}, which may be deleted"
+        event_log.say_always("data-set-aside", "warning", message=message)

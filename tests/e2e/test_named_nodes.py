@@ -1,0 +1,117 @@
+"""Nodes with `--name` get their ids from the cluster, and replace their predecessors by themselves."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import redis
+
+from balsadb.testing import EXIT_WITH_STDIN, free_ports
+from e2e.load import wait_until
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="binds several loopback addresses")
+A, B, C, D = (f"127.0.0.{number}" for number in range(2, 6))
+CLEAN = {name: value for name, value in os.environ.items() if not name.startswith("BALSADB_")}
+BALSADB = [sys.executable, "-P", "-m", "balsadb"]
+
+
+class Nodes:
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.port, self._peer_port = free_ports(2)
+        self.processes: dict[str, subprocess.Popen] = {}
+
+    def start(self, *names: str) -> None:
+        for name in names:
+            flags = (
+                f"serve --name {name} --peers {A},{B},{C} --data-dir {self.directory / name} "
+                f"--http-listen off --listen {name}:{self.port} --peer-listen {name}:{self._peer_port}"
+            )
+            with open(self.directory / f"{name}.log", "ab") as log:
+                self.processes[name] = subprocess.Popen(
+                    [*BALSADB, *flags.split()],
+                    stdin=subprocess.PIPE,
+                    stderr=log,
+                    stdout=log,
+                    env=CLEAN | {EXIT_WITH_STDIN: "1"},
+                )
+
+    def kill(self, *names: str, lose: bool = False) -> None:
+        for name in names:
+            self.processes[name].kill()
+            self.processes.pop(name).communicate()
+            if lose:
+                shutil.rmtree(self.directory / name)
+
+    def log(self, name: str) -> str:
+        return (self.directory / f"{name}.log").read_text()
+
+    def call(self, name: str, *words: str):
+        with redis.Redis(name, self.port, socket_timeout=10, protocol=2) as client:
+            return client.execute_command(*words)
+
+    def wait_for(self, ids: dict[str, int]) -> None:
+        def has_settled(name: str) -> bool:
+            with contextlib.suppress(redis.RedisError):
+                reply = self.call(name, "RAFT", "STATUS")
+                status = dict(zip(reply[::2], reply[1::2], strict=True))
+                found = [status[field] for field in (b"id", b"voters", b"outgoing_voters", b"ready")]
+                return found == [ids[name], sorted(ids.values()), [], 1]
+            return False
+
+        wait_until(lambda: all(map(has_settled, ids)), 60, f"the voters are {ids}")
+
+
+@pytest.fixture
+def nodes(tmp_path):
+    nodes = Nodes(tmp_path)
+    try:
+        nodes.start(A, B, C)
+        nodes.wait_for({A: 1, B: 2, C: 3})
+        nodes.call(A, "SET", "key", "kept")
+        yield nodes
+    finally:
+        nodes.kill(*nodes.processes)
+
+
+def test_a_node_that_lost_its_disk_or_was_removed_comes_back_under_a_new_id(nodes):
+    nodes.kill(B, lose=True)
+    nodes.start(B)
+    nodes.wait_for({A: 1, B: 4, C: 3})
+    keep = [*BALSADB, "member", "keep", A, B, "--servers", f"{A}:{nodes.port}"]
+    assert subprocess.check_output(keep, env=CLEAN, text=True) == "done; the voters are 1, 4\n"
+    nodes.kill(C)
+    nodes.start(C)
+    nodes.wait_for({A: 1, B: 4, C: 5})
+    assert (nodes.directory / C / "former/META").exists()
+    assert nodes.call(B, "GET", "key") == nodes.call(C, "GET", "key") == b"kept"
+
+
+@pytest.mark.long
+def test_an_empty_majority_founds_no_second_cluster(nodes):
+    nodes.kill(A)
+    nodes.kill(B, C, lose=True)
+    nodes.start(B, C, A)
+    wait_until(lambda: "run balsadb recover" in nodes.log(B), 60, "the log says what to do")
+    for name in (A, B, C):
+        with pytest.raises(redis.RedisError):
+            nodes.call(name, "SET", "key", "lost")
+
+
+@pytest.mark.long
+def test_an_empty_node_that_starts_first_joins_when_the_others_are_back(nodes):
+    nodes.kill(B, C)
+    nodes.kill(A, lose=True)
+    nodes.start(A)
+    wait_until(lambda: nodes.log(A).count("event=started") == 2, 60, "it starts as an initial member")
+    nodes.start(B, C)
+    nodes.wait_for({A: 4, B: 2, C: 3})
+    nodes.start(D)
+    nodes.wait_for({A: 4, B: 2, C: 3, D: 5})
+    assert nodes.call(A, "GET", "key") == b"kept"
