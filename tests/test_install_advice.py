@@ -45,11 +45,11 @@ def test_no_file_installs_by_the_bare_name():
     assert {path: found[0] for path, text in texts.items() if (found := BY_NAME.search(text))} == {}
 
 
-def test_an_image_is_built_on_the_spot_or_has_a_placeholder_for_its_registry():
+def test_an_image_is_built_on_the_spot_or_named_by_the_user():
     for path in (ROOT / "deploy").rglob("*.yaml"):
         text = path.read_text()
         for image in re.findall(r"^ *image: (\S+)", text, re.MULTILINE):
-            assert image.startswith("registry.example.com/") or "pull_policy: build" in text, path
+            assert image == '""' or "pull_policy: never" in text, path
 
 
 def test_a_missing_redis_py_is_named_with_the_python_that_lacks_it():

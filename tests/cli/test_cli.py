@@ -1,6 +1,7 @@
 """The command line in this process: what it prints, and with which status it ends."""
 
 import json
+import re
 import subprocess
 import sys
 from collections import defaultdict
@@ -64,7 +65,7 @@ NEVER_BY_ACCIDENT = {"recover": {"--confirm", "--force"}}
 def test_every_flag_is_also_a_variable_but_for_those_that_must_be_typed(run, command):
     _, out, _ = run(*command.split(), "--help")
     words = " ".join(out.split())
-    for flag in {w for w in words.split() if w.startswith("--")} - {"--help", "--", "--watch`"}:
+    for flag in set(re.findall(r"(?<= )--[a-z][a-z-]*", words)) - {"--help"}:
         if "Options:" in words and flag in words.split("Options:")[1]:
             typed = flag in NEVER_BY_ACCIDENT.get(command, ())
             assert (f"BALSADB_{flag[2:].upper().replace('-', '_')}" in words) is not typed, flag
@@ -101,7 +102,7 @@ def test_a_variable_means_the_same_to_all_commands_that_read_it():
         (("del", "k"), 1, "start one: balsadb serve"),
         (("status",), 1, "start one: balsadb serve"),
         (("digest",), 3, "start one: balsadb serve"),
-        (("get", "k", "--servers", "x"), 2, "servers: 'x' is not an address; write HOST:PORT"),
+        (("get", "k", "--servers", "x:y"), 2, "servers: 'y' in 'x:y' is not a port"),
         (("get",), 2, "Missing argument 'KEY'"),
         (("nonsense",), 2, "No such command 'nonsense'"),
         (("get", "k", "--nonsense"), 2, "No such option"),

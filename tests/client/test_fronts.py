@@ -328,6 +328,6 @@ def test_servers_come_from_the_environment_when_none_are_given(make_clerk, monke
         monkeypatch.setenv("BALSADB_SERVERS", server.server)
         make_clerk(None).put("k", "v")
         assert server.data == {b"k": b"v"}
-        monkeypatch.setenv("BALSADB_SERVERS", "nonsense")
+        monkeypatch.setenv("BALSADB_SERVERS", "db:nonsense")
         with pytest.raises(UsageError, match="BALSADB_SERVERS"):
             make_clerk(None)

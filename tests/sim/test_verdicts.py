@@ -286,8 +286,9 @@ def test_a_node_that_has_diverged_stops_answering_keeps_its_state_and_takes_a_sn
         assert lab.wait(lambda: lab.replica(bad).gate.diverged, 1_000)
         assert lab.replica(bad).gate.diverged == index
         assert lab.answers(lab.send(bad, "b:0,")) == [DIVERGED.text.decode()]
+        assert lab.wait(lambda: lab.installs and not lab.replica(bad).gate.diverged, 10_000)
         assert lab.all_have(value.encode(), DRIFTS)
-        assert lab.servers[bad].state.aside.get(DRIFTS)[0] == b"another value"
+        assert lab.servers[bad].state.aside.get(b"drifted")[0] == b"another value"
         assert lab.installs == 1
         assert lab.answers(lab.send(bad, "b:0,")) == [4]
 

@@ -82,9 +82,11 @@ def test_on_this_machine_backups_are_given_to_every_client():
     serving(scenario, None, is_open=True)
 
 
-def test_plain_http_gets_nothing_from_a_port_with_tls(certificates):
+def test_plain_http_gets_only_health_checks_from_a_port_with_tls(certificates):
     async def scenario(port: int) -> None:
-        with contextlib.suppress(OSError):
-            assert b"200" not in await ask(port, None, "GET /readyz")
+        assert (await ask(port, None, "GET /readyz")).endswith(b"ready")
+        for path in "/metrics", "/status", "/":
+            with contextlib.suppress(OSError):
+                assert b"200" not in await ask(port, None, f"GET {path}")
 
     serving(scenario, optional(certificates), is_open=False)

@@ -75,7 +75,8 @@ def test_what_is_found_is_the_present_and_all_former_members():
     assert found.configuration.cluster_id == bytes.fromhex("ab" * 16)
     assert [member.peer_address for member in found.configuration.members] == ["h:8001", "h:8002", "h:8003"]
     assert found.ever == (1, 2, 3, 9)
-    assert found.servers == ("h:7001", "h:7002", "h:7003")
+    assert found.servers[0].startswith("127.0.0.1:")
+    assert found.servers[1:] == ("h:7001", "h:7002", "h:7003")
     assert not found.known
 
 
