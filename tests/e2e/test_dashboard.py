@@ -8,6 +8,7 @@ import time
 import urllib.request
 
 import pytest
+import redis
 
 from balsadb.testing import LocalCluster
 from e2e.browser import SOON_MS, expect
@@ -21,8 +22,8 @@ def status_of(node) -> dict:
 
 
 def events_of(status: dict) -> str:
-    data = json.dumps(status | {"samples": []})
-    return f"retry: 100000\nevent: history\ndata: []\n\nevent: status\ndata: {data}\n\n"
+    data = json.dumps(status | {"samples": {}, "peers": {}})
+    return f"retry: 100000\nevent: history\ndata: {{}}\n\nevent: status\ndata: {data}\n\n"
 
 
 def test_a_killed_leader_shows_as_silent_and_its_successor_as_leader_on_every_other_page(cluster, opened):
@@ -68,14 +69,46 @@ def test_a_page_whose_own_node_is_gone_says_since_when_and_comes_back_with_it(cl
     page = opened(node)
     expect(page.locator("#live")).to_have_text("live", timeout=SOON_MS)
     cluster.kill(1)
-    expect(page.locator("#live")).to_contain_text(
-        re.compile(r"no answer for \d+ s; this is as of "), timeout=SOON_MS
-    )
+    expect(page.locator("#live")).to_contain_text(re.compile(r"no answer for \d+ s"), timeout=SOON_MS)
+    expect(page.locator("#gone")).to_contain_text(re.compile(r"how things were at \d"))
     expect(page.locator("#node-1 .reach")).to_contain_text("no answer for")
     assert float(page.locator("main").evaluate("main => getComputedStyle(main).opacity")) < 0.6
     cluster.start(1)
+    expect(page.locator("#headline")).to_contain_text("All 3 nodes are there", timeout=2 * SOON_MS)
+    expect(page.locator("#gone")).to_be_hidden()
     expect(page.locator("#live")).to_have_text("live", timeout=2 * SOON_MS)
     assert float(page.locator("main").evaluate("main => getComputedStyle(main).opacity")) == 1
+
+
+@pytest.mark.parametrize("how", ["kill", "pause"])
+def test_the_page_of_a_dead_or_frozen_node_says_so_and_leads_to_a_living_one(cluster, opened, how):
+    leader = cluster.wait_leader()
+    lost, other = (node for node in cluster.nodes.values() if node.id != leader)
+    page = opened(lost)
+    expect(page.locator("#nodes a")).to_have_count(2, timeout=SOON_MS)
+    getattr(cluster, how)(lost.id)
+    try:
+        expect(page.locator("#gone")).to_contain_text(f"Node {lost.id}, which serves this", timeout=SOON_MS)
+        expect(page.locator("body")).not_to_contain_text("nodes are there")
+        page.locator("#gone").get_by_role("link", name=f"node {other.id}").click()
+        # A follower, which does not notice by itself that another follower hangs.
+        expect(page.locator("#headline")).to_contain_text(f"node {lost.id} does not answer", timeout=SOON_MS)
+    finally:
+        cluster.kill(lost.id)
+
+
+def test_a_follower_shows_the_load_and_progress_of_all_nodes(shared_cluster, opened):
+    leader = shared_cluster.nodes[shared_cluster.wait_leader()]
+    page = opened(next(node for node in shared_cluster.nodes.values() if node is not leader))
+    expect(page.locator("#nodes .load b")).to_have_text(["0"] * 3, timeout=SOON_MS)
+    deadline = time.monotonic() + SOON_MS / 1000
+    with redis.Redis.from_url(f"redis://{leader.client_address}") as client:
+        while int(page.locator(f"#node-{leader.id} .load b").inner_text().replace(",", "")) < 10:
+            assert time.monotonic() < deadline
+            for _ in range(10):
+                client.incr("counter")
+    applied = f"applied{status_of(leader)['applied_index']:,}"
+    expect(page.locator("#nodes .bar:has(.applied)")).to_have_text([applied] * 3, timeout=SOON_MS)
 
 
 def test_a_node_stops_in_time_though_pages_follow_it(cluster, opened):
@@ -101,8 +134,12 @@ def test_curves_begin_with_what_was_before_the_page(shared_cluster, opened):
         time.sleep(0.05)
     page = opened(node)
     expect(page.locator("#live")).to_have_text("live", timeout=SOON_MS)
-    points = page.locator("#curves polyline").first.get_attribute("points")
-    assert len(points.split(" ")) >= 3
+    for member in shared_cluster.nodes:
+        line = page.locator(f'#curves [data-node="{member}"] polyline').first
+        assert len(line.get_attribute("points").split(" ")) >= 3
+    expect(page.locator("#curves .times").first).to_have_text(re.compile(r"(\d\d:\d\d){4,5}"))
+    page.get_by_role("button", name="1 hour").click()
+    expect(page.get_by_role("img", name="Commands per second in the last 1 hour")).to_be_visible()
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])

@@ -192,13 +192,16 @@ def test_the_views_are_for_all_people_and_fit_a_phone(enter, client, scheme):
     from axe_playwright_python.sync_playwright import Axe
 
     client.hset("hash", "field", "x" * 500)
-    client.set("text", "word")
+    client.mset({"text": "word", "a:1": "", "a:2": "", "a:3": ""})
+    client.sadd("rq:queues", "rq:queue:mail")
+    client.rpush("rq:queue:mail", "a-job")
     page = enter("keys", color_scheme=scheme, viewport={"width": 360, "height": 740}, bypass_csp=True)
     for view, sign in (
         ("status", "#nodes .node"),
         ("keys", "#found tbody tr"),
         ("keys/0/hash", "#value tbody tr"),
         ("keys/0/text", "#value textarea"),
+        ("queues//0/rq%3Aqueue%3Amail", "#jobs details"),
         ("commands", "#line"),
         ("activity", "#clients table"),
         ("cluster", "#cluster code"),

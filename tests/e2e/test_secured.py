@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import signal
 import stat
 import subprocess
 import sys
+import urllib.request
 
 import pytest
 
@@ -355,3 +357,14 @@ def test_a_node_that_can_be_reached_serves_http_and_gives_backups_by_tls(reachab
     assert without.returncode == 1
     assert "show a certificate" in without.stderr
     assert backup("plain").returncode == 1
+
+
+def test_a_dashboard_gets_the_figures_of_members_that_need_a_certificate_and_a_password(certificates):
+    settings = keys_of(server_settings(certificates))
+    with LocalCluster(2, settings=settings, password="a password", tls=client_tls(certificates)) as cluster:
+        with urllib.request.urlopen(f"http://{cluster.nodes[1].http_address}/events", timeout=10) as events:
+            updates = (json.loads(line[6:]) for line in events if b'"peers"' in line)
+            peers = (update["peers"]["2"] for update, _ in zip(updates, range(15), strict=False))
+            peer = next(peer for peer in peers if peer["age_ms"] is not None or peer["problem"])
+        assert (peer["problem"], peer["dashboard"]) == ("", f"http://{cluster.nodes[2].http_address}/")
+        assert peer["applied_index"] > 0

@@ -52,6 +52,8 @@ from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
 from balsadb.server.status.introspection import Introspection, Parts
+from balsadb.server.status.report import make_report
+from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.tls.certificates import Certificates, Files
@@ -410,7 +412,10 @@ class Node:
             names = {parse_address(one)[0] for one in (address, self.config.advertise)}
             reads_only = self.config.dashboard_commands == "read-only"
             console = Console(self._registry, access, names, reads_only=reads_only)
-        app = http.create_app(self.unready, backups, self._introspection, access, console)
+        survey = Survey(
+            self._introspection, self.config.listen, self.config.password_file, lambda: self._calling
+        )
+        app = http.create_app(self.unready, backups, self._introspection, access, console, survey)
         # With an explicit --http-listen, client certificates are not required, so that metrics can be scraped
         # without one. The default HTTP port has the same certificate requirement as the client port.
         asked = None if self.config.http_listen == AUTO else "optional" if self.config.tls_ca else "no"
@@ -501,6 +506,10 @@ class Node:
     def memory(self) -> Mapping[str, int]:
         """Return the node's memory usage by category."""
         return self._introspection.memory()
+
+    def report(self, whole: bool) -> bytes:
+        """Return what another node's dashboard shows of this one."""
+        return make_report(self._introspection, whole)
 
     def tallies(self) -> Mapping[str, int]:
         """Return the counters that INFO shows."""

@@ -87,6 +87,17 @@ def test_a_command_that_would_wait_answers_at_once_and_keeps_nothing_behind_it(t
     with_node(tmp_path, test)
 
 
+def test_a_scan_may_begin_at_any_key(tmp_path):
+    async def test(node, page) -> None:
+        await page.run("MSET long:a:1 x long:a:2 x long:b x")
+        sent = {"commands": [["SCAN", "0", "MATCH", "long:*"]], "scan_from": "long:a;"}
+        assert await page.post("commands", sent) == (200, b"*2\r\n$1\r\n0\r\n*1\r\n$6\r\nlong:b\r\n")
+        for bad in ({"commands": [["DEL", "long:b"]]}, {"commands": [["SCAN"]]}, {"scan_from": "x" * 257}):
+            assert (await page.post("commands", sent | bad))[0] == 400
+
+    with_node(tmp_path, test)
+
+
 def test_one_may_listen_for_a_while(tmp_path):
     async def test(node, page) -> None:
         sent = {"commands": [["MONITOR"]], "listen_seconds": 0.5}

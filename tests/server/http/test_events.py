@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import deque
 from types import SimpleNamespace
 
 import msgspec
@@ -59,11 +58,11 @@ class Served:
 
     def status(self) -> dict:
         self.asked += 1
-        return {"number": self.asked, "padding": "x" * self.padding}
+        return {"id": 1, "number": self.asked, "padding": "x" * self.padding}
 
     async def __aenter__(self):
         introspection = SimpleNamespace(
-            status=self.status, history=SimpleNamespace(samples=deque([1, 2, 3, 4]))
+            status=self.status, history=SimpleNamespace(export=lambda whole: [1, 2, 3] if whole else [3])
         )
         app = http.create_app(lambda: None, None, introspection)
         (self.events,) = [value for value in app.values() if isinstance(value, events_module.Events)]
@@ -93,12 +92,12 @@ def test_a_stream_begins_with_the_past_and_goes_on_with_the_present():
         async with Served() as served, Reader(served.port) as reader:
             assert b" 200 " in reader.head
             assert b"text/event-stream" in reader.head
-            assert await reader.event() == ("history", [1, 2, 3, 4])
+            assert await reader.event() == ("history", {"1": [1, 2, 3]})
             first = await reader.event()
             second = await reader.event()
             assert [name for name, _ in (first, second)] == ["status", "status"]
             assert second[1]["number"] == first[1]["number"] + 1
-            assert first[1]["samples"] == [2, 3, 4]
+            assert first[1]["samples"] == {"1": [3]}
 
     asyncio.run(run())
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.server.status.history import RECENT, SAMPLES_MAX, History
+from balsadb.server.status.history import RECENT, SAMPLES_MAX, STEP, History
 from balsadb.server.telemetry.counters import Histogram
 
 
@@ -60,3 +60,18 @@ def test_only_so_many_samples_are_kept():
     for _ in range(SAMPLES_MAX + 10):
         recorded.second()
     assert len(recorded.history.samples) == SAMPLES_MAX
+
+
+def test_an_hour_is_kept_in_longer_steps_that_lose_no_spike():
+    recorded = Recorded()
+    for _ in range(3700):
+        recorded.second()
+    recorded.second(100 * STEP, commit_s=0.2)
+    for _ in range(STEP - 1):
+        recorded.second(commit_s=0.002)
+    hour = recorded.history.export(whole=True).hour
+    assert hour[-1].time_ms - hour[0].time_ms == (3600 - STEP) * 1000
+    assert (hour[-2].commands_per_second, hour[-1].commands_per_second) == (0, 100)
+    assert hour[-1].commit_p50_ms < 3 < 100 < hour[-1].commit_p99_ms
+    newest = recorded.history.export(whole=False)
+    assert ([one.number for one in newest.seconds], newest.hour) == ([3708, 3709, 3710], hour[-1:])

@@ -167,6 +167,7 @@ class StateMachine:
         )
         """Sessions and keys, in the order in which active expiry processes them."""
         self.meter = self._space.meter
+        self.cursors = self._space.cursors
         self._space.inside = run_inside
         self._space.history = ChangeFeed()
         self._space.parts = Parts()

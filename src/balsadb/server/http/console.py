@@ -46,6 +46,7 @@ COMMANDS_BYTES_MAX: Final = 2 * 1024 * 1024
 COMMANDS_MAX: Final = 1_000
 """Maximum number of commands in a request."""
 LISTEN_SECONDS_MAX: Final = 10
+SCAN_FROM_BYTES_MAX: Final = 256
 BODY_SECONDS_MAX: Final = 30.0
 """Timeout for receiving a request body."""
 
@@ -78,6 +79,8 @@ class _Batch(msgspec.Struct, forbid_unknown_fields=True):
     database: int = 0
     listen_seconds: Annotated[float, msgspec.Meta(ge=0, le=LISTEN_SECONDS_MAX)] = 0
     """How long to collect the output of a streaming command such as MONITOR."""
+    scan_from: Annotated[str, msgspec.Meta(max_length=SCAN_FROM_BYTES_MAX)] = ""
+    """The key at which the first command, a SCAN, begins, so that the page can skip a big branch."""
 
 
 class Console:
@@ -240,14 +243,19 @@ class Console:
             return web.Response(text=f"send 1 to {COMMANDS_MAX} commands", status=400)
         try:
             commands = [[word.encode("latin-1") for word in command] for command in asked.commands]
+            scan_from = asked.scan_from.encode("latin-1")
         except UnicodeEncodeError:
             return web.Response(text="each character stands for one byte", status=400)
+        if scan_from and (len(commands[0]) < 2 or commands[0][0] != b"SCAN"):
+            return web.Response(text="scan_from is for SCAN", status=400)
         if not 0 <= asked.database < DATABASES:
             return web.Response(text="there is no such database", status=400)
         who = self.find_user(request)
         if who is None:
             return refuse(NO_CREDENTIALS, {})
         if (refusal := self._refuse(who, asked.database, commands)) is not None:
+            return refuse(refusal, {})
+        if scan_from and (refusal := self._seek(who, commands[0], scan_from)) is not None:
             return refuse(refusal, {})
         try:
             replies = await in_process.run(
@@ -263,6 +271,14 @@ class Console:
         except TimeoutError:
             return web.Response(text="no answer came in time; the commands may still run", status=504)
         return web.Response(body=replies, headers={**_HEADERS, "Content-Type": "application/octet-stream"})
+
+    def _seek(self, who: Identity, scan: list[bytes], key: bytes) -> ErrorReply | None:
+        """Give a SCAN the cursor that begins at `key`, if the user may run it; return any error."""
+        logins = self._access.logins
+        if logins is not None and (refusal := logins.accounts.refuse(who, scan)) is not None:
+            return refusal
+        scan[1] = b"%d" % self._registry.scan_cursor(key)
+        return None
 
     def _refuse(self, who: Identity, database: int, commands: list[list[bytes]]) -> ErrorReply | None:
         """Check the SELECT permission and read-only mode before any command runs; return any error."""

@@ -1,7 +1,9 @@
 """/events: what /status says, sent to the dashboard once a second as server-sent events.
 
-    event: history    data: samples of the last minutes, once at the beginning
-    event: status     data: /status, plus the samples of the last few seconds in `samples`
+    event: history    data: the samples of the last hour by node; at the beginning, and whenever another
+                      member's history has arrived
+    event: status     data: /status, plus the other members' figures in `peers`, and each node's newest
+                      samples in `samples`
 
 Each event is encoded once for all streams, and only if there are readers. A slow reader is dropped. At the
 stream limit, the oldest stream of the client address with the most streams is closed, and its browser
@@ -13,23 +15,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from itertools import islice
 from typing import Any, Final
 
 import msgspec
 from aiohttp import web
 
+from balsadb.raft.types import NodeId
 from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.status.history import Samples
 from balsadb.server.status.introspection import Introspection
+from balsadb.server.status.survey import Survey
 
 STREAMS_MAX: Final = 8
 """Maximum number of concurrent streams; a new one beyond it evicts another."""
 QUEUE_MAX: Final = 5
 """Maximum number of queued events per reader; a reader that exceeds it is dropped."""
 PERIOD_SECONDS: Final = 1.0
-SAMPLES: Final = 3
-"""Number of recent one-second samples in each status event. Events overlap, so that a reader misses no
-sample."""
 RETRY_MS: Final = 1000
 """How long a browser waits before it reconnects to a closed event stream."""
 
@@ -70,8 +71,11 @@ class _Stream:
 class Events:
     """The open `/events` streams of one node, which send its status to dashboards."""
 
-    def __init__(self, introspection: Introspection) -> None:
+    def __init__(self, introspection: Introspection, survey: Survey | None = None) -> None:
         self._introspection = introspection
+        self._survey = survey
+        self._histories = 0
+        """How many histories of other members the readers have been sent."""
         self._streams: dict[_Stream, None] = {}
         self._publishing = Periodic("telling the dashboards", PERIOD_SECONDS, self._publish)
         self._stopped = False
@@ -93,9 +97,7 @@ class Events:
             response = web.StreamResponse(headers=_HEADERS)
             response.force_close()  # close the connection when the stream ends, instead of keeping it alive
             await response.prepare(request)
-            stream.put(
-                b"retry: %d\n" % RETRY_MS + _event("history", list(self._introspection.history.samples))
-            )
+            stream.put(b"retry: %d\n" % RETRY_MS + self._history())
             if self._publishing.running:
                 stream.put(self._status())
             else:
@@ -108,7 +110,7 @@ class Events:
         finally:
             self._streams.pop(stream, None)
             if not self._streams:
-                self._publishing.stop()
+                self._rest()
 
     def _make_room(self) -> None:
         """End the oldest stream of the client address that has the most streams."""
@@ -121,19 +123,39 @@ class Events:
     async def stop(self) -> None:
         """End all streams."""
         self._stopped = True
-        self._publishing.stop()
+        self._rest()
         for stream in self._streams:
             stream.put(None)
 
+    def _rest(self) -> None:
+        self._publishing.stop()
+        if self._survey is not None:
+            self._survey.stop()
+
     def _publish(self) -> None:
-        event = self._status()
+        event = b""
+        if self._survey is not None:
+            self._survey.follow()
+            if self._histories != self._survey.histories:
+                self._histories = self._survey.histories
+                event = self._history()
+        event += self._status()
         for stream in self._streams:
             stream.put(event)
 
+    def _history(self) -> bytes:
+        return _event("history", self._samples(self._introspection.status()["id"], whole=True))
+
     def _status(self) -> bytes:
-        samples = self._introspection.history.samples
-        newest = list(islice(samples, max(0, len(samples) - SAMPLES), None))
-        return _event("status", self._introspection.status() | {"samples": newest})
+        status = self._introspection.status()
+        peers = {} if self._survey is None else self._survey.facts()
+        return _event(
+            "status", status | {"peers": peers, "samples": self._samples(status["id"], whole=False)}
+        )
+
+    def _samples(self, own: NodeId, whole: bool) -> dict[NodeId, Samples]:
+        others = {} if self._survey is None else self._survey.samples(whole)
+        return {**others, own: self._introspection.history.export(whole)}
 
 
 def _event(name: str, data: Any) -> bytes:

@@ -171,11 +171,11 @@ async def ask(
         try:
             if password_file is not None:
                 password = read_password_file(password_file)
-                refusal = await _exchange(reader, writer, [b"AUTH", password])
+                refusal = await exchange(reader, writer, [b"AUTH", password])
                 if isinstance(refusal, ErrorReply):
                     _check_login(address, refusal)
                     return refusal
-            reply = await _exchange(reader, writer, words)
+            reply = await exchange(reader, writer, words)
             if isinstance(reply, ErrorReply):
                 _check_login(address, reply)
             return reply
@@ -193,7 +193,7 @@ def _check_login(address: str, refusal: ErrorReply) -> None:
         )
 
 
-async def _exchange(
+async def exchange(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, words: Sequence[bytes]
 ) -> Reply:
     """Send one command and return its answer."""

@@ -88,8 +88,10 @@ class Introspection:
         """True once shutdown has begun. A leadership transfer is then logged with shutdown as its reason."""
         self._change_reporter = ChangeReporter(core, self._connected, parts.addresses)
         self.reach = Reach(core, self._connected, round(TICK_SECONDS * 1000))
+        self.reports = 0
+        """How often other nodes have asked for their dashboards. The sampled rate leaves that out."""
         self.history = History(
-            lambda: parts.registry.scheduler.commands_processed,
+            lambda: parts.registry.scheduler.commands_processed - self.reports,
             {"commit": self.stages.commit, "sync": self.stages.sync, "turn": self.stages.turn},
         )
         self._sampling = Periodic("taking a sample", SAMPLE_SECONDS, self._sample)

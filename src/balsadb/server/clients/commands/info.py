@@ -35,6 +35,8 @@ _EVERYTHING: Final = frozenset((b"ALL", b"EVERYTHING"))
 def info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     """INFO [section ...]. An unknown section gives nothing, as in Redis."""
     wanted = {word(argument) for argument in argv[1:]} or {b"DEFAULT"}
+    if b"DASHBOARD" in wanted:  # for other nodes, and not part of INFO everything; see `status/report.py`
+        return Verbatim(b"# Dashboard\r\nreport:%b\r\n" % view.report(b"HISTORY" in wanted))
     status = view.status()
     parts = []
     for title, section in (_SENTINEL_SECTIONS if sees_sentinel(client, status) else _SECTIONS).items():

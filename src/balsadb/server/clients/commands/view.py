@@ -198,6 +198,10 @@ class NodeView(Protocol):
         """Return the node's memory use in bytes, under the names of MEMORY STATS."""
         ...
 
+    def report(self, whole: bool) -> bytes:
+        """Return what another node's dashboard shows of this one, with the `whole` history or without."""
+        ...
+
     def tallies(self) -> Mapping[str, int]:
         """Return the counters that INFO shows, by field name."""
         ...

@@ -154,6 +154,10 @@ class ClientRegistry:
         """How many more connections `maxclients` allows."""
         return self.clients_max - len(self._connections) - len(self.preauth)
 
+    def scan_cursor(self, key: bytes) -> int:
+        """Return the cursor with which a SCAN on this node begins at `key`."""
+        return self._replica.machine.cursors.cursor(key)
+
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
         """Return whether `maxclients` leaves a slot for this user; `connection` may already hold one."""
         return user == DEFAULT or connection in self._of_users or len(self._of_users) < self._users_max

@@ -113,6 +113,7 @@ export const activity = {
         panel("Clients", "clients", button("Reload", () => fill("clients", clients))),
         panel("Most used keys", "hot", button("Listen", () => attempt("hot", hot))),
         panel("Biggest keys", "big", button("Look at all keys", () => attempt("big", big)), button("Stop", () => { looking++; })));
+      for (const id of ["slow", "clients"]) byId(id).append(make("p", "quiet", "Loading…"));
     }
     await Promise.all([fill("slow", slow), fill("clients", clients)]);
   },

@@ -9,6 +9,13 @@ export function make(tag, name, ...children) {
   return node;
 }
 
+export function drawing(tag, attributes, name) {
+  const node = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [key, value] of Object.entries(attributes)) node.setAttribute(key, value);
+  if (name) node.setAttribute("class", name);
+  return node;
+}
+
 export const count = (value) => value.toLocaleString("en-US");
 export function bytes(value) {
   for (const unit of ["B", "KiB", "MiB", "GiB"]) {

@@ -1,19 +1,22 @@
-// The Keys view: a database's keys, filtered by prefix and type, and the value of the selected one.
+// The Keys view: a database's keys as a tree, filtered by prefix and type, and the value of the selected one.
 
 import {byId, bytes, count, make, span} from "./dom.js";
-import {Refused, ask, binary, run, settings, shown} from "./redis.js";
+import {Refused, binary, run, settings, shown} from "./redis.js";
+import {Level} from "./tree.js";
 import {closeValue, openValue} from "./value.js";
 
-const FOUND_MIN = 100, SCAN_COUNT = 100, SEARCH_MS = 1500;
+const DESCRIBED_AT_ONCE = 300, INDENT_REM = 0.9, PATTERN = /[*?[]/;
 const TYPES = ["string", "hash", "list", "set", "zset", "stream"];
 export const NAMES = {zset: "sorted set"};
 
-let cursor = "0", found = new Map(), search = 0, built = false, editable = true, bySize = false;
+/** The top of the tree, and the type, TTL and size of the keys that it shows. */
+let root = null, facts = new Map();
+let built = false, editable = true, bySize = false;
 
 /** Return the URL fragment of a key on this page. */
 export const addressOf = (key) => `#keys/${settings.database}/${encodeURIComponent(key)}`;
 /** Turn a prefix into a glob pattern; input that is already a pattern is kept. */
-export const patternOf = (typed) => /[*?[]/.test(typed) ? binary(typed) : binary(typed.replace(/\\/g, "\\\\")) + "*";
+export const patternOf = (typed) => PATTERN.test(typed) ? binary(typed) : binary(typed.replace(/\\/g, "\\\\")) + "*";
 
 function option(value, label = value) {
   const one = make("option", "", label);
@@ -52,7 +55,7 @@ function build() {
   list.id = "found";
   const more = make("button", "", "Find more");
   more.id = "more";
-  more.addEventListener("click", () => go_on());
+  more.addEventListener("click", () => read(root));
   const said = make("p", "quiet");
   said.id = "said";
   said.setAttribute("role", "status");
@@ -67,62 +70,94 @@ function showSizes() {
 }
 
 async function find() {
-  cursor = "0";
-  found = new Map();
-  byId("found").tBodies[0].replaceChildren();
-  await go_on();
+  const typed = byId("pattern").value, type = byId("type").value;
+  const level = root = PATTERN.test(typed) ? new Level(settings.database, "", type, binary(typed)) : new Level(settings.database, binary(typed), type);
+  facts = new Map();
+  await read(level);
+  if (level === root && level.done && level.folders.length === 1 && !level.keys.length) await read(level.unfold(level.folders[0]));
 }
 
-/** Scan until enough keys are found or time is up, since a filter may match few keys. */
-async function go_on() {
-  const turn = ++search, until = performance.now() + SEARCH_MS, fresh = [];
-  const type = byId("type").value, match = patternOf(byId("pattern").value);
-  byId("more").disabled = true;
-  byId("said").textContent = "Looking…";
+/** Read more of a level of the tree, and show it. */
+async function read(level) {
+  const top = root;
+  let problem = null;
+  level.loading = true;
+  show();
   try {
-    do {
-      const [next, keys] = await ask("SCAN", cursor, "MATCH", match, "COUNT", SCAN_COUNT, ...(type ? ["TYPE", type] : []));
-      if (turn !== search) return;
-      cursor = next;
-      for (const key of keys) {
-        if (found.has(key)) continue;
-        found.set(key, null);
-        fresh.push(key);
-      }
-    } while (cursor !== "0" && fresh.length < FOUND_MIN && performance.now() < until);
-    for (let at = 0; at < fresh.length; at += 300) await describe(fresh.slice(at, at + 300));
-    if (turn !== search) return;
-    show();
+    await level.read();
+    if (top === root) await describe(level.keys.filter((key) => !facts.has(key)));
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
-    byId("said").textContent = error.message;
-  } finally {
-    if (turn === search) byId("more").disabled = false;
+    problem = error.message;
   }
+  level.loading = false;
+  if (top === root) show(problem);
 }
 async function describe(keys) {
-  const replies = await run(keys.flatMap((key) => [["TYPE", key], ["PTTL", key], ["MEMORY", "USAGE", key]]));
-  keys.forEach((key, place) => {
-    const [type, ttl, size] = replies.slice(3 * place, 3 * place + 3);
-    if (type.text === "none") found.delete(key);  // the key was deleted since the scan
-    else found.set(key, {type: type.text || "–", ttl, size});
-  });
+  const [top, known] = [root, facts];
+  for (let at = 0; at < keys.length; at += DESCRIBED_AT_ONCE) {
+    const some = keys.slice(at, at + DESCRIBED_AT_ONCE);
+    const replies = await run(some.flatMap((key) => [["TYPE", key], ["PTTL", key], ["MEMORY", "USAGE", key]]), top.database);
+    some.forEach((key, place) => {
+      const [type, ttl, size] = replies.slice(3 * place, 3 * place + 3);
+      if (type.text === "none") top.remove(key);  // the key was deleted since the scan
+      else known.set(key, {type: type.text || "–", ttl, size});
+    });
+  }
 }
 
-function show() {
-  const weight = ({size}) => bySize && typeof size === "number" ? size : 0;
-  const described = [...found].filter(([, facts]) => facts);
-  const rows = described.sort(([a, ofA], [b, ofB]) => weight(ofB) - weight(ofA) || (a < b ? -1 : 1)).map(([key, {type, ttl, size}]) => {
-    const link = make("a", "name", shown(key));
-    link.href = addressOf(key);
-    return make("tr", "", make("td", "", link), make("td", "", NAMES[type] || type),
-      make("td", "number", typeof size === "number" ? bytes(size) : "–"), make("td", "number", ttl >= 0 ? span(ttl) : "–"));
+function rowOf(depth, first, ...cells) {
+  const cell = make("td", "", first);
+  cell.style.paddingLeft = depth * INDENT_REM + "rem";
+  cell.colSpan = 4 - cells.length;
+  return make("tr", "", cell, ...cells);
+}
+function keyRow(key, depth, above) {
+  const {type = "–", ttl, size} = facts.get(key) ?? {}, link = make("a", "name", shown(key.slice(above) || key));
+  link.href = addressOf(key);
+  link.title = link.ariaLabel = shown(key);
+  return rowOf(depth, link, make("td", "", NAMES[type] || type),
+    make("td", "number", typeof size === "number" ? bytes(size) : "–"), make("td", "number", ttl >= 0 ? span(ttl) : "–"));
+}
+function folderRows(level, group, depth, above) {
+  const button = make("button", "folder name", shown(group.prefix.slice(above))), inner = group.level;
+  button.dataset.place = group.prefix;
+  button.setAttribute("aria-expanded", inner !== null);
+  button.addEventListener("click", () => {
+    if (inner === null) return read(level.unfold(group));
+    group.level = null;
+    show();
   });
-  byId("found").tBodies[0].replaceChildren(...rows);
-  byId("found").hidden = !rows.length;
-  byId("more").hidden = cursor === "0";
-  byId("said").textContent = (rows.length ? `${count(rows.length)} ${rows.length === 1 ? "key" : "keys"}` : "No key found")
-    + (cursor === "0" ? "." : rows.length ? "; there may be more." : " yet; there are more to look at.");
+  const size = make("td", "number quiet", `${count(group.keys.size)}${group.skipped ? "+" : ""} keys`);
+  const rows = [rowOf(depth, button, size)];
+  if (inner === null) return rows;
+  rows.push(...rowsOf(inner, depth + 1, group.prefix.length));
+  if (inner.loading) rows.push(rowOf(depth + 1, make("span", "quiet", "Looking…")));
+  else if (!inner.done) {
+    const more = make("button", "small", "Find more here");
+    more.addEventListener("click", () => read(inner));
+    rows.push(rowOf(depth + 1, more));
+  }
+  return rows;
+}
+/** Return the rows of a level, folders first. Names are shown without their first `above` bytes. */
+function rowsOf(level, depth, above) {
+  const weight = (key) => bySize && typeof facts.get(key)?.size === "number" ? facts.get(key).size : 0;
+  return [
+    ...level.folders.sort((a, b) => a.prefix < b.prefix ? -1 : 1).flatMap((group) => folderRows(level, group, depth, above)),
+    ...level.keys.sort((a, b) => weight(b) - weight(a) || (a < b ? -1 : 1)).map((key) => keyRow(key, depth, above)),
+  ];
+}
+function show(problem = null) {
+  const table = byId("found"), rows = rowsOf(root, 0, 0), focused = document.activeElement?.dataset.place;
+  table.tBodies[0].replaceChildren(...rows);
+  table.hidden = !rows.length;
+  for (const button of table.querySelectorAll(".folder")) if (button.dataset.place === focused) button.focus({preventScroll: true});
+  byId("more").hidden = root.done || (root.loading && !rows.length);
+  byId("more").disabled = root.loading;
+  const seen = root.folders.reduce((sum, group) => sum + group.keys.size, root.keys.length), skipped = root.folders.some((group) => group.skipped);
+  byId("said").textContent = problem ?? (root.loading ? "Looking…" : (seen ? `${count(seen)}${skipped ? "+" : ""} ${seen === 1 ? "key" : "keys"}` : "No key found")
+    + (root.done ? "." : seen ? "; there may be more." : " yet; there are more to look at."));
   mark();
 }
 function mark() {
@@ -155,7 +190,7 @@ export const keys = {
 /** Update a key's row, or remove it if the key is gone. */
 export async function refresh(key) {
   if (!built) return;
-  found.set(key, null);
+  root.add(key);
   await describe([key]);
   show();
 }

@@ -4,12 +4,13 @@ import {activity} from "./activity.js";
 import {cluster} from "./cluster.js";
 import {byId, make} from "./dom.js";
 import {keys} from "./keys.js";
+import {queues} from "./queues.js";
 import {LoggedOut, post} from "./redis.js";
 import {shell} from "./shell.js";
 import {follow} from "./status.js";
 
 /** The views by name. `open` gets the rest of the URL fragment; the optional `told` gets each status update. */
-const VIEWS = {keys, commands: shell, activity, cluster};
+const VIEWS = {keys, queues, commands: shell, activity, cluster};
 let session = {};
 
 function place() {

@@ -3,7 +3,7 @@
 // Keys and values are bytes. Here each is a binary string, with one character per byte, so that it can be
 // compared, sent as JSON and used as a Map key. `text` and `shown` make a binary string readable.
 
-const REPLY_PIECE = 8192;
+const REPLY_PIECE = 8192, LOADING_MS = 300;
 
 /** An error reply or HTTP error of the node, with its message. */
 export class Refused extends Error {}
@@ -49,6 +49,21 @@ export function unhex(digits) {
   return found.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));
 }
 
+/** Decompress zlib data; null if it is invalid, or longer than `size_max` bytes when decompressed. */
+export async function inflate(binary, size_max) {
+  const reader = new Blob([unpacked(binary)]).stream().pipeThrough(new DecompressionStream("deflate")).getReader();
+  let plain = "";
+  try {
+    for (let piece; !(piece = await reader.read()).done;) {
+      plain += packed(piece.value);
+      if (plain.length > size_max) return await reader.cancel().then(() => null);
+    }
+  } catch {
+    return null;
+  }
+  return plain;
+}
+
 const ESCAPES = {"\n": "\\n", "\r": "\\r", "\t": "\\t", "\\": "\\\\", '"': '\\"'};
 /** Invisible characters, and those that change how other characters are displayed. */
 const HIDDEN = /[\x00-\x1f\x7f-\x9f\u00ad\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/;
@@ -61,6 +76,27 @@ export function shown(value, always = false) {
   const escape = (c) => ESCAPES[c] ?? (plain === null ? (c < " " || c > "~" ? escapedByte(c) : c)
     : HIDDEN.test(c) ? Array.from(binary(c), escapedByte).join("") : c);
   return '"' + Array.from(plain ?? value, escape).join("") + '"';
+}
+
+/** Return text of several lines with its invisible characters escaped. */
+export const visible = (text) => text.replace(new RegExp(HIDDEN, "g"), (c) => c === "\n" ? c : ESCAPES[c] ?? Array.from(binary(c), escapedByte).join(""));
+
+let waiting = 0, loadingTimer = 0;
+/** Wait for `work`. The header shows a sign of loading once requests have followed each other for a while. */
+async function loading(work) {
+  const sign = document.getElementById("loading");
+  waiting++;
+  loadingTimer ||= setTimeout(() => { sign.hidden = false; }, LOADING_MS);
+  try {
+    return await work();
+  } finally {
+    setTimeout(() => {  // after the caller has had the chance to send its next request
+      if (--waiting) return;
+      clearTimeout(loadingTimer);
+      loadingTimer = 0;
+      sign.hidden = true;
+    });
+  }
 }
 
 /** POST a JSON body to this node, and return the response. */
@@ -77,10 +113,20 @@ export async function post(path, body) {
   throw response.status === 413 ? new TooLong(reason) : new Refused(reason);
 }
 
-/** Run commands in the chosen database; return their replies, with a `Refused` for each error reply. */
-export async function run(commands, database = settings.database, listen_seconds = 0) {
-  const response = await post("commands", {database, listen_seconds, commands: commands.map((command) => command.map(String))});
+const send = (commands, options) => loading(async () => {
+  const response = await post("commands", {...options, commands: commands.map((command) => command.map(String))});
   return parse(new Uint8Array(await response.arrayBuffer()));
+});
+/** Run commands in the chosen database; return their replies, with a `Refused` for each error reply. */
+export const run = (commands, database = settings.database, listen_seconds = 0) => send(commands, {database, listen_seconds});
+/** Escape a binary string, so that a pattern matches it literally. */
+export const literal = (key) => key.replace(/[*?[\]\\]/g, "\\$&");
+/** Return the first possible key after all those with a prefix, which ends in an ASCII character. */
+export const after = (prefix) => prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
+/** Run SCAN from a `cursor`, or `from` a key on; return the next cursor and the keys. */
+export async function scan(database, match, {cursor = "0", from = ""}, size, type = "") {
+  const [reply] = await send([["SCAN", cursor, "MATCH", match, "COUNT", size, ...(type ? ["TYPE", type] : [])]], {database, scan_from: from});
+  return good(reply);
 }
 /** Run one command; returns its reply, or throws it when it is an error. */
 export async function ask(...command) {

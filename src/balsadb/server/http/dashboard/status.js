@@ -1,9 +1,9 @@
-// The Status view: the cluster as this node sees it, updated once a second.
+// The Status view: all nodes of the cluster, as this node reports them once a second.
 
+import {charts, colourOf, millis, rateOf, record} from "./charts.js";
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
 
-const SILENT_MS = 2000, STALE_MS = 3000, SAMPLES_MAX = 300, WINDOW_MIN = 100, RECENT_MS = 600000;
-const SVG = "http://www.w3.org/2000/svg";
+const SILENT_MS = 2000, STALE_MS = 3000, FRESH_MS = 3000, RECONNECT_MS = 10000, WINDOW_MIN = 100, RECENT_MS = 600000;
 const shown = {};
 // Skip redrawing unchanged parts, to keep text selections and not disturb screen readers.
 function known(part, ...facts) { 
@@ -11,23 +11,26 @@ function known(part, ...facts) {
   shown[part] = text;
   return before === text;
 }
-let samples = [], latest = null, heard = null, began = performance.now();
+/** The end of the longest log at the last three updates. */
+let recent = [];
+let latest = null, heard = null, began = performance.now(), source = null, connected = 0;
 
-function drawing(tag, attributes, name) {
-  const node = document.createElementNS(SVG, tag);
-  for (const [key, value] of Object.entries(attributes)) node.setAttribute(key, value);
-  if (name) node.setAttribute("class", name);
-  return node;
-}
-const ms = (us) => us ? us / 1000 : null;
-function millis(value) { return value === null || value === undefined ? "–" : value < 10 ? value.toFixed(2) : value.toFixed(0); }
 const names = (ids) => (ids.length === 1 ? "node " : "nodes ") + ids.join(", ");
 
+/** Return a node's current status fields; null if this node has none. */
+function figuresOf(status, id) {
+  const peer = status.peers[id];
+  return id === status.id ? status : peer && peer.age_ms !== null && peer.age_ms < FRESH_MS ? peer : null;
+}
 function reach(status, member) {
   if (member.id === status.id) return {state: "self", text: "this node", style: ""};
-  if (member.silent_ms === null) return {state: "silent", text: "not heard of since this node started", style: "silent"};
-  if (member.silent_ms >= SILENT_MS) return {state: "silent", text: "no answer for " + span(member.silent_ms), style: "silent"};
-  if (status.leader === status.id || status.leader === member.id) return {state: "answers", text: "answers", style: ""};
+  // A follower's connection to another follower stays open while that one hangs. Only the leader notices.
+  const told = status.leader === status.id ? null : figuresOf(status, status.leader)?.silent_ms[member.id];
+  const silent_ms = member.silent_ms === null ? null : Math.max(member.silent_ms, told ?? 0), figures = figuresOf(status, member.id);
+  if (silent_ms === null) return {state: "silent", text: "not heard of since this node started", style: "silent"};
+  if (silent_ms >= SILENT_MS) return {state: "silent", text: "no answer for " + span(silent_ms), style: "silent"};
+  if (!member.connected) return {state: "silent", text: "connection lost", style: "silent"};
+  if (figures || status.leader === status.id || status.leader === member.id) return {state: "answers", text: "answers", style: ""};
   return {state: "connected", text: "connected", style: "unsure"};
 }
 function roleOf(status, member) {
@@ -35,6 +38,12 @@ function roleOf(status, member) {
   if (member.leader) return "leader";
   if (member.role === "learner") return "learner";
   return status.leader !== 0 && reach(status, member).state !== "silent" ? "follower" : "voter";
+}
+/** Return `text` as a link to a node's dashboard, if its address is known. */
+function linked(status, id, text, view = "") {
+  const address = status.peers[id]?.dashboard ?? "", link = make("a", "", text);
+  link.href = address + view;
+  return /^https?:/.test(address) ? link : text;
 }
 
 /** Return the notices about failed commands and diverged states, each as [level, sentence]. */
@@ -81,13 +90,23 @@ function disks(status) {
   return found;
 }
 
+/** Return the notices about the other nodes, as [level, sentence]. Their own pages have the details. */
+function others(status) {
+  return status.members.flatMap(({id}) => {
+    const figures = id === status.id ? null : figuresOf(status, id), found = [];
+    if (figures?.unready && status.leader) found.push(["warn", `Node ${id} can't serve now: ${figures.unready}.`]);
+    if (figures && figures.disk_state !== "ok") found.push(["warn", `The disk of node ${id} is ${figures.disk_state === "full" ? "full" : "filling up"}.`]);
+    return found;
+  });
+}
+
 function headline(status) {
   const silent = status.members.filter((member) => reach(status, member).state === "silent").map((member) => member.id);
   const there = status.members.length - silent.length;
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = [...faults(status), ...disks(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...disks(status), ...others(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   const head = status.leader === 0 && answering < needed
@@ -101,76 +120,47 @@ function headline(status) {
   box.append(...found.map((one) => make("p", "", one[1])));
 }
 
-function bar(label, style, value, last, size) {
+/** A bar for a log position. A full one means that the node is at the end of the longest log. */
+function bar(label, style, value, behind, size) {
   const fill = make("div", "fill " + style);
-  fill.style.width = Math.max(0, Math.min(100, 100 * (1 - (last - value) / size))) + "%";
+  fill.style.width = Math.max(0, Math.min(100, 100 * (1 - behind / size))) + "%";
   return make("div", "bar", make("span", "", label), make("div", "track", fill), make("span", "", count(value)));
 }
 function nodes(status) {
-  const lags = status.members.map((member) => reach(status, member).state === "silent" ? 0 : member.lag || 0);
-  const size = Math.max(WINDOW_MIN, 2 * Math.max(...lags, status.last_index - status.applied_index));
+  const ends = status.members.map(({id}) => figuresOf(status, id)?.last_index ?? 0);
+  // Other nodes' figures are up to a second old. What the log grew by in the last seconds is not lag.
+  recent = [...recent.slice(-2), Math.max(...ends)];
+  const end = recent.at(-1), growth = Math.max(0, end - recent[0]), size = Math.max(WINDOW_MIN, 10 * growth);
+  const focused = byId("nodes").contains(document.activeElement) ? document.activeElement.href : null;
   byId("nodes").replaceChildren(...status.members.map((member) => {
     const at = reach(status, member), role = roleOf(status, member), self = member.id === status.id;
-    const dims = make("div", "dims");
-    const lines = [make("p", "where", "clients " + (member.client_address || "not known yet") + " · peers " + (member.peer_address || "–"))];
-    if (self) {
-      lines.push(bar("on disk", "", status.durable_index, status.last_index, size),
-        bar("committed", "commit", status.commit_index, status.last_index, size),
-        bar("applied", "applied", status.applied_index, status.last_index, size),
-        make("p", "note", `Term ${status.term}. The bars span the newest ${count(size)} entries.`));
-    } else if (member.matched_index !== null) {
-      lines.push(bar("on disk", "", member.matched_index, status.last_index, size),
-        make("p", "note", !member.lag ? "Has everything." : member.lag === 1 ? "One entry behind." : `${count(member.lag)} entries behind.`));
+    const figures = at.state === "silent" ? null : figuresOf(status, member.id), problem = status.peers[member.id]?.problem;
+    const lines = [make("p", "where", make("span", "", "clients " + (member.client_address || "not known yet")), " ", make("span", "", "peers " + (member.peer_address || "–")))];
+    if (figures) {
+      const rate = rateOf(status, member.id), behind = (index) => end - index - (self ? 0 : growth);
+      const lag = self || member.lag === null ? behind(figures.durable_index) : member.lag;
+      lines.push(make("p", "load", make("b", "", rate === null ? "–" : count(Math.round(rate))), ` commands/s · ${count(figures.connections)} ${figures.connections === 1 ? "client" : "clients"} · ${bytes(figures.memory_bytes)}`),
+        ...[["on disk", "", figures.durable_index], ["committed", "commit", figures.commit_index], ["applied", "applied", figures.applied_index]]
+          .map(([label, style, index]) => bar(label, style, index, behind(index), size)),
+        make("p", "note", (lag > size / 10 ? `${count(lag)} entries behind. ` : "") + `Commit p50 ${millis(figures.commit_p50_us)} ms, p99 ${millis(figures.commit_p99_us)} ms.`
+          + (figures.version === status.version ? "" : ` Version ${figures.version}.`)));
     } else {
-      lines.push(make("p", "note", status.leader === status.id ? "It has not said how far it is since this node leads."
-        : status.leader === member.id ? "Its log is the one that the others follow."
-        : status.leader ? `How far it is only the leader knows, node ${status.leader}.` : "How far it is only a leader would know."));
+      if (member.matched_index !== null) {
+        lines.push(bar("on disk", "", member.matched_index, member.lag, size),
+          make("p", "note", !member.lag ? "Has everything." : member.lag === 1 ? "One entry behind." : `${count(member.lag)} entries behind.`));
+      } else if (status.leader === status.id) lines.push(make("p", "note", "It has not said how far it is since this node leads."));
+      if (at.state !== "silent") lines.push(make("p", "note", problem ? `No figures: ${problem}.` : "Asking for its figures…"));
+      else if (status.peers[member.id]?.applied_index) lines.push(make("p", "note", `When it last answered, it had applied entry ${count(status.peers[member.id].applied_index)}.`));
     }
-    dims.append(...lines);
-    const badge = make("span", "badge" + (role === "leader" ? " leader" : ""), role);
-    const card = make("article", "card node", make("h2", "", "Node " + member.id, badge, make("span", "reach " + at.style, at.text)), dims);
+    const badge = make("span", "badge" + (role === "leader" ? " leader" : ""), role), name = "Node " + member.id;
+    const title = make("span", "key", at.state === "silent" ? name : linked(status, member.id, name));
+    const card = make("article", "card node " + colourOf(status, member.id), make("h2", "", title, badge, make("span", "reach " + at.style, at.text)), make("div", "dims", ...lines));
     card.id = "node-" + member.id;
     card.dataset.state = at.state;
     card.dataset.role = role;
     return card;
   }));
-}
-
-function curve(title, unit, now, keys, help) {
-  const most = Math.max(1e-9, ...samples.flatMap((sample) => keys.map((key) => sample[key.field] || 0)));
-  const width = samples.length <= 60 ? 60 : SAMPLES_MAX;
-  const figure = drawing("svg", {viewBox: `0 0 ${width} 100`, preserveAspectRatio: "none", role: "img", "aria-label": `${title}, at most ${millis(most)} ${unit}`});
-  for (const y of [0, 50, 100]) figure.append(drawing("line", {x1: 0, x2: width, y1: y, y2: y}));
-  for (const key of keys) {
-    let points = [];
-    const flush = () => {
-      // An isolated sample is drawn as a dot.
-      if (points.length === 1) figure.append(drawing("polyline", {points: `${points[0]} ${points[0]}`}, key.style + " alone"));
-      else if (points.length) figure.append(drawing("polyline", {points: points.join(" ")}, key.style));
-      points = [];
-    };
-    samples.forEach((sample, place) => {
-      const value = sample[key.field];
-      if (value === null) return flush();
-      const x = width - (samples.length - 1 - place);
-      points.push(`${x},${(100 - 100 * value / most).toFixed(1)}`);
-    });
-    flush();
-  }
-  const legend = keys.length > 1 ? make("div", "", ...keys.map((key) => make("span", "key " + key.style, key.label))) : "";
-  const top = most < 1e-6 ? "" : `line at the top: ${unit === "/s" ? count(Math.round(most)) : millis(most)} ${unit}`;
-  return make("div", "card", make("h2", "", title), make("div", "now", now, make("small", "", unit + help)), figure,
-    make("div", "axis", make("span", "", width === 60 ? "1 min ago" : "5 min ago"), make("span", "", top), make("span", "", "now")), legend);
-}
-function curves(status) {
-  const last = samples[samples.length - 1];
-  const rate = last ? count(Math.round(last.commands_per_second)) : "–";
-  byId("curves").replaceChildren(
-    curve("Commands that arrived at this node", "/s", rate, [{field: "commands_per_second", style: ""}], ""),
-    curve("Time to commit", "ms", millis(ms(status.commit_p99_us)), [
-      {field: "commit_p99_ms", style: "", label: "p99"}, {field: "commit_p50_ms", style: "second", label: "p50"},
-    ], ", p99 of the last minute"),
-    curve("Disk sync of this node", "ms", millis(ms(status.sync_p99_us)), [{field: "sync_p99_ms", style: ""}], ", p99 of the last minute"));
+  for (const link of byId("nodes").querySelectorAll("a")) if (link.href === focused) link.focus({preventScroll: true});
 }
 
 function doing(status) {
@@ -213,45 +203,65 @@ function changes(status) {
 }
 
 function show(status) {
-  byId("about").textContent = `as node ${status.id} sees it` + (status.cluster_id ? ` · cluster ${status.cluster_id.slice(0, 8)}` : "") + ` · version ${status.version}`;
+  byId("about").textContent = `node ${status.id}` + (status.cluster_id ? ` · cluster ${status.cluster_id.slice(0, 8)}` : "") + ` · version ${status.version}`;
   document.title = `BalsaDB · node ${status.id} · ${status.role}`;
-  for (const part of [headline, nodes, curves, doing, figures, changes]) part(status);
+  for (const part of [headline, nodes, doing, figures, changes]) part(status);
+  charts(status, status.members.filter((member) => reach(status, member).state !== "silent").map(({id}) => figuresOf(status, id)).filter(Boolean));
+}
+/** Say that the node of this page is silent, and where else to look. All that the page shows is old by now. */
+function gone() {
+  if (known("gone", location.hash)) return;
+  const others = latest ? latest.members.filter((member) => member.id !== latest.id && reach(latest, member).state !== "silent") : [];
+  const places = others.flatMap(({id, client_address}) => {
+    const link = linked(latest, id, `node ${id}`, location.hash);
+    return [", ", link instanceof Node ? link : `node ${id} (clients ${client_address})`];
+  }).slice(1);
+  byId("gone").replaceChildren(`${latest ? "Node " + latest.id : "The node"}, which serves this page, does not answer.`,
+    make("p", "", "It is down, hangs, or can't be reached from here. " + (latest ? `The page shows how things were at ${clock(latest.time_ms)}, and` : "The page") + " reconnects by itself."),
+    ...(places.length ? [make("p", "elsewhere", "See the cluster on a node that answered then: ", ...places, ".")] : []));
+  if (!latest) return;
+  document.title = `BalsaDB · node ${latest.id} · no answer`;
+  byId("headline").replaceChildren();
+  delete shown.headline;
 }
 function age() {
   const silent = performance.now() - (heard === null ? began : heard);
   const stale = silent > STALE_MS;
   document.body.classList.toggle("stale", stale);
-  const own = latest && document.querySelector(`#node-${latest.id} .reach`);
-  if (stale && own) {
-    own.textContent = `no answer for ${span(silent)}`;
-    own.className = "reach silent";
-    own.closest(".node").dataset.state = "silent";
+  byId("gone").hidden = !stale;
+  if (stale) gone();
+  else delete shown.gone;
+  for (const card of stale && latest ? byId("nodes").children : []) {
+    const own = card.id === `node-${latest.id}`, word = card.querySelector(".reach");
+    word.textContent = own ? `no answer for ${span(silent)}` : "not known now";
+    word.className = own ? "reach silent" : "reach unsure";
+    if (own) card.dataset.state = "silent";
   }
-  const text = stale
-    ? `no answer for ${span(silent)}` + (latest ? `; this is as of ${clock(latest.time_ms)}` : "")
-    : heard === null ? "connecting" : "live";
+  const text = stale ? `no answer for ${span(silent)}` : heard === null ? "connecting" : "live";
   if (!known("live", text)) byId("live").textContent = text;
 }
 
 /** Subscribe to this node's /events; `tell` is called with each status update. */
 export function follow(tell) {
   connect(tell);
-  setInterval(age, 500);
+  setInterval(() => {
+    age();
+    // EventSource does not retry after an HTTP error, and never notices that the node's machine has vanished.
+    const wait_ms = source.readyState === EventSource.CLOSED ? SILENT_MS : RECONNECT_MS;
+    if (performance.now() - Math.max(connected, heard ?? 0) > wait_ms) connect(tell);
+  }, 500);
 }
 function connect(tell) {
-  const source = new EventSource("events");
-  source.addEventListener("history", (event) => { samples = JSON.parse(event.data); });
+  source?.close();
+  source = new EventSource("events");
+  connected = performance.now();
+  source.addEventListener("history", (event) => record(JSON.parse(event.data), true));
   source.addEventListener("status", (event) => {
     latest = JSON.parse(event.data);
     heard = performance.now();
-    const newest = samples.length ? samples[samples.length - 1].number : 0;
-    samples = samples.concat(latest.samples.filter((sample) => sample.number > newest)).slice(-SAMPLES_MAX);
+    record(latest.samples, false);
     show(latest);
     age();
     tell(latest);
-  });
-  source.addEventListener("error", () => {
-    // EventSource does not retry after an HTTP error.
-    if (source.readyState === EventSource.CLOSED) setTimeout(connect, 2000, tell); 
   });
 }

@@ -1,0 +1,255 @@
+"""Asks the other members for their figures once a second, while a dashboard is open on this node.
+
+A browser may not be able to reach the other nodes, so this node asks for it: as a client of their client
+ports, with its own password and certificate. The first reply on a connection brings the member's history.
+A member of an older release has no report; its figures come from RAFT STATUS, and its rate from the command
+counter.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+from collections import deque
+from collections.abc import Callable, Iterable
+from itertools import count
+from ssl import SSLContext, SSLError
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from balsadb.errors import ProtocolError, UsageError
+from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.raft.types import Member, NodeId
+from balsadb.server.clients.commands.facts import Facts
+from balsadb.server.peers import joining, names
+from balsadb.server.status.history import HOUR_MAX, SAMPLES_MAX, STEP, Sample, Samples, export
+from balsadb.server.status.introspection import Introspection
+from balsadb.server.status.report import Figures, Report
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.util.address import format_address, is_loopback, parse_address
+from balsadb.util.password_file import read_password_file
+from balsadb.util.tls import describe
+
+PERIOD_SECONDS: Final = 1.0
+ANSWER_SECONDS_MAX: Final = 5.0
+REFUSED_SECONDS: Final = 15.0
+"""Pause after a refused password or certificate, which the member logs and counts against this address."""
+
+
+class _Refused(Exception):
+    """A member refuses this node's login or question."""
+
+
+class _Record:
+    """What is known of one other member. Its samples are renumbered, and moved to this node's clock."""
+
+    def __init__(self) -> None:
+        self.report: Report | None = None
+        self.heard = 0.0
+        """When the report arrived, by the event loop's clock."""
+        self.dial_at = 0.0
+        """The earliest time for the next connection, however often pages are opened and closed."""
+        self.problem = ""
+        self.dashboard = ""
+        self.seconds: deque[Sample] = deque(maxlen=SAMPLES_MAX)
+        self.hour: deque[Sample] = deque(maxlen=HOUR_MAX)
+        self._numbers = count(1)
+        self._newest = [0, 0]
+        """The member's own numbers of the newest samples in `seconds` and `hour`."""
+
+    def add(self, samples: Samples, shift_ms: int, whole: bool) -> None:
+        """Append the samples that are new. A `whole` history replaces the period that it covers."""
+        for tier, (kept, fresh) in enumerate(((self.seconds, samples.seconds), (self.hour, samples.hour))):
+            if whole:
+                self._newest[tier] = 0
+                while kept and fresh and kept[-1].time_ms >= fresh[0].time_ms + shift_ms:
+                    kept.pop()
+            for one in fresh:
+                if one.number > self._newest[tier]:
+                    self._newest[tier] = one.number
+                    kept.append(replace(one, number=next(self._numbers), time_ms=one.time_ms + shift_ms))
+
+
+class _Connection:
+    """One connection to a member's client port."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+        self._has_reports = True
+        self._counted: deque[Figures] = deque(maxlen=STEP + 1)
+        """The last figures of a member without reports."""
+        self._number = 0
+
+    async def ask(self, *words: bytes) -> Reply:
+        """Send a command and return its reply. Raises `_Refused` for an error reply."""
+        async with asyncio.timeout(ANSWER_SECONDS_MAX):
+            reply = await joining.exchange(self._reader, self._writer, words)
+        if isinstance(reply, ErrorReply):
+            # Only the code: the text is shown without a login, and may repeat the command's arguments.
+            raise _Refused(reply.text.partition(b" ")[0].decode(errors="replace")[:20])
+        return reply
+
+    async def report(self, whole: bool) -> Report:
+        """Ask for the member's report."""
+        if self._has_reports:
+            reply = await self.ask(b"INFO", b"dashboard", *[b"history"] * whole)
+            if isinstance(reply, bytes) and reply:
+                return msgspec.json.decode(reply.partition(b":")[2], type=Report)
+            self._has_reports = False
+        fields = joining.fields(await self.ask(b"RAFT", b"STATUS"))
+        figures = msgspec.convert({_plain(name): _plain(value) for name, value in fields.items()}, Figures)
+        self._counted.append(figures)
+        number, self._number = self._number, self._number + 1
+        seconds = [self._rate(number, 1)] if number else []
+        return Report(
+            figures, Samples(seconds, [self._rate(number, STEP)] if seconds and not number % STEP else [])
+        )
+
+    def _rate(self, number: int, questions: int) -> Sample:
+        """Return the member's command rate during the last `questions`, which are not counted."""
+        then, now = self._counted[-1 - questions], self._counted[-1]
+        rate = max(0, now.commands - then.commands - questions) * 1000 / max(1, now.time_ms - then.time_ms)
+        return Sample(number, now.time_ms, round(rate, 1), None, None, None)
+
+
+class Survey:
+    """The figures and samples of the other members."""
+
+    def __init__(
+        self,
+        introspection: Introspection,
+        listen: str,
+        password_file: str | None,
+        tls: Callable[[], SSLContext | None],
+    ) -> None:
+        """`listen` is this node's client port, and `tls` returns the context for calling another."""
+        self._parts = introspection.parts
+        self._port = parse_address(listen)[1]
+        self._password_file = password_file
+        self._tls = tls
+        self._records: dict[NodeId, _Record] = {}
+        self._tasks: dict[Member, asyncio.Task[None]] = {}
+        self.histories = 0
+        """How many whole histories have arrived."""
+
+    def follow(self) -> None:
+        """Begin to ask the members that are not asked yet, and forget those that have left."""
+        replica = self._parts.replica
+        members = {one for one in replica.configuration.members if one.id != replica.node.id}
+        self._cancel(self._tasks.keys() - members)
+        self._records = {one.id: self._records.get(one.id) or _Record() for one in members}
+        for member in members - self._tasks.keys():
+            self._tasks[member] = asyncio.create_task(self._watch(member), name=f"survey-{member.id}")
+
+    def stop(self) -> None:
+        """Stop asking, and close the connections. The samples are kept."""
+        self._cancel(list(self._tasks))
+
+    def _cancel(self, members: Iterable[Member]) -> None:
+        for member in members:
+            self._tasks.pop(member).cancel()
+
+    def samples(self, whole: bool) -> dict[NodeId, Samples]:
+        """Return each member's `whole` history, or its newest samples."""
+        return {node: export(one.seconds, one.hour, whole) for node, one in self._records.items()}
+
+    def facts(self) -> dict[NodeId, Facts]:
+        """Return each member's last figures with their age, and why there are no newer ones."""
+        now = asyncio.get_running_loop().time()
+        found: dict[NodeId, Facts] = {}
+        for node, record in self._records.items():
+            found[node] = {"problem": record.problem, "dashboard": record.dashboard, "age_ms": None}
+            if (report := record.report) is not None:
+                age_ms = round((now - record.heard) * 1000)
+                found[node] |= asdict(report.figures) | {"age_ms": age_ms, "silent_ms": report.silent_ms}
+        return found
+
+    async def _watch(self, member: Member) -> None:
+        record, loop = self._records[member.id], asyncio.get_running_loop()
+        while True:
+            await asyncio.sleep(record.dial_at - loop.time())
+            record.dial_at = loop.time() + PERIOD_SECONDS
+            pause = PERIOD_SECONDS
+            problems: list[str] = []
+            # The password goes only to a member that has authenticated itself on the peer port. Otherwise
+            # whoever may run RAFT ADD could have it sent anywhere.
+            known = member.client_address and member.id in self._parts.peers.connected
+            for host, port in client_ports(member, self._port) if known else ():
+                where = format_address(host, port)
+                try:
+                    await self._ask(member, record, host, port)
+                except _Refused as error:
+                    pause = REFUSED_SECONDS
+                    problems.insert(0, f"{where} refuses this node ({error})")
+                except SSLError as error:
+                    pause = REFUSED_SECONDS
+                    problems.insert(0, f"TLS with {where} fails ({describe(error)})")
+                except UsageError:
+                    problems.append("this node can't read its password file")
+                except (ProtocolError, msgspec.MsgspecError):
+                    problems.append(f"{where} does not answer as this member")
+                except OSError:  # includes TimeoutError
+                    problems.append(f"this node gets no answer from {where}")
+                except Exception as error:
+                    pause = REFUSED_SECONDS
+                    event_log.unexpected(f"asking node {member.id} for its figures failed", error)
+            record.problem = problems[0] if problems else ""
+            record.dial_at = loop.time() + pause
+
+    async def _ask(self, member: Member, record: _Record, host: str, port: int) -> None:
+        """Connect to a member and ask it again and again, until that raises."""
+        tls = self._tls()
+        options: dict[str, Any] = {} if tls is None else {"ssl": tls, "server_hostname": host}
+        reader, writer = await names.connect(
+            host, port, joining.CONNECT_SECONDS_MAX, lambda to, at: asyncio.open_connection(to, at, **options)
+        )
+        try:
+            connection = _Connection(reader, writer)
+            if self._password_file is not None:
+                await connection.ask(b"AUTH", read_password_file(self._password_file))
+            await connection.ask(b"CLIENT", b"SETNAME", b"dashboard-of-node-%d" % self._parts.replica.node.id)
+            for turn in count():
+                report = await connection.report(whole=not turn)
+                figures, cluster = report.figures, self._parts.replica.configuration.cluster_id.hex()
+                if (figures.id, figures.cluster_id) != (member.id, cluster):
+                    raise ProtocolError("another node answers")
+                record.report, record.heard, record.problem = report, asyncio.get_running_loop().time(), ""
+                record.dashboard = dashboard_url(figures.http_address, member.client_address, port, bool(tls))
+                record.add(report.samples, self._parts.clock.wall_ms() - figures.time_ms, whole=not turn)
+                self.histories += not turn
+                await asyncio.sleep(PERIOD_SECONDS)
+        finally:
+            writer.transport.abort()  # closing TLS gracefully would wait for a member that hangs
+
+
+def client_ports(member: Member, own_port: int) -> list[tuple[str, int]]:
+    """Return where this node may reach a member's client port, the most likely place first."""
+    client, peer = parse_address(member.client_address), parse_address(member.peer_address)
+    if not is_loopback([client]) or is_loopback([peer]):
+        return [client]
+    # As under Docker Compose: the member advertises a port that its container publishes on the host.
+    return list(dict.fromkeys([(peer[0], own_port), (peer[0], client[1]), client]))
+
+
+def dashboard_url(http_address: str, client_address: str, client_port: int, has_tls: bool) -> str:
+    """Return the URL of a member's dashboard; empty if it has none that its clients could reach.
+
+    `client_port` is the port at which it was reached. If it advertises another, its HTTP port is taken to be
+    published with the same offset.
+    """
+    if not http_address:
+        return ""
+    (host, port), advertised = parse_address(http_address), parse_address(client_address)
+    if is_loopback([(host, port)]):  # on loopback the HTTP port has no TLS
+        return f"http://{http_address}/" if is_loopback([advertised]) else ""
+    with contextlib.suppress(ValueError):
+        if ipaddress.ip_address(host).is_unspecified:
+            host, port = advertised[0], port + advertised[1] - client_port
+    return f"{'https' if has_tls else 'http'}://{format_address(host, port)}/"
+
+
+def _plain(value: object) -> object:
+    return value.decode(errors="replace") if isinstance(value, bytes) else value

@@ -1,0 +1,163 @@
+"""The dashboard's Queues view and its tree of keys, in a browser, on keys laid out as the libraries do."""
+
+from __future__ import annotations
+
+import base64
+import json
+import pickle
+import re
+import time
+import zlib
+from datetime import UTC, datetime
+
+import pytest
+
+from balsadb import BlockingClerk
+from e2e.browser import SOON_MS, expect
+from e2e.test_dashboard_commands import EVIL, PASSWORD, client, enter, go, node
+
+__all__ = ["client", "enter", "node"]
+
+
+def celery_message(task: str, body: bytes, **headers: str) -> str:
+    return json.dumps(
+        {
+            "body": base64.b64encode(body).decode(),
+            "headers": {"task": task, "id": "an-id", **headers},
+            "properties": {"body_encoding": "base64"},
+        }
+    )
+
+
+def bind(client, queue: str, prefix: str = "") -> None:
+    client.sadd(f"{prefix}_kombu.binding.{queue}", f"{queue}\x06\x16\x06\x16{queue}")
+
+
+def commands_of(client) -> int:
+    return client.info("stats")["total_commands_processed"]
+
+
+def row_of(page, name: str):
+    return page.locator("#queue-list tbody tr").filter(has=page.get_by_text(name, exact=True))
+
+
+def test_the_queues_of_four_libraries_are_found_measured_and_decoded(enter, client):
+    ago_ms = round(time.time() * 1000) - 600_000
+    bind(client, "celery")
+    client.lpush("celery", celery_message("mail.send", json.dumps([[EVIL, "Zürich\u202e"], {}]).encode()))
+    client.lpush("celery", celery_message("pickled", pickle.dumps([1])), "{", '{"body": "?", "headers": 1}')
+    client.lpush("celery", celery_message("bomb", zlib.compress(bytes(10**6)), compression="gzip"))
+    client.lpush("celery\x06\x163", celery_message("urgent", b"[]"))
+    client.sadd("rq:queues", "rq:queue:reports")
+    client.rpush("rq:queue:reports", "j1", "gone")
+    queued = datetime.fromtimestamp(ago_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    job = {"enqueued_at": queued, "description": "report(7)", "data": zlib.compress(pickle.dumps([7]))}
+    client.hset("rq:job:j1", mapping=job)
+    client.zadd("dramatiq:__heartbeats__", {"worker": 1})
+    client.rpush("dramatiq:videos", "m1")
+    message = {"actor_name": "encode", "args": [12345678901234567890], "message_timestamp": ago_ms}
+    client.hset("dramatiq:videos.msgs", "m1", json.dumps(message))
+    with client.pipeline(transaction=False) as many:
+        for number in range(1, 1001):
+            many.hset(f"bull:a:{number}", mapping={"name": "resize", "data": '{"w":1}', "timestamp": ago_ms})
+        many.lpush("bull:a:wait", *range(1, 1001)).set("bull:a:id", 1000).hset("bull:b:meta", "version", 1)
+        many.xadd("bull:b:events", {"event": "drained"}).execute()
+
+    page = enter("queues")
+    for name, waiting in {"celery": "6", "reports": "2", "videos": "1", "a": "1,000", "b": "0"}.items():
+        expect(row_of(page, name).locator(".waiting")).to_have_text(waiting, timeout=SOON_MS)
+    for name in ("reports", "videos", "a"):
+        expect(row_of(page, name).locator(".oldest")).to_have_text("10 min")
+    assert client.info("commandstats")["cmdstat_scan"]["calls"] < 10  # BullMQ's jobs were skipped
+
+    for name, link, texts in (
+        (
+            "celery",
+            "5 waiting",
+            [EVIL, "Zürich\\xe2\\x80\\xae", "It is not decoded", "not a Celery", "too big"],
+        ),
+        ("reports", "2 waiting", ["report(7)", "It is not decoded", "gone"]),
+        ("videos", "1 waiting", ["encode", "12345678901234567890"]),
+        ("a", "1,000 waiting", ["10 of 1,000", '"w": 1']),
+        ("b", "1 events", ["drained"]),
+    ):
+        row_of(page, name).get_by_role("link", name=link).click()
+        for text in texts:
+            expect(page.locator("#jobs")).to_contain_text(text, timeout=SOON_MS)
+    assert page.locator("img").count() == 0
+
+
+@pytest.mark.long
+def test_a_queue_with_a_prefix_in_another_database_has_a_trend_and_costs_nothing_unseen(enter, client):
+    client.select(2)
+    bind(client, "celery", "shop*")
+    client.lpush("shop*celery", celery_message("first", b"[]"))
+    page = enter("queues")
+    expect(page.locator("#queue-notes")).to_contain_text("No queue", timeout=SOON_MS)
+    page.get_by_label("The key prefix").fill("shop*")
+    page.keyboard.press("Enter")
+    row = row_of(page, "celery")
+    expect(row).to_contain_text("Celery, database 2", timeout=SOON_MS)
+    client.lpush("shop*celery", *["later"] * 500)
+    expect(row.locator(".trend")).to_have_text(re.compile(r"\+\d+ /s"), timeout=SOON_MS)
+    expect(row.locator(".oldest")).to_have_text(re.compile(r"≥ \d+ s"), timeout=SOON_MS)
+    go(page, "status")
+    page.wait_for_timeout(1000)
+    before = commands_of(client)
+    page.wait_for_timeout(3000)
+    assert commands_of(client) - before == 1
+
+
+@pytest.mark.long
+def test_a_user_sees_only_the_queues_that_it_may_read(node, opened, client):
+    for queue in ("mine", "theirs"):
+        bind(client, queue)
+        client.lpush(queue, celery_message(f"task-of-{queue}", b"[]"))
+    client.execute_command("ACL", "SETUSER", "ada", "on", ">pass", "+@read", "~mine*", "~_kombu.*")
+    page = opened(node)
+    go(page, "queues//0/theirs")
+    page.get_by_label("User").fill("ada")
+    page.get_by_label("Password").fill("pass")
+    page.keyboard.press("Enter")
+    expect(row_of(page, "mine").locator(".waiting")).to_have_text("1", timeout=SOON_MS)
+    expect(row_of(page, "theirs")).to_contain_text("NOPERM")
+    expect(page.locator("#jobs")).to_contain_text("NOPERM")
+    assert "task-of-theirs" not in page.content()
+
+
+@pytest.mark.long
+def test_keys_with_a_prefix_are_one_row_and_are_not_all_read(enter, client):
+    sessions = ":1:django.contrib.sessions."
+    client.mset({f"{sessions}cache{number:05}": "x" for number in range(3000)})
+    client.mset(dict.fromkeys(["user:1:name", "user:1:mail", "user:1:age", "user:2:name", "zebra"], "x"))
+    before = commands_of(client)
+    page = enter("keys")
+    rows = page.locator("#found tbody tr")
+    expect(rows).to_contain_text([f"{sessions}200+ keys", "user:4 keys", "zebrastring"], timeout=SOON_MS)
+    assert commands_of(client) - before < 10
+    page.get_by_role("button", name="user:").click()
+    page.get_by_role("button", name="1:", exact=True).click()
+    page.get_by_role("link", name="user:1:mail").click()
+    page.get_by_role("button", name="Delete").click()
+    expect(page.locator("#found a")).to_have_text(["1:age", "1:name", "2:name", "zebra"], timeout=SOON_MS)
+    page.get_by_label("Keys that begin with").fill("*:name")
+    page.keyboard.press("Enter")
+    expect(page.locator("#found a")).to_have_text(["user:1:name", "user:2:name"], timeout=SOON_MS)
+
+
+@pytest.mark.long
+def test_a_slow_answer_shows_as_loading_and_a_slow_command_without_its_once(node, enter, client):
+    client.config_set("slowlog-log-slower-than", 0)
+    with BlockingClerk([node.client_address], password=PASSWORD) as clerk:
+        clerk.put("by-a-clerk", "x")
+    client.config_set("slowlog-log-slower-than", 10_000)
+    page, held = enter("cluster"), []
+    page.route("**/commands", lambda route: held.append(route))
+    go(page, "activity")
+    expect(page.locator("#loading")).to_be_visible(timeout=SOON_MS)
+    expect(page.locator("#slow")).to_have_text("Loading…")
+    for route in held:
+        route.continue_()
+    expect(page.locator("#slow")).to_contain_text("by-a-clerk", timeout=SOON_MS)
+    expect(page.locator("#slow")).not_to_contain_text("ONCE")
+    expect(page.locator("#loading")).to_be_hidden()
