@@ -27,10 +27,11 @@ class Nodes:
         self.port, self._peer_port = free_ports(2)
         self.processes: dict[str, subprocess.Popen] = {}
 
-    def start(self, *names: str) -> None:
+    def start(self, *names: str, more: str = "") -> None:
         for name in names:
             flags = (
-                f"serve --name {name} --peers {A},{B},{C} --data-dir {self.directory / name} "
+                f"serve --name {name} --peers {','.join(sorted({A, B, C, name}))} {more} "
+                f"--data-dir {self.directory / name} "
                 f"--http-listen off --listen {name}:{self.port} --peer-listen {name}:{self._peer_port}"
             )
             with open(self.directory / f"{name}.log", "ab") as log:
@@ -91,6 +92,27 @@ def test_a_node_that_lost_its_disk_or_was_removed_comes_back_under_a_new_id(node
     nodes.wait_for({A: 1, B: 4, C: 5})
     assert (nodes.directory / C / "former/META").exists()
     assert nodes.call(B, "GET", "key") == nodes.call(C, "GET", "key") == b"kept"
+
+
+@pytest.mark.long
+def test_a_node_with_a_wrong_secret_changes_no_member(nodes):
+    secret = nodes.directory / "secret"
+    secret.write_text("0123456789abcdef" * 4)
+    secret.chmod(0o600)
+    nodes.kill(B, lose=True)
+    nodes.start(B, more=f"--peer-secret-file {secret}")
+    wait_until(lambda: "don't let this node in" in nodes.log(B), 60, "the log says why")
+    assert [member[1] for member in nodes.call(A, "RAFT", "MEMBERS")] == [1, 2, 3]
+
+
+@pytest.mark.long
+def test_a_stuck_learner_is_removed_with_a_voter_that_may_join_again(nodes):
+    nodes.start(D, more="--rejoin-after 3s")
+    nodes.wait_for({A: 1, B: 2, C: 3, D: 4})
+    nodes.call(A, "RAFT", "ADD", "5", "127.0.0.9:1", "127.0.0.9:2")
+    keep = [*BALSADB, "member", "keep", A, B, C, "--servers", f"{A}:{nodes.port}", "--timeout", "20"]
+    subprocess.run(keep, env=CLEAN, check=True)
+    nodes.wait_for({A: 1, B: 2, C: 3, D: 6})
 
 
 @pytest.mark.long

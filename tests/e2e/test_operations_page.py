@@ -96,7 +96,8 @@ class Operator:
     @staticmethod
     def _settings(name: str) -> str:
         """Return a machine's settings: those of the page, or those of db1 with its own name."""
-        return settings(TEXT).get(name) or settings(TEXT)["db1"].replace('name = "db1"', f'name = "{name}"')
+        text = settings(TEXT).get(name) or settings(TEXT)["db1"].replace('name = "db1"', f'name = "{name}"')
+        return text.replace("db1,db2,db3", "db1,db2,db3,db4") if name == "db4" else text
 
     def _resolve(self, text: str, machine: str) -> str:
         """Put what is here in the place of the page's paths, times and words."""

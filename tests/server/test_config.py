@@ -238,13 +238,13 @@ def test_a_name_and_peers_stand_for_an_id_a_cluster_and_all_addresses():
     config = make_config(NAMED)
     assert (config.id, config.cluster_text) == (2, "1=db1:8001,2=db2:8001,3=db3:8001")
     assert (config.listen, config.advertise, config.peer_address) == ("0.0.0.0:7001", "db2:7001", "db2:8001")
-    assert make_config(NAMED | {"name": "db4"}).cluster == {}
 
 
 @pytest.mark.parametrize(
     ("change", "sentence"),
     [
         ({"id": 1}, "omit --id"),
+        ({"name": "db4"}, "does not name db4"),
         ({"peers": None}, "--peers is missing"),
         ({"peers": "db1:8001"}, "without a port"),
         ({"peers": ["db1", "DB1"]}, "each of them once"),

@@ -23,7 +23,8 @@ resources:
   requests: {cpu: 2, memory: 1Gi}
   limits: {memory: 2Gi}
 
-# Further flags of `balsadb serve`, such as {cache-bytes: 1GiB, maxmemory: db1=2gb}.
+# Further flags of `balsadb serve`, such as {cache-bytes: 1GiB, maxmemory: db1=2gb}. The ports and the
+# data directory are fixed.
 settings: {}
 
 # With OnDelete, a pod is upgraded only when you evict it.

@@ -41,7 +41,8 @@ class Bootstrap:
     def __init__(self, config: ServeConfig) -> None:
         """Raise UsageError for wrong credentials, before the node asks for any membership change."""
         protection.check(config, warn=False)
-        make_trust(replace(config, id=0))  # no node has the id 0, so only a certificate for any id passes
+        # No node has the id 0, so only a certificate for any id passes.
+        self._trust = make_trust(replace(config, id=0))
         certificates = make_certificates(config)
         self._config, self._files = config, OsFiles()
         self._discovery = Discovery(config, None if certificates is None else certificates.calling)
@@ -61,20 +62,31 @@ class Bootstrap:
                 return replace(config, id=meta.node_id, cluster=cluster)
             self.set_aside("--peers has changed before the cluster began")
         view = await self._discovery.look()
-        if config.cluster and (view is None or not view.serves):
+        if view is None or not view.serves:
             return config
-        node, server = await self._discovery.claim()
+        self._trust.reload()
+        node, server = await self._discovery.claim(self._trust)
         return replace(config, id=node, cluster={}, join=server)
 
     async def watch(self, node: Node) -> str | None:
-        """Return why the cluster rejects the node's data directory, or None once the node serves.
+        """Return why the cluster rejects the node's data directory, or None if it never will.
 
-        So a node that is removed while it serves, or after it has asked to be added, stays out until its next
-        start.
+        A node that is removed while it serves, or after it has asked to be added, was removed on purpose. It
+        stays out until its next start, or for `--rejoin-after`.
         """
+        if node.config.join is None and (reason := await self._watch_start(node)):
+            return reason
+        if not self._config.rejoin_after_ms:
+            return None
+        while not node.replica.removed:  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(self._config.rejoin_after_ms / 1000)
+        return await self._watch_start(node)
+
+    async def _watch_start(self, node: Node) -> str | None:
+        """Return why the cluster rejects the node's data directory, or None once the node serves."""
         replica, refused, leaderless = node.replica, 0, 0
-        is_new = node.config.join is not None
-        while not (is_new or (replica.node.eligible and node.unready() is None)):
+        while not replica.node.eligible or node.unready() is not None:
             await asyncio.sleep(LOOK_SECONDS)
             view = await self._discovery.look()
             if view is None:
@@ -92,7 +104,7 @@ class Bootstrap:
         return None
 
     def set_aside(self, reason: str) -> None:
-        """Empty the data directory of a stopped node, and keep its contents."""
+        """Empty the data directory of a stopped node."""
         path = former.set_aside(self._config.data_dir, self._files)
-        message = f"{reason}; starting empty. The old data is in {path}, which may be deleted"
-        event_log.say_always("data-set-aside", "warning", message=message)
+        kept = f". The old data is in {path}, which may be deleted" if path else ""
+        event_log.say_always("data-set-aside", "warning", message=f"{reason}; starting empty{kept}")

@@ -69,6 +69,8 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The host name at which peers and clients reach this node, if it gets its id from the cluster."""
     peers: tuple[str, ...] = ()
     """The names of all nodes, which have the same ports as this one."""
+    rejoin_after_ms: int = 0
+    """How long a named node stays out if it is removed while it runs; 0 for until its next start."""
     data_dir: str
     """Directory of this node's data; made when it does not exist."""
     listen: str
@@ -215,7 +217,8 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 SETTINGS = tuple(
-    name.replace("_", "-").replace("every-ms", "every") for name in ServeConfig.__struct_fields__
+    name.replace("_", "-").replace("every-ms", "every").replace("after-ms", "after")
+    for name in ServeConfig.__struct_fields__
 )
 """The keys that are valid in the TOML file, in the order of the fields of `ServeConfig`."""
 
@@ -277,6 +280,10 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
         _by_database(others[name], name)
     if "backup_every" in given:
         others["backup_every_ms"] = _duration_ms(given["backup_every"], "backup_every")
+    if "rejoin_after" in given:
+        if "name" not in given:
+            raise UsageError("--rejoin-after is of no use without --name")
+        others["rejoin_after_ms"] = _duration_ms(given["rejoin_after"], "rejoin_after")
     if (asked := given.get("tls_client_cert")) is not None:
         others["tls_client_cert"] = _choice(asked, "tls_client_cert", ("yes", "optional", "no"))
     if (asked := given.get("dashboard_commands")) is not None:
@@ -358,10 +365,7 @@ def make_identity(settings: Mapping[str, object]) -> Identity:
     """Validate only the settings that are needed to create a data directory."""
     given = {name: value for name, value in settings.items() if value is not None}
     if "name" in given or "peers" in given:
-        named, identity = _from_name(given)
-        if not identity.cluster:
-            raise UsageError(f"--peers does not name {named['name']}")
-        return identity
+        return _from_name(given)[1]
     _demand(given, ("id", "data_dir", "cluster"))
     cluster = _members(given["cluster"], "cluster")
     identity = _make_identity(given, cluster)
@@ -373,10 +377,7 @@ def make_identity(settings: Mapping[str, object]) -> Identity:
 
 
 def _from_name(given: Mapping[str, object]) -> tuple[dict[str, object], Identity]:
-    """Complete the settings of a named node; its identity is the one that it has in a new cluster.
-
-    A node that `--peers` does not name can only join: it gets the id 0 and no initial members.
-    """
+    """Complete the settings of a named node; its identity is the one that it has in a new cluster."""
     _demand(given, ("name", "peers", "data_dir"))
     if other := next((name for name in ("id", "cluster", "join", "dial") if name in given), None):
         raise UsageError(f"a node with --name gets its id and its cluster from --peers; omit {_flag(other)}")
@@ -390,7 +391,9 @@ def _from_name(given: Mapping[str, object]) -> tuple[dict[str, object], Identity
     named.setdefault("advertise", format_address(name, port))
     data_dir = _text(given["data_dir"], "data_dir")
     if name not in hosts:
-        return named, Identity(0, data_dir, {})
+        # Nodes that don't know of this one could found a second cluster beside it after they lose their
+        # disks.
+        raise UsageError(f"--peers does not name {name}; it must name all nodes, on every node")
     cluster = {node: format_address(host, peer_port) for node, host in enumerate(hosts, 1)}
     return named, Identity(hosts.index(name) + 1, data_dir, cluster)
 

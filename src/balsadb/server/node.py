@@ -207,7 +207,7 @@ class Node:
         # Delete the outgoing snapshots that a killed process left behind: their hard links keep obsolete
         # RocksDB files on disk.
         await asyncio.to_thread(shutil.rmtree, outgoing, True)
-        self._calls = Calls(self._admission, self._book.known, self.trust)
+        self._calls = Calls(self._admission.hello, self._book.known, self.trust)
         self._sender = SnapshotSender(
             self._driver,
             self._checkpoints,

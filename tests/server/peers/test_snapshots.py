@@ -106,7 +106,7 @@ class Sender:
         checkpoints = SimpleNamespace(store=self.store)
         self.made = Outgoing.make
         self.addresses = addresses
-        self.calls = Calls(admission, addresses, PeerTrust())
+        self.calls = Calls(admission.hello, addresses, PeerTrust())
         self.sender = SnapshotSender(
             driver_of(self.replica),
             checkpoints,

@@ -22,7 +22,7 @@ app.kubernetes.io/name: {{ .Release.Name }}
 
 {{/* The settings whose change restarts the pods: all but `peers`. */}}
 {{- define "balsadb.settings" -}}
-{{- $own := dict "data-dir" "/var/lib/balsadb" "http-listen" "0.0.0.0:9001" "log-format" "json" }}
+{{- $own := dict "data-dir" "/var/lib/balsadb" "http-listen" "0.0.0.0:9001" "log-format" "json" "rejoin-after" "2m" }}
 {{- if .Values.tls }}
 {{- $_ := set $own "certs" "/run/balsadb" }}
 {{- else }}

@@ -71,10 +71,12 @@ def keep(contact: Contact, seconds: float, as_json: bool, names: Sequence[str]) 
     hosts = {member["id"]: parse_address(member["peer_address"])[0].lower() for member in members}
     if kept.isdisjoint(hosts.values()):
         raise UsageError(f"no member would be left; their names are {', '.join(hosts.values())}")
-    if others := [node for node, host in hosts.items() if host not in kept]:
-        remove(contact, seconds, as_json, others)
-    else:
-        _say_done(status, as_json)
+    others = {node for node, host in hosts.items() if host not in kept}
+    # Learners go first, since no voter can be removed while one of them awaits its promotion.
+    for nodes in others.intersection(status["learners"]), others.difference(status["learners"]):
+        if nodes:
+            _insist(contact, ["RAFT", "REMOVE", *sorted(nodes)], seconds)
+    _say_done(_look(contact, ASK_SECONDS)[0], as_json)
 
 
 def replace(contact: Contact, seconds: float, as_json: bool, old: int, new: str) -> None:

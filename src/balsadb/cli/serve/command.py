@@ -29,6 +29,14 @@ def serve(
             help="With --name: the names of all nodes; instead of --cluster and --join.",
         ),
     ] = None,
+    rejoin_after: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME",
+            envvar="BALSADB_REJOIN_AFTER",
+            help="Join again if still running this long after a removal: 30s, 5m.  [default: never]",
+        ),
+    ] = None,
     data_dir: Annotated[
         str | None, typer.Option(metavar="DIR", envvar="BALSADB_DATA_DIR", help="Where its data is.")
     ] = None,
@@ -364,6 +372,7 @@ def serve(
         "dashboard_commands": dashboard_commands,
         "name": name,
         "peers": peers,
+        "rejoin_after": rejoin_after,
         "cluster": cluster,
         "join": join,
         "dial": dial,

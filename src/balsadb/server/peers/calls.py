@@ -5,17 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Final
 
 from balsadb.errors import ProtocolError
 from balsadb.raft.types import NodeId
 from balsadb.server import sockets
 from balsadb.server.peers import names
-from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.snapshots import STEP_SECONDS_MAX, TransferChannel
 from balsadb.server.peers.trust import Introduction, PeerTrust, Untrusted, certificate_of
-from balsadb.wire.frame import Proof, Refused, encode_handshake
+from balsadb.wire.frame import Hello, Proof, Refused, encode_handshake
 from balsadb.wire.handshake import STATE
 
 PROBE_SECONDS: Final = 5
@@ -30,9 +29,13 @@ class Calls:
     """Opens connections to other servers, separate from those that carry Raft messages."""
 
     def __init__(
-        self, admission: Admission, addresses: Mapping[NodeId, tuple[str, int]], trust: PeerTrust
+        self,
+        hello: Callable[[NodeId, int], Hello],
+        addresses: Mapping[NodeId, tuple[str, int]],
+        trust: PeerTrust,
     ) -> None:
-        self._admission = admission
+        """`hello` builds the handshake's first message from its target and its purpose."""
+        self._hello = hello
         self._addresses = addresses
         self._trust = trust
 
@@ -57,7 +60,7 @@ class Calls:
 
     async def _greet(self, node: NodeId, channel: TransferChannel, writer: asyncio.StreamWriter) -> None:
         """Run the handshake. Raises ProtocolError if it is refused."""
-        introduction = Introduction(self._trust, self._admission.hello(node, STATE))
+        introduction = Introduction(self._trust, self._hello(node, STATE))
         writer.write(encode_handshake(introduction.hello))
         answer = introduction.take(await channel.receive(STEP_SECONDS_MAX))
         if isinstance(answer, Proof):

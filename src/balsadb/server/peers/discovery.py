@@ -14,18 +14,24 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import ProtocolError, UsageError
+from balsadb.kv.protocol.batch import FORMAT_VERSION
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NodeId
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers import joining
+from balsadb.server.peers.calls import Calls
+from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_address, parse_address
+from balsadb.wire.frame import PROTOCOL_VERSION, Hello
 
 ASK_SECONDS: Final = 2.0
 """Timeout for the status of one peer."""
 CHANGE_SECONDS: Final = 0.5
 """How long to wait for the refusal of a membership change. Its success shows in the next status."""
 PAUSE_SECONDS: Final = 0.5
+NO_ID_YET: Final = 2**31 - 1
+"""The id in the handshake of a node that has none. No member has it, so no peer records it."""
 
 
 class View(msgspec.Struct, frozen=True):
@@ -64,7 +70,7 @@ class Discovery:
             await asyncio.sleep(PAUSE_SECONDS)
         return view
 
-    async def claim(self) -> tuple[NodeId, str]:
+    async def claim(self, trust: PeerTrust) -> tuple[NodeId, str]:
         """Have a new id added at this node's address; return it and the client address of a member.
 
         A former member at this address is removed first. The id is added before the node uses it, since
@@ -78,6 +84,8 @@ class Discovery:
                 return there, view.server
             if not view.serves:
                 self.tell_no_leader(view)
+            elif problem := await self._introduce(view, trust):
+                self.tell(f"the other servers don't let this node in: {problem}")
             elif there is None:
                 node = max((*view.members.values(), *view.removed)) + 1
                 claimed.add(node)
@@ -102,6 +110,30 @@ class Discovery:
         if message not in self._said:
             self._said.add(message)
             event_log.say_always("not-added-yet", "warning", message=message)
+
+    async def _introduce(self, view: View, trust: PeerTrust) -> str:
+        """Authenticate on a member's peer port, and return why that failed, if it did.
+
+        A node that is added but can't connect would stay a learner, and block all other changes.
+        """
+
+        def hello(target: NodeId, purpose: int) -> Hello:
+            return Hello(
+                protocol_version=PROTOCOL_VERSION,
+                cluster_id=view.cluster_id,
+                cluster_digest=bytes(16),
+                node_id=NO_ID_YET,
+                target_id=target,
+                store_id=bytes(16),
+                boot=1,
+                client_address=self._config.advertise,
+                admitted=False,
+                purpose=purpose,
+                batch_format=FORMAT_VERSION,
+            )
+
+        live = {node: parse_address(at) for at, node in view.members.items() if node in view.connected}
+        return await joining.problem_of(Calls(hello, live, trust).introduce)
 
     async def _change(self, view: View, *words: str) -> None:
         with contextlib.suppress(OSError, ProtocolError, UsageError):  # the next status request logs these

@@ -130,7 +130,7 @@ async def ask_in(
         address = addresses[turn % len(addresses)]
         turn += 1
         try:
-            if not introduced and (problem := await _problem_of(introduce)):
+            if not introduced and (problem := await problem_of(introduce)):
                 problem = f"the other servers don't let this node in: {problem}"
             else:
                 introduced = True
@@ -147,7 +147,8 @@ async def ask_in(
         await asyncio.sleep(PAUSE_SECONDS)
 
 
-async def _problem_of(introduce: Callable[[], Awaitable[None]]) -> str:
+async def problem_of(introduce: Callable[[], Awaitable[None]]) -> str:
+    """Return why the introduction on a peer port fails; empty if it succeeds."""
     try:
         await introduce()
     except (OSError, ProtocolError, TimeoutError) as error:

@@ -34,8 +34,8 @@ def random_store_id() -> bytes:
     return secrets.token_bytes(STORE_ID_BYTES)
 
 
-FORMER = "former"
-OURS = frozenset({"LOCK", "META", "META.tmp", "group-0", FORMER, "lost+found"})
+FORMER, UNUSED = "former", "unused"
+OURS = frozenset({"LOCK", "META", "META.tmp", "group-0", FORMER, UNUSED, "lost+found"})
 """The entries allowed in a data directory; `lost+found` exists if it is a mount point."""
 RESTORING = "restoring"
 """The working directory of `storage.backup.restore` until the restore is complete."""
