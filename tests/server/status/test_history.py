@@ -23,6 +23,13 @@ class Recorded:
         return self.history.samples[-1] if self.history.samples else None
 
 
+def test_a_follower_reports_no_commit_latency():
+    recorded = Recorded()
+    recorded.commit.add(0.05)
+    recorded.history.take(2_000, 0, leads=False)
+    assert recorded.history.samples[-1].commit_p99_ms is None
+
+
 def test_a_sample_says_what_happened_since_the_one_before():
     recorded = Recorded()
     assert recorded.second(500, commit_s=0.002).commands_per_second == 500

@@ -67,15 +67,19 @@ class History:
         """The samples of the last hour, oldest first."""
         self._marks: deque[_Mark] = deque(maxlen=RECENT + 1)
 
-    def take(self, now_ms: Millis, wall_ms: Millis) -> None:
-        """Take a sample. `now_ms` is monotonic."""
+    def take(self, now_ms: Millis, wall_ms: Millis, leads: bool = True) -> None:
+        """Take a sample. `now_ms` is monotonic.
+
+        Only a leader's sample has commit latencies. A follower without a waiting client learns of a commit
+        with the next heartbeat, so its latency says nothing about the cluster's.
+        """
         counts = {name: list(stage.counts) for name, stage in self._stages.items()}
         mark = _Mark(now_ms, self._commands(), counts)
         if self._marks:
             number = self.samples[-1].number + 1 if self.samples else 1
-            self.samples.append(_sample(number, wall_ms, self._marks[-1], mark))
+            self.samples.append(_sample(number, wall_ms, self._marks[-1], mark, leads))
             if number % STEP == 0:
-                self.hour.append(_sample(number, wall_ms, self._marks[-STEP], mark))
+                self.hour.append(_sample(number, wall_ms, self._marks[-STEP], mark, leads))
         self._marks.append(mark)
 
     def export(self, whole: bool) -> Samples:
@@ -96,10 +100,11 @@ def export(seconds: deque[Sample], hour: deque[Sample], whole: bool) -> Samples:
     return Samples(list(islice(reversed(seconds), NEWEST))[::-1], list(islice(reversed(hour), 1)))
 
 
-def _sample(number: int, wall_ms: Millis, then: _Mark, now: _Mark) -> Sample:
+def _sample(number: int, wall_ms: Millis, then: _Mark, now: _Mark, leads: bool) -> Sample:
     commit, sync = (_since(now.counts[name], then.counts[name]) for name in ("commit", "sync"))
     rate = max(0, now.commands - then.commands) * 1000 / max(1, now.now_ms - then.now_ms)
-    return Sample(number, wall_ms, round(rate, 1), _ms(commit, 0.5), _ms(commit, 0.99), _ms(sync, 0.99))
+    p50, p99 = (_ms(commit, share) if leads else None for share in (0.5, 0.99))
+    return Sample(number, wall_ms, round(rate, 1), p50, p99, _ms(sync, 0.99))
 
 
 def _since(counts: list[int], before: list[int]) -> list[int]:

@@ -128,7 +128,8 @@ class Introspection:
 
     def _sample(self) -> None:
         now_ms = self.parts.clock.monotonic_ms()
-        self.history.take(now_ms, self.parts.clock.wall_ms())
+        raft = self.parts.replica.node
+        self.history.take(now_ms, self.parts.clock.wall_ms(), leads=raft.leader == raft.id)
         self.reach.look(now_ms)
 
     # ---------------------------------------------------------------- answers

@@ -88,13 +88,14 @@ function chart(status, {title, field, least, unit, now, help}) {
 export function charts(status, figures) {
   redraw = () => charts(status, figures);
   const rates = figures.map(({id}) => rateOf(status, id)).filter((rate) => rate !== null);
-  const worst = (field) => millis(Math.max(...figures.map((node) => node[field])));
+  const worst = (field, nodes) => millis(Math.max(0, ...nodes.map((node) => node[field])));
   const some = rates.length < status.members.length ? `${rates.length} of ${status.members.length} nodes` : "all nodes";
   byId("curves").replaceChildren(...[
     {title: "Commands per second", field: "commands_per_second", least: 10, unit: "/s", help: `on ${some}`,
       now: rates.length ? count(Math.round(rates.reduce((sum, rate) => sum + rate))) : "–"},
-    {title: "Time to commit, p99", field: "commit_p99_ms", least: 1, unit: "ms", help: "slowest node, last minute", now: worst("commit_p99_us")},
-    {title: "Disk sync, p99", field: "sync_p99_ms", least: 1, unit: "ms", help: "slowest node, last minute", now: worst("sync_p99_us")},
+    {title: "Time to commit, p99", field: "commit_p99_ms", least: 1, unit: "ms", help: "on the leader, last minute",
+      now: worst("commit_p99_us", figures.filter((node) => node.role === "leader"))},
+    {title: "Disk sync, p99", field: "sync_p99_ms", least: 1, unit: "ms", help: "slowest node, last minute", now: worst("sync_p99_us", figures)},
   ].map((one) => chart(status, one)));
   byId("legend").replaceChildren(...status.members.map(({id}) => make("span", "key " + colourOf(status, id), `node ${id}`)), make("span", "key elected", "new leader"));
 }

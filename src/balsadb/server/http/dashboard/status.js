@@ -142,7 +142,8 @@ function nodes(status) {
       lines.push(make("p", "load", make("b", "", rate === null ? "–" : count(Math.round(rate))), ` commands/s · ${count(figures.connections)} ${figures.connections === 1 ? "client" : "clients"} · ${bytes(figures.memory_bytes)}`),
         ...[["on disk", "", figures.durable_index], ["committed", "commit", figures.commit_index], ["applied", "applied", figures.applied_index]]
           .map(([label, style, index]) => bar(label, style, index, behind(index), size)),
-        make("p", "note", (lag > size / 10 ? `${count(lag)} entries behind. ` : "") + `Commit p50 ${millis(figures.commit_p50_us)} ms, p99 ${millis(figures.commit_p99_us)} ms.`
+        make("p", "note", (lag > size / 10 ? `${count(lag)} entries behind. ` : "")
+          + (figures.role === "leader" ? `Commit p50 ${millis(figures.commit_p50_us)} ms, p99 ${millis(figures.commit_p99_us)} ms.` : `Disk sync p99 ${millis(figures.sync_p99_us)} ms.`)
           + (figures.version === status.version ? "" : ` Version ${figures.version}.`)));
     } else {
       if (member.matched_index !== null) {
