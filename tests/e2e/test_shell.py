@@ -86,7 +86,7 @@ def test_a_watched_key_that_changes_keeps_exec_from_running(cluster):
 
 
 def test_a_refusal_in_a_watched_transaction_ends_it(cluster):
-    output, _ = say(cluster, b"WATCH w\nMULTI\nINFO\nEXEC\nCLIENT GETNAME\n")
+    output, _ = say(cluster, b"WATCH w\nMULTI\nCLIENT SETNAME a\nEXEC\nCLIENT GETNAME\n")
     assert output.splitlines()[-2].startswith(b"ERR")
     assert output.splitlines()[-1] == b"", "it was queued"
 
