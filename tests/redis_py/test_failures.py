@@ -39,6 +39,28 @@ def test_a_subscriber_gets_messages_after_its_node_is_killed(cluster, url):
         cluster.wait_ready(timeout=60)
 
 
+@pytest.mark.parametrize("timeout", [0, 1])
+def test_a_subscriber_whose_connection_the_program_has_closed_subscribes_again(url, timeout):
+    with Redis.from_url(url) as client, client.pubsub() as messages:
+        messages.subscribe("news")
+        assert messages.get_message(timeout=5)["type"] == "subscribe"
+        client.connection_pool.disconnect()
+        assert (messages.get_message(timeout=timeout) or messages.get_message(timeout=5))[
+            "type"
+        ] == "subscribe"
+        client.publish("news", "more")
+        assert messages.get_message(timeout=5)["data"] == b"more"
+
+
+def test_a_push_handler_ends_with_its_subscriber(url):
+    with Redis.from_url(url, protocol=3) as client:
+        with client.pubsub(push_handler_func=lambda message: None) as first:
+            first.subscribe("news")
+        with client.pubsub() as second:
+            second.subscribe("news")
+            assert second.get_message(timeout=5)["type"] == "subscribe"
+
+
 def test_a_forked_process_goes_on_by_itself(url):
     with Redis.from_url(url) as client, client.client() as single:
         client.delete("n")

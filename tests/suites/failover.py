@@ -28,7 +28,11 @@ FILES = [
     *(f"tests/{folder}test_{topic}.py" for folder in ("", "test_asyncio/") for topic in TOPICS),
     "tests/test_multiprocessing.py",
 ]
-KNOWN: dict[str, str] = {}
+KNOWN = {
+    "::test_subscriber_mode_rejects_regular_command_after_ssubscribe": "it needs a Redis Cluster",
+    "::test_connection_error_raised_when_connection_dies": "a subscriber moves instead of raising",
+    "::test_reconnect_socket_error": "it replaces the parser with a mock, and expects an exception",
+}
 """The reason for each pattern of tests that pass with redis-py's own connections on one node."""
 
 

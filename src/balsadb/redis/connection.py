@@ -86,12 +86,12 @@ class Blocking(FailOver):
         """Tell whether a reply or message is there, or arrives within `timeout` seconds."""
         if self._is_busy:
             return bool(super().can_read(timeout))
-        if not (self.is_awaited or self.is_listening or timeout != 0):
+        if not (self.is_awaited or self.is_listening) and (timeout == 0 or not self._is_open):
             # A pool checks a connection before it lends it. A subscriber connects, and so subscribes again.
             if self._is_open and self._is_stale():
                 run(self._leave("the server has closed an idle connection"))
             self.connect()
-            if not self.is_listening:
+            if timeout == 0 and not self.is_listening:
                 return False
         return run(self._await_reply(timeout, subscriber=True))
 

@@ -115,6 +115,11 @@ class FailOver(Driver):
         self._direct.has_gap = False
         return True
 
+    def deregister_connect_callback(self, callback: Any) -> None:
+        """Also forget the push handler, since a `PubSub` calls this when it gives the connection back."""
+        self._parser.program_handler = None
+        super().deregister_connect_callback(callback)
+
     # ------------------------------------------------------------------ sending
 
     def _split(self, words: Sequence[Any]) -> list[bytes]:
