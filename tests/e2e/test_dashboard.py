@@ -97,6 +97,16 @@ def test_the_page_of_a_dead_or_frozen_node_says_so_and_leads_to_a_living_one(clu
         cluster.kill(lost.id)
 
 
+def test_the_page_of_a_removed_node_does_not_say_that_the_cluster_is_down(cluster, opened):
+    leader = cluster.nodes[cluster.wait_leader()]
+    removed = next(node for node in cluster.nodes.values() if node is not leader)
+    headline = opened(removed).locator("#headline")
+    with redis.Redis.from_url(f"redis://{leader.client_address}") as client:
+        client.execute_command("RAFT", "REMOVE", removed.id)
+    expect(headline).to_contain_text(f"Node {removed.id} was removed from the cluster.", timeout=SOON_MS)
+    expect(headline).not_to_contain_text("majority")
+
+
 def test_a_follower_shows_the_load_and_progress_of_all_nodes(shared_cluster, opened):
     leader = shared_cluster.nodes[shared_cluster.wait_leader()]
     page = opened(next(node for node in shared_cluster.nodes.values() if node is not leader))

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import socket
+
 import pytest
 import redis
 
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 from e2e.browser import SOON_MS, expect
 from e2e.test_dashboard_commands import PASSWORD, go
 from e2e.test_membership import status_of, voters, wait_until
@@ -33,6 +36,12 @@ def prepare(cluster: LocalCluster, number: int):
     cluster.kill(number)
     assert number not in status_of(cluster, 1)["learners"]
     return node
+
+
+def answers(node) -> bool:
+    """Return whether a node listens on its HTTP port."""
+    with socket.socket() as probe:
+        return probe.connect_ex(parse_address(node.http_address)) == 0
 
 
 def test_a_member_is_added_replaced_and_removed(opened):
@@ -85,3 +94,17 @@ def test_only_changes_that_are_allowed_are_offered(opened, mode, rights, offered
         expect(page.locator("#cluster code").first).to_be_visible(timeout=SOON_MS)
         expect(page.locator("#cluster form")).to_be_visible(visible=bool(offered))
         expect(page.get_by_label("Change", exact=True).locator("option")).to_have_text(offered)
+
+
+def test_the_page_of_a_node_that_waits_to_be_added_says_so_and_lists_the_members(opened):
+    with LocalCluster(nodes=1, settings={"request-timeout-ms": 2000}) as cluster:
+        cluster.wait_ready()
+        absent = prepare(cluster, 2)
+        with redis.Redis.from_url(f"redis://{cluster.servers[0]}") as client:  # a change that holds up others
+            client.execute_command("RAFT", "ADD", 2, absent.peer_address, absent.client_address)
+        waiting = cluster.join(3, through=1)
+        wait_until(lambda: answers(waiting), "node 3 has no HTTP port")
+        page = opened(waiting)
+        expect(page.locator("#headline")).to_contain_text("Node 3 is not a member", timeout=SOON_MS)
+        go(page, "cluster")
+        expect(page.locator("#cluster tbody")).to_contain_text(cluster.servers[0], timeout=SOON_MS)

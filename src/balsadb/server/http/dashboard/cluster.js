@@ -28,7 +28,7 @@ function show() {
   if (facts === before) return;
   before = facts;
   const free = Math.max(...members.map((member) => member.id), ...removed) + 1, port = (address, usual) => (address || "").split(":").pop() || usual;
-  const own = members.find((member) => member.id === id), clients = port(own.client_address, 7001), peers = port(own.peer_address, 8001);
+  const own = members.find((member) => member.id === id) ?? members[0], clients = port(own.client_address, 7001), peers = port(own.peer_address, 8001);
   const newcomer = `${free}=HOST:${peers},HOST:${clients}`;
   const change = (words) => command(`balsadb ${words} --servers ${servers}`);
   const rows = members.map((member) => make("tr", "", make("td", "", `Node ${member.id}`), make("td", "", member.id === leader ? "leader" : member.role),

@@ -4,6 +4,8 @@ import {charts, colourOf, millis, rateOf, record} from "./charts.js";
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
 
 const SILENT_MS = 2000, STALE_MS = 3000, FRESH_MS = 3000, RECONNECT_MS = 10000, WINDOW_MIN = 100, RECENT_MS = 600000;
+/** The `unready` of a removed node, whose own list of members may still include it. */
+const REMOVED = "this node was removed from the cluster";
 const shown = {};
 // Skip redrawing unchanged parts, to keep text selections and not disturb screen readers.
 function known(part, ...facts) { 
@@ -109,6 +111,10 @@ function headline(status) {
   const found = [...faults(status), ...disks(status), ...others(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
+  // The members don't talk to a node outside the cluster, so their silence says nothing about them.
+  const outside = status.unready === REMOVED ? "was removed from the cluster"
+    : !status.leader && !status.members.some(({id}) => id === status.id) && "is not a member of the cluster yet";
+  if (outside) return box.replaceChildren(`Node ${status.id} ${outside}. Open the dashboard of a member to see the cluster.`);
   const head = status.leader === 0 && answering < needed
     ? `There is no majority: ${answering} of ${status.voters.length} voters ${answering === 1 ? "answers" : "answer"}, and ${needed} are needed.`
     : status.leader === 0 ? "No leader is known: an election is in progress."
