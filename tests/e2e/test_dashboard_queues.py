@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import pickle
 import re
+import socket
 import time
 import zlib
 from datetime import UTC, datetime
 
 import pytest
+import redis
 
 from balsadb import BlockingClerk
+from balsadb.testing import LocalCluster
 from e2e.browser import SOON_MS, expect
 from e2e.test_dashboard_commands import EVIL, PASSWORD, client, enter, go, node
 
@@ -123,6 +127,123 @@ def test_a_user_sees_only_the_queues_that_it_may_read(node, opened, client):
     expect(row_of(page, "theirs")).to_contain_text("NOPERM")
     expect(page.locator("#jobs")).to_contain_text("NOPERM")
     assert "task-of-theirs" not in page.content()
+
+
+COUNT_COMPRESSED_BYTES = """() => {
+  const Real = DecompressionStream;
+  window.compressed = 0;
+  window.DecompressionStream = function (format) {
+    const counter = new TransformStream({transform(piece, next) {
+      window.compressed += piece.length;
+      next.enqueue(piece);
+    }});
+    return {writable: counter.writable, readable: counter.readable.pipeThrough(new Real(format))};
+  };
+}"""
+
+
+@pytest.mark.long
+def test_only_the_beginning_of_a_huge_compressed_job_is_decompressed(enter, client):
+    compressor = zlib.compressobj()
+    huge = b"".join(compressor.compress(bytes(10**6)) for _ in range(50)) + compressor.flush()
+    numbers = " ".join(map(str, range(20_000))).encode()
+    client.sadd("rq:queues", "rq:queue:reports")
+    client.rpush("rq:queue:reports", "j1")
+    client.hset("rq:job:j1", "data", huge)
+    page = enter("queues")
+    page.evaluate(COUNT_COMPRESSED_BYTES)
+    row_of(page, "reports").get_by_role("link").click()
+    expect(page.locator("#jobs")).to_contain_text("too big", timeout=SOON_MS)
+    assert 0 < page.evaluate("window.compressed") < len(huge) / 4
+    client.hset("rq:job:j1", "data", zlib.compress(numbers))
+    page.get_by_role("button", name="Reload").click()
+    expect(page.locator("#jobs")).to_contain_text("1998 1999 2000", timeout=SOON_MS)
+
+
+@pytest.mark.long
+def test_a_malformed_job_does_not_hide_the_others(enter, client):
+    bind(client, "celery")
+    nested = '[{"1":' * 50_000 + "1" + "}]" * 50_000
+    client.lpush("celery", f'{{"body": "", "headers": {{"task": {nested}}}}}', celery_message("mail", b"[]"))
+    client.sadd("rq:queues", "rq:queue:reports")
+    client.rpush("rq:queue:reports", "j1", "j2")
+    client.set("rq:job:j1", "not a hash")
+    client.hset("rq:job:j2", "description", "report(7)")
+    client.hset("bull:b:meta", "version", 1)
+    client.xadd("bull:b:events", {"event": "drained"})
+    client.xadd("bull:b:events", dict.fromkeys(range(100_000), "x"))
+    page = enter("queues")
+    for name, text in {"celery": "mail", "reports": "report(7)", "b": "drained"}.items():
+        row_of(page, name).get_by_role("link").click()
+        expect(page.locator("#jobs summary").last).to_contain_text(text, timeout=SOON_MS)
+        expect(page.locator("#jobs summary")).to_have_count(2)
+
+
+@pytest.mark.long
+def test_a_queue_has_an_age_again_once_its_big_job_is_gone(enter, client):
+    client.zadd("dramatiq:__heartbeats__", {"worker": 1})
+    message = {"message_timestamp": round(time.time() * 1000) - 600_000}
+    client.hset("dramatiq:videos.msgs", "big", json.dumps(message | {"args": ["x" * 300_000]}))
+    client.hset("dramatiq:videos.msgs", "small", json.dumps(message))
+    client.rpush("dramatiq:videos", "big")
+    row = row_of(enter("queues"), "videos")
+    expect(row.locator(".oldest")).to_have_text("unknown", timeout=SOON_MS)
+    client.lpop("dramatiq:videos")
+    expect(row.locator(".waiting")).to_have_text("0", timeout=SOON_MS)
+    client.rpush("dramatiq:videos", "small")
+    expect(row.locator(".oldest")).to_have_text(re.compile(r"1\d min"), timeout=SOON_MS)
+
+
+@pytest.mark.long
+def test_the_queues_view_says_when_its_node_has_too_many_clients(opened):
+    with LocalCluster(nodes=1, settings={"max-clients": 8}) as cluster, contextlib.ExitStack() as stack:
+        cluster.wait_ready()
+        host, port = cluster.servers[0].split(":")
+        client = stack.enter_context(redis.Redis(host, int(port)))
+        bind(client, "first")
+        bind(client, "second")
+        page = opened(cluster.nodes[1])
+        go(page, "queues")
+        expect(page.locator("#queue-list td.waiting")).to_have_text(["0", "0"], timeout=SOON_MS)
+        deadline = time.monotonic() + SOON_MS / 1000
+        while "max number of clients" not in page.locator("#queue-problem").inner_text():
+            assert time.monotonic() < deadline
+            stack.enter_context(socket.create_connection((host, int(port))))
+            page.wait_for_timeout(100)
+        expect(page.locator("#queue-list td.waiting")).to_have_text(["0", "0"])
+
+
+@pytest.mark.long
+def test_the_queues_view_goes_on_after_a_truncated_response(enter, client):
+    bind(client, "celery")
+    page = enter("queues")
+    waiting = row_of(page, "celery").locator(".waiting")
+    expect(waiting).to_have_text("0", timeout=SOON_MS)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(SOON_MS / 1000)
+
+        def truncate(route) -> None:
+            route.continue_(url=f"http://127.0.0.1:{server.getsockname()[1]}/")
+            with server.accept()[0] as connection:
+                connection.recv(65536)
+                connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n:0")
+                connection.shutdown(socket.SHUT_WR)
+                connection.settimeout(SOON_MS / 1000)
+                while connection.recv(65536):
+                    pass
+
+        with page.expect_event("requestfailed", timeout=SOON_MS):
+            page.route("**/commands", truncate, times=1)
+    client.lpush("celery", "a job")
+    expect(waiting).to_have_text("1", timeout=SOON_MS)
+
+
+@pytest.mark.long
+def test_the_longest_keys_are_listed(enter, client):
+    client.mset({bytes([number]).ljust(65_536, b"\x01"): "x" for number in b"abc"})
+    page = enter("keys")
+    expect(page.locator("#said")).to_have_text("3 keys.", timeout=SOON_MS)
+    expect(page.locator("#found tbody td:nth-child(2)")).to_have_text(["string"] * 3)
 
 
 @pytest.mark.long

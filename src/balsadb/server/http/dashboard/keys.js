@@ -6,6 +6,8 @@ import {Level} from "./tree.js";
 import {closeValue, openValue} from "./value.js";
 
 const DESCRIBED_AT_ONCE = 300, INDENT_REM = 0.9, PATTERN = /[*?[]/;
+/** A request has at most 2 MiB. It names each key three times, and a byte may take six in JSON. */
+const DESCRIBED_BYTES_MAX = 100000;
 const TYPES = ["string", "hash", "list", "set", "zset", "stream"];
 export const NAMES = {zset: "sorted set"};
 
@@ -95,8 +97,10 @@ async function read(level) {
 }
 async function describe(keys) {
   const [top, known] = [root, facts];
-  for (let at = 0; at < keys.length; at += DESCRIBED_AT_ONCE) {
-    const some = keys.slice(at, at + DESCRIBED_AT_ONCE);
+  for (let at = 0; at < keys.length;) {
+    let total = 0;
+    const some = keys.slice(at, at + DESCRIBED_AT_ONCE).filter((key, place) => (total += key.length) <= DESCRIBED_BYTES_MAX || !place);
+    at += some.length;
     const replies = await run(some.flatMap((key) => [["TYPE", key], ["PTTL", key], ["MEMORY", "USAGE", key]]), top.database);
     some.forEach((key, place) => {
       const [type, ttl, size] = replies.slice(3 * place, 3 * place + 3);

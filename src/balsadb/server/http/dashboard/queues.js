@@ -8,7 +8,7 @@ import {Refused, TooLong, binary, good, run, shown, visible} from "./redis.js";
 const QUEUES_MAX = 200, JOBS_SHOWN = 10, BATCH = 500, FIND_MS = 30000, TREND_MS = 60000, LENGTHS_MS = 600000;
 /** The view pauses at least this long between rounds, and longer the more commands a round takes. */
 const PAUSE_MS = 2000, PAUSE_PER_COMMAND_MS = 20;
-/** The age of a queue is no longer read once its oldest job is found to be bigger than this. */
+/** Once the oldest job of a queue is found to be bigger than this, its age is not read until it has been empty. */
 const HEAD_BYTES_MAX = 256 * 1024;
 const SIZES = {list: "LLEN", zset: "ZCARD", hash: "HLEN", stream: "XLEN"};
 
@@ -65,6 +65,7 @@ function first({type, key, reversed}, size) {
 async function age(queue) {
   const parts = queue.parts.filter((part) => part.waits && part.size), {since} = queue.library;
   for (const part of queue.parts) if (!parts.includes(part) || queue.heavy) part.since_ms = part.head = undefined;
+  if (!parts.length) queue.heavy = false;
   if (!parts.length || queue.heavy) return;
   try {
     const heads = (await run(parts.map((part) => first(part, 1)), queue.database)).map((reply) => good(reply)[0] ?? "");
@@ -184,19 +185,21 @@ async function openJobs(database, key) {
   title.tabIndex = -1;
   reload.addEventListener("click", () => openJobs(database, key));
   box.replaceChildren(make("div", "tools", title, reload), body);
-  const decode = async (element) => {
+  const decode = async (element, place) => {
     try {
-      return part.type === "stream" ? streamEntry(element) : await queue.library.job(queue, part, element);
+      return jobBox(part.type === "stream" ? streamEntry(element) : await queue.library.job(queue, part, element), place);
     } catch (error) {
-      if (!(error instanceof TooLong)) throw error;
-      return {title: "a job that is too big to show", fields: []};
+      if (error instanceof Refused) return jobBox({title: "a job that can't be read", fields: [["Error", error.message]]}, place);
+      // A RangeError is a stack overflow: the job is nested too deeply, or has too many fields.
+      if (!(error instanceof TooLong || error instanceof RangeError)) throw error;
+      return jobBox({title: "a job that is too big to show", fields: []}, place);
     }
   };
   try {
     const some = await elements(queue, part, JOBS_SHOWN).catch((error) => error instanceof TooLong ? elements(queue, part, 1) : Promise.reject(error));
     const jobs = await Promise.all(some.map(decode));
     const order = part.waits ? "The next to run comes first." : part.reversed && part.type !== "list" ? "The newest comes first." : "";
-    body.replaceChildren(make("p", "quiet", jobs.length ? `${jobs.length} of ${count(Math.max(part.size ?? 0, jobs.length))}. ${order}` : "There is none now."), ...jobs.map(jobBox));
+    body.replaceChildren(make("p", "quiet", jobs.length ? `${jobs.length} of ${count(Math.max(part.size ?? 0, jobs.length))}. ${order}` : "There is none now."), ...jobs);
   } catch (error) {
     if (!isRefusal(error)) throw error;
     body.replaceChildren(make("p", "problem", error instanceof TooLong ? "The next job is too big to show." : error.message));

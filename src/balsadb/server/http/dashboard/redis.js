@@ -4,6 +4,8 @@
 // compared, sent as JSON and used as a Map key. `text` and `shown` make a binary string readable.
 
 const REPLY_PIECE = 8192, LOADING_MS = 300;
+/** A browser decompresses each chunk of input at once, and zlib data can grow a thousandfold. */
+const COMPRESSED_PIECE = 1024;
 
 /** An error reply or HTTP error of the node, with its message. */
 export class Refused extends Error {}
@@ -51,7 +53,9 @@ export function unhex(digits) {
 
 /** Decompress zlib data; null if it is invalid, or longer than `size_max` bytes when decompressed. */
 export async function inflate(binary, size_max) {
-  const reader = new Blob([unpacked(binary)]).stream().pipeThrough(new DecompressionStream("deflate")).getReader();
+  let at = 0;
+  const pull = (input) => at < binary.length ? input.enqueue(unpacked(binary.slice(at, at += COMPRESSED_PIECE))) : input.close();
+  const reader = new ReadableStream({pull}).pipeThrough(new DecompressionStream("deflate")).getReader();
   let plain = "";
   try {
     for (let piece; !(piece = await reader.read()).done;) {
@@ -99,23 +103,26 @@ async function loading(work) {
   }
 }
 
-/** POST a JSON body to this node, and return the response. */
+/** POST a JSON body to this node, and return the bytes of the response. */
 export async function post(path, body) {
-  let response;
+  let response, data;
   try {
     response = await fetch(path, {method: "POST", headers: {"Content-Type": "application/json", "X-BalsaDB": "1"}, body: JSON.stringify(body)});
+    data = new Uint8Array(await response.arrayBuffer());
   } catch {
     throw new Refused("This node does not answer.");
   }
-  if (response.ok) return response;
-  const reason = await response.text();
+  if (response.ok) return data;
+  const reason = lenient.decode(data);
   if (response.status === 401 && path !== "login") throw new LoggedOut(reason);
   throw response.status === 413 ? new TooLong(reason) : new Refused(reason);
 }
 
 const send = (commands, options) => loading(async () => {
-  const response = await post("commands", {...options, commands: commands.map((command) => command.map(String))});
-  return parse(new Uint8Array(await response.arrayBuffer()));
+  const replies = parse(await post("commands", {...options, commands: commands.map((command) => command.map(String))}));
+  if (replies.length >= commands.length) return replies;
+  // The node closed the connection early. At its limit of clients, it sends one error for all commands.
+  throw replies.at(-1) instanceof Refused ? replies.at(-1) : new Refused("This node did not answer every command.");
 });
 /** Run commands in the chosen database; return their replies, with a `Refused` for each error reply. */
 export const run = (commands, database = settings.database, listen_seconds = 0) => send(commands, {database, listen_seconds});
