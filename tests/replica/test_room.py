@@ -6,9 +6,12 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.features import NEWEST
+from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import ApplyReport
+from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
 from balsadb.replica.room import STUCK_TICKS, Room
 from replica.rig import Rig, write_of
@@ -128,3 +131,17 @@ def test_the_refusal_does_not_wait_for_a_pause_to_end(rig):
     rig.replica.step(ApplyReport(2, 1, 0, boot=1, sequence=1, disk_behind=True))
     note(rig, True)
     assert rig.machine.settings.disks_full
+
+
+def test_entries_that_a_new_leader_has_replaced_do_not_count_as_unapplied():
+    def entry(term: int, index: int, size: int) -> Entry:
+        batch = encode_batch(1, 1, index, [[b"SET", b"key", bytes(size)]])
+        return encode_entry(term, index, 1000, EntryKind.COMMANDS, batch)
+
+    rig = Rig(2, (1, 2, 3))
+    rig.append(*(entry(1, index, 1) for index in range(1, 100)))
+    for index in range(1, 10):
+        rig.append(entry(2, index, 10_000), commit=index)
+    rig.tick()
+    assert rig.machine.applied_index == 9
+    assert rig.replica.unapplied_bytes == 0

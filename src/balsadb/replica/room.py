@@ -55,6 +55,9 @@ class Room:
     def logged(self, write: WriteBatch, size: int) -> None:
         """Note a write of `size` bytes to the log."""
         if write.entries:
+            # Forget the writes that this one replaces. Their indexes may not be reached for a long time.
+            while self._unapplied and self._unapplied[-1][0] >= write.entries[0].index:
+                self.unapplied_bytes -= self._unapplied.pop()[1]
             self._unapplied.append((write.entries[-1].index, size))
             self.unapplied_bytes += size
 
