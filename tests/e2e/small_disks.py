@@ -146,6 +146,20 @@ def flood(scene: Scene) -> None:
         scene.clients[1].set("large", bytes(scene.mib * MIB // 2))
 
 
+def large(scene: Scene) -> None:
+    """Of many large writes at once, each fits alone, but together they exceed the disks."""
+    value = os.urandom(scene.mib * MIB * 3 // 16)
+
+    def write(number: int) -> None:
+        with contextlib.suppress(redis.ResponseError):
+            scene.clients[number % 3].set(b"key:%d" % number, value)
+
+    with ThreadPoolExecutor(18) as pool:
+        list(pool.map(write, range(18)))
+    scene.wait(lambda: scene.clients[0].pipeline(False).flushdb().execute(False) == [True], "FLUSHDB runs")
+    scene.wait_emptied()
+
+
 def overwrite(scene: Scene) -> None:
     """Overwritten values are compacted away in time, so data that fits is never refused."""
     keys = scene.mib * MIB // 8 // len(VALUE)
@@ -210,7 +224,7 @@ def crowded(scene: Scene) -> None:
 
 
 SCENARIOS = {
-    one.__name__: one for one in (flush, delete, flood, overwrite, warning, burst, minority, crowded)
+    one.__name__: one for one in (flush, delete, flood, large, overwrite, warning, burst, minority, crowded)
 }
 
 

@@ -129,7 +129,8 @@ def with_mounts(*words: object) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    ("scenario", "mib"), [*((name, 64) for name in small_disks.SCENARIOS), ("delete", 800)]
+    ("scenario", "mib"),
+    [*((name, 128 if name == "large" else 64) for name in small_disks.SCENARIOS), ("delete", 800)],
 )
 def test_no_node_stops_on_small_disks(scenario, mib, tmp_path):
     done = with_mounts(small_disks.__file__, scenario, tmp_path, mib)

@@ -13,6 +13,7 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import ApplyReport
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
+from balsadb.replica.request import Request
 from balsadb.replica.room import STUCK_TICKS, Room
 from replica.rig import Rig, write_of
 from replica.test_following import do
@@ -74,6 +75,60 @@ def test_a_large_request_must_fit_several_times(rig, room, reply):
     rig.replica.submit(request)
     rig.tick()
     assert request.replies == [reply]
+
+
+def send_some_parts(rig: Rig, *requests: Request) -> None:
+    """Submit large requests, and stop while the first one is partly in the log."""
+    rig.prompt = False
+    for request in requests:
+        rig.replica.submit(request)
+    rig.turn()
+    rig.persist()
+    rig.prompt = True
+
+
+def finish(rig: Rig) -> None:
+    for _ in range(30):
+        rig.tick()
+        rig.write()
+
+
+def test_large_requests_end_when_the_room_that_they_were_admitted_to_is_gone(rig):
+    note(rig, False, 80 * MIB)
+    first, queued = write_of("first", 16 * MIB * "v"), write_of("queued", 16 * MIB * "v")
+    last = rig.node.last_index
+    send_some_parts(rig, first, queued)
+    rig.replica.note_disk(False, 10 * MIB, 100 * MIB)
+    finish(rig)
+    assert first.replies == queued.replies == [NO_ROOM_FOR_COMMAND]
+    assert rig.node.last_index - last < 10
+
+
+def test_a_large_request_is_not_refused_for_the_room_that_its_own_parts_take(rig):
+    note(rig, False, 65 * MIB)
+    request = write_of("key", 16 * MIB * "v")
+    send_some_parts(rig, request)
+    rig.replica.note_disk(False, 59 * MIB, 100 * MIB)
+    finish(rig)
+    assert request.replies == [16 * MIB]
+
+
+def test_a_node_whose_state_is_stale_checks_the_size_of_a_request_too():
+    rig = Rig(2, (1, 2, 3))
+    rig.replica.note_disk(False, MIB, MIB)
+    rig.replica.step(ApplyReport(1, 2, 0, boot=1, sequence=1, disk_room=MIB))
+    request = write_of("key", 2 * MIB * "v")
+    rig.replica.submit(request)
+    assert request.replies == [NO_ROOM_FOR_COMMAND]
+
+
+def test_discarded_parts_are_worth_a_checkpoint_on_a_full_disk(rig):
+    do(rig, "RAFT.PART 0 data")
+    rig.replica.take_snapshot()
+    rig.turn()
+    assert not rig.replica.has_unsaved_records
+    do(rig, "RAFT.PART")
+    assert rig.replica.has_unsaved_records
 
 
 def test_checkpoints_shrink_with_the_room(rig):

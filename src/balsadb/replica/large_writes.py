@@ -54,14 +54,17 @@ class LargeWrites:
         request.order.kind = RequestKind.LONG_WRITE
         self.waiting.append(request)
 
-    def advance(self, deadline_ms: int) -> None:
+    def advance(self, deadline_ms: int, lacks_room: Callable[[Request, int], bool]) -> None:
         """Propose the next parts of the oldest large request or, once all are applied, the request itself.
 
-        Each applied part extends the deadlines of all large requests to `deadline_ms`.
+        Each applied part extends the deadlines of all large requests to `deadline_ms`. `lacks_room` gets a
+        request and its bytes proposed so far, and refuses it if other writes have taken the disks' room.
         """
         while self.waiting:
             request = self.waiting[0]
             self._retire_parts(deadline_ms)
+            if request.replies is None and not self._is_proposed:
+                lacks_room(request, min(request.size, self._count * self._options.part_bytes))
             if request.replies is None:
                 if not self._is_proposed:
                     self._send_parts(request)

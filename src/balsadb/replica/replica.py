@@ -344,9 +344,9 @@ class Replica:
             self._reads.watched, request.clock_ms = True, self.node.time_ms
             self._executor.due.append(request)
 
-    def _lacks_room(self, request: Request) -> bool:
+    def _lacks_room(self, request: Request, logged: int = 0) -> bool:
         """Refuse a write for which the disks have no room, and tell whether it was refused."""
-        refusal = None if self._too_old else self._room.refusal(request)
+        refusal = self._room.refusal(request, logged, self._too_old)
         if refusal is not None:
             self.requests.refuse(request, refusal)
         return refusal is not None
@@ -764,7 +764,7 @@ class Replica:
             for request in self._long.go():
                 proposals.add(request)
         if self._large.waiting and not self.removed:
-            self._large.advance(now_ms - self._busy_ms + self._timeout_ms)
+            self._large.advance(now_ms - self._busy_ms + self._timeout_ms, self._lacks_room)
         proposals.flush(now_ms, disk_idle)
 
     def _take(self, ready: Ready, effects: Effects) -> None:
@@ -824,10 +824,10 @@ class Replica:
         return self._room.unapplied_bytes
 
     @property
-    def has_unsaved_keys(self) -> bool:
-        """Tell whether any key was written or deleted since the newest checkpoint."""
+    def has_unsaved_records(self) -> bool:
+        """Tell whether a key or a large request's part was written or deleted since the newest checkpoint."""
         buffer = self.machine.store.buffer
-        return bool(buffer.changes or buffer.dropped_records or buffer.cleared)
+        return bool(buffer.changes or buffer.dropped_records or buffer.cleared or self.machine.parts_changed)
 
     @property
     def checkpoint_near(self) -> bool:

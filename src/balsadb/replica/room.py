@@ -85,11 +85,16 @@ class Room:
             return False
         return was_exhausted or any(node in disks and disks[node][0] for half in halves for node in half)
 
-    def refusal(self, request: Request) -> ErrorReply | None:
-        """Return the error for a write request that should not even enter the log, or None."""
-        if self._machine.settings.disks_full and _only_adds_data(request):
+    def refusal(self, request: Request, logged: int, is_stale: bool) -> ErrorReply | None:
+        """Return the error for a write request of which nothing more should enter the log, or None.
+
+        `logged` bytes of it were proposed as parts. With `is_stale`, this node's state may be out of date.
+        """
+        if self._machine.settings.disks_full and not is_stale and _only_adds_data(request):
             return DISKS_FULL
-        if request.size <= CHECKED_BYTES or COPIES * request.size <= self._quorum_bytes():
+        # A logged part lacks only its copy in the value; the reports count the others.
+        needed = COPIES * request.size - (COPIES - 1) * logged
+        if request.size <= CHECKED_BYTES or needed <= self._quorum_bytes():
             return None
         return NO_ROOM_FOR_COMMAND
 

@@ -316,6 +316,11 @@ class StateMachine:
         return self.store.buffer.changed_bytes + self.sessions.changed_bytes
 
     @property
+    def parts_changed(self) -> bool:
+        """Tell whether a part of a large request was added or deleted since the newest checkpoint."""
+        return self._space.parts.has_changes
+
+    @property
     def level(self) -> int:
         """The feature level on which the members have agreed (`kv.protocol.features`)."""
         return self._space.level

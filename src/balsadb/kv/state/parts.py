@@ -132,6 +132,11 @@ class Parts:
         """Return (origin, number of parts) for each origin that has parts, sorted."""
         return sorted([(origin, len(parts)) for origin, parts in self._by_origin.items()])
 
+    @property
+    def has_changes(self) -> bool:
+        """Tell whether `freeze` would return anything."""
+        return bool(self._changes)
+
     def freeze(self) -> dict[bytes, bytes | None]:
         """Return the parts that were added or deleted (None) since the last call, for a checkpoint."""
         changes, self._changes = self._changes, {}

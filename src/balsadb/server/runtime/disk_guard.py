@@ -116,7 +116,7 @@ class DiskGuard:
         if compaction is Compaction.LAZY or monotonic() - self._reclaimed < seconds or store.is_writing():
             return
         self._reclaimed = monotonic()
-        if is_urgent and replica.has_unsaved_keys:
+        if is_urgent and replica.has_unsaved_records:
             replica.take_snapshot()
             self._wake()
         elif compaction is Compaction.EAGER and not usage.is_merged:
