@@ -316,6 +316,11 @@ class StateMachine:
         return self.store.buffer.changed_bytes + self.sessions.changed_bytes
 
     @property
+    def part_count(self) -> int:
+        """The number of stored parts of large requests."""
+        return sum([count for _, count in self._space.parts.counts()])
+
+    @property
     def parts_changed(self) -> bool:
         """Tell whether a part of a large request was added or deleted since the newest checkpoint."""
         return self._space.parts.has_changes

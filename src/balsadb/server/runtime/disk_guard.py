@@ -25,8 +25,11 @@ PAUSED_RECLAIM_SECONDS: Final = 5.0
 compaction merges their files."""
 SWEEP_SECONDS: Final = 30.0
 SWEPT_SHARE: Final = 0.1
-"""A node that is low on space compacts eagerly for `SWEEP_SECONDS` once this share of its keys is deleted, so
-that the warning ends although no more writes follow."""
+"""A node that is low on space compacts eagerly for `SWEEP_SECONDS` once this share of its keys or records is
+deleted, so that the warning ends although no more writes follow."""
+PAGE_WEIGHT: Final = 16
+PART_WEIGHT: Final = 128 * PAGE_WEIGHT
+"""Among the records, a page of a collection and a part of a large request count as this many keys."""
 TAIL_STEPS: Final = 4
 """The log that is kept for lagging followers, in steps of the budget."""
 
@@ -56,8 +59,8 @@ class DiskGuard:
         self._wake = wake
         self._is_refusing = False
         self._reclaimed = self._sweep_end = 0.0
-        self._keys_peak = 0
-        """The most keys since the last sweep began."""
+        self._keys_peak = self._records_peak = 0
+        """The most keys and weighted records since the last sweep began."""
         self._live = LiveSize(checkpoints.store)
         self.budget = Budget()
         self._looking = Periodic("measuring the disk", LOOK_SECONDS, self.look)
@@ -101,10 +104,12 @@ class DiskGuard:
         self._tell(before, usage)
 
     def _is_sweeping(self) -> bool:
-        keys = self._replica.machine.keys_about
-        self._keys_peak = max(self._keys_peak, keys)
-        if self.budget.is_low and keys < (1 - SWEPT_SHARE) * self._keys_peak:
-            self._keys_peak, self._sweep_end = keys, monotonic() + SWEEP_SECONDS
+        machine, kept = self._replica.machine, 1 - SWEPT_SHARE
+        keys = machine.keys_about
+        records = keys + PAGE_WEIGHT * sum(machine.databases.pages) + PART_WEIGHT * machine.part_count
+        self._keys_peak, self._records_peak = max(self._keys_peak, keys), max(self._records_peak, records)
+        if self.budget.is_low and (keys < kept * self._keys_peak or records < kept * self._records_peak):
+            self._keys_peak, self._records_peak, self._sweep_end = keys, records, monotonic() + SWEEP_SECONDS
         return self.budget.is_low and monotonic() < self._sweep_end
 
     def _reclaim(self, usage: Usage, is_urgent: bool) -> None:
