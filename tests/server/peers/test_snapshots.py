@@ -103,7 +103,7 @@ class Sender:
         self.replica = FakeReplica(**replica)
         self.directory = str(path / "outgoing")
         admission = SimpleNamespace(hello=lambda follower, purpose: HELLO)
-        checkpoints = SimpleNamespace(store=self.store)
+        self.checkpoints = checkpoints = SimpleNamespace(store=self.store)
         self.made = Outgoing.make
         self.addresses = addresses
         self.calls = Calls(admission.hello, addresses, PeerTrust())
@@ -501,6 +501,20 @@ def test_a_copy_that_no_peer_asks_for_is_removed_after_a_while(tmp_path, monkeyp
 
     async def act(sender, receiver):
         await sender.send(2)
+        while sender.copies:  # noqa: ASYNC110
+            await asyncio.sleep(0.005)
+
+    between(tmp_path, act)
+
+
+def test_a_copy_is_released_on_request_unless_it_is_being_sent(tmp_path):
+    async def act(sender, receiver):
+        await sender.send(2)
+        sender.sender.send(2, 0)
+        sender.checkpoints.release_snapshot()
+        await sender.send()
+        assert sender.copies == ["40"]
+        sender.checkpoints.release_snapshot()
         while sender.copies:  # noqa: ASYNC110
             await asyncio.sleep(0.005)
 

@@ -13,6 +13,7 @@ from balsadb.storage.state.usage import MIB, Usage
 from replica.rig import Rig
 from replica.test_following import do, fresh
 
+ROOMY = Usage(free=90_000 * MIB, state=10_000 * MIB, upper=0, is_layered=True, is_merged=False)
 LOW = Usage(free=6_000 * MIB, state=94_000 * MIB, upper=0, is_layered=True, is_merged=False)
 
 
@@ -49,3 +50,10 @@ def test_a_node_that_is_low_on_space_compacts_after_much_is_deleted(add, delete,
     assert look(guard) is Compaction.LAZY
     do(rig, delete)
     assert look(guard) is compaction
+
+
+@pytest.mark.parametrize(("usage", "is_released"), [(ROOMY, False), (LOW, True)])
+def test_a_node_that_is_low_on_space_keeps_no_unused_snapshot(usage, is_released):
+    guard, checkpoints = guard_of(fresh(), usage)
+    look(guard)
+    assert checkpoints.release_snapshot.called is is_released

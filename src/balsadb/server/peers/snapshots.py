@@ -2,8 +2,8 @@
 
 A transfer has its own connection, so that heartbeats never queue behind it. It is throttled: after each chunk
 the sender sleeps for as long as sending the chunk took. After a broken connection the transfer resumes where
-it stopped. The snapshot consists of hard links, and is kept until it is superseded or has been unused for a
-while.
+it stopped. The snapshot consists of hard links, and is kept until it is superseded, has been unused for a
+while, or is unused on a disk that is low on space.
 """
 
 from __future__ import annotations
@@ -108,6 +108,9 @@ class SnapshotSender:
         """The snapshot that each follower is being sent."""
         self._copying = asyncio.Lock()
         self._forgetting: asyncio.TimerHandle | None = None
+        self._removal: asyncio.Future[None] | None = None
+        """The removal of an unused snapshot, whose directory the next one may take."""
+        checkpoints.release_snapshot = self._forget
 
     def send(self, follower: NodeId, least: Index) -> None:
         """Start sending a snapshot to a follower; the replica is notified when the transfer ends.
@@ -176,6 +179,9 @@ class SnapshotSender:
         """
         replica = self._driver.replica
         async with self._copying:
+            if self._removal is not None:
+                await self._removal
+                self._removal = None
             copy = self._copy
             is_ours = self._copied is self._checkpoints.store
             if copy is None or not is_ours or copy.offer.index < max(least, replica.node.first_index - 1):
@@ -203,7 +209,7 @@ class SnapshotSender:
     def _forget(self) -> None:
         if not self._tasks and self._copy is not None:
             copy, self._copy = self._copy, None
-            self._loop.run_in_executor(None, copy.remove)
+            self._removal = self._loop.run_in_executor(None, copy.remove)
 
     async def _attempt(self, follower: NodeId, copy: Outgoing) -> Index:
         """Send the missing chunks over one connection; return the log index that the follower has reached."""

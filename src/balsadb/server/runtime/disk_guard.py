@@ -95,6 +95,8 @@ class DiskGuard:
             budget = self.budget = budget._replace(compaction=Compaction.EAGER)
         replica.note_disk(budget.is_full, budget.room - budget.margin // 2, budget.step)
         checkpoints.limit_tail(TAIL_STEPS * budget.step)
+        if budget.is_low or budget.is_tight:
+            checkpoints.release_snapshot()  # its hard links keep a compaction's input on disk
         self._wal.save_space(budget.step, budget.is_tight)
         try:
             checkpoints.store.save_space(budget.compaction, budget.is_tight)
