@@ -36,6 +36,13 @@ class Work:
         self.client.incr(self.prefix + "increment")
         return 1
 
+    def connect(self):
+        """Write through a new connection, which has to open a session first."""
+        pool = self.client.connection_pool
+        with closing(type(pool)(connection_class=pool.connection_class, **pool.connection_kwargs)) as new:
+            type(self.client)(connection_pool=new).incr(self.prefix + "connect")
+        return 1
+
     def pipeline(self):
         with self.client.pipeline(transaction=False) as pipe:
             for _ in range(10):
@@ -83,7 +90,7 @@ class Work:
             time.sleep(0.002)  # a machine that is busy with this alone starts no node
 
     def start(self):
-        names = ["increment", "pipeline", "transaction", "watch", "lock", "push", "pop"]
+        names = ["increment", "connect", "pipeline", "transaction", "watch", "lock", "push", "pop"]
         self.threads = [threading.Thread(target=self.loop, args=[name]) for name in names * 2]
         for thread in self.threads:
             thread.start()
@@ -101,16 +108,16 @@ class Work:
         return {name: count - self.done[name] for name, count in found.items()}
 
 
-def kill_leaders(cluster, until, every):
-    """Kill the leader every so many seconds, and start it again; returns how many were."""
+def kill_leaders(cluster, until, every, freeze=False):
+    """Kill or freeze the leader every so many seconds, and bring it back; returns how often."""
     kills = 0
     while time.monotonic() + every < until:
         time.sleep(every)
         leader = cluster.wait_leader()
-        cluster.kill(leader)
+        (cluster.pause if freeze else cluster.kill)(leader)
         kills += 1
-        time.sleep(0.5)
-        cluster.start(leader)
+        time.sleep(2 if freeze else 0.5)
+        (cluster.resume if freeze else cluster.start)(leader)
         cluster.wait_ready(timeout=120)
     return kills
 

@@ -15,11 +15,12 @@ SECONDS = float(os.environ.get("SECONDS", "6"))
 """How long leaders are killed."""
 
 
-def test_a_killed_leader_is_a_pause(cluster, url):
+@pytest.mark.parametrize("freeze", [False, True], ids=["killed", "frozen"])
+def test_a_lost_leader_is_a_pause(cluster, url, freeze):
     with Redis.from_url(url) as client:
         work = Work(client, SECONDS)
         work.start()
-        assert kill_leaders(cluster, work.end, 2)
+        assert kill_leaders(cluster, work.end, 2, freeze)
         wrong = {name: count for name, count in work.report(client).items() if count}
         assert (wrong, work.errors) == ({}, {})
         assert all(work.done.values())

@@ -175,7 +175,7 @@ class Call:
         self.deadline = deadline
         """When the call times out."""
         self.owner = owner
-        """Opaque data of the frontend, such as a future."""
+        """Opaque data of the frontend, such as a future; None for the core's internal calls."""
         self.then = then
         """Completion callback, for the core's internal calls."""
         self.serial = 0

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from functools import partial
 from math import inf
 from typing import Any, Final
 
@@ -157,7 +158,7 @@ class CallQueue:
     def postpone(self, in_flight: list[Call], until: float) -> None:
         """Extend the callers' deadlines to at least `until`."""
         for call in [*in_flight, *self._queued()]:
-            if call.owner is not None and call.then is None:
+            if call.owner is not None:
                 call.deadline = max(call.deadline, until)
 
     def tick(self, now: float, in_flight: Callable[[], Iterable[tuple[Call, str]]]) -> None:
@@ -192,10 +193,11 @@ class CallQueue:
             session.renewing = True
             renewal = session.renewal()
             deadline = max(now + self.options.answer_timeout, session.renewed_at + session.ttl)
-            self._admit(Call(renewal, Kind.READ, deadline, session, self._renewed), self._waiting)
+            self._admit(
+                Call(renewal, Kind.READ, deadline, then=partial(self._renewed, session)), self._waiting
+            )
 
-    def _renewed(self, call: Call) -> None:
-        session: Session = call.owner
+    def _renewed(self, session: Session, call: Call) -> None:
         session.renewing = False
         if call.error is None:
             session.renewed_at = max(session.renewed_at, call.first_sent)
@@ -216,10 +218,11 @@ class CallQueue:
             ttl_ms = max(1, round(session.ttl * 1000))
             opening = command(Kind.READ, b"SESSION", b"OPEN", session.nonce, ttl_ms)
             deadline = self._held[0].deadline
-            self._admit(Call(opening, Kind.READ, deadline, session, self._opened), self._waiting)
+            self._admit(
+                Call(opening, Kind.READ, deadline, then=partial(self._opened, session)), self._waiting
+            )
 
-    def _opened(self, call: Call) -> None:
-        session: Session = call.owner
+    def _opened(self, session: Session, call: Call) -> None:
         session.renewing = False
         if isinstance(call.reply, bytes) and call.error is None:
             session.opened(call.reply, session.asked_at or call.first_sent)

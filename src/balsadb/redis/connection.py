@@ -88,6 +88,8 @@ class Blocking(FailOver):
             return bool(super().can_read(timeout))
         if not (self.is_awaited or self.is_listening) and (timeout == 0 or not self._is_open):
             # A pool checks a connection before it lends it. A subscriber connects, and so subscribes again.
+            while self._core.awaits(self._number) and run(self._receive(0, polls=True)):
+                pass  # the reply to a session's renewal may follow that to the program's last command
             if self._is_open and self._is_stale():
                 run(self._leave("the server has closed an idle connection"))
             self.connect()

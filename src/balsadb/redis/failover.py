@@ -150,8 +150,9 @@ class FailOver(Driver):
         core.pinned = bool(self._answers or self._watched)
         for answer in answers:
             if self._alone is not None or (answer.change is not None and core.call_queue.count):
+                follows = bool(self._answers)  # otherwise only a call of the core's own is in flight
                 await self._until(lambda: self._alone is None and not core.call_queue.count)
-                if not self._answers or self._has_failed(self._answers[-1][0]):
+                if follows and (not self._answers or self._has_failed(self._answers[-1][0])):
                     return  # reading the replies raises the error
             self._start(answer, patience)
         await self._until(lambda: core.call_queue.is_empty and not self._unsent)

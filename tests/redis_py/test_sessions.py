@@ -1,0 +1,136 @@
+"""The commands that open and renew a session, which the program has not sent, never disturb its calls."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import socket
+import threading
+import time
+from functools import partial
+
+import pytest
+import redis
+
+from balsadb.client.call import ClerkOptions
+from balsadb.client.encoding import encode
+from balsadb.redis import Redis, failover, sockets
+from balsadb.redis import asyncio as twin
+from balsadb.testing import LocalCluster
+
+pytestmark = pytest.mark.slow
+
+SESSION = re.compile(rb"\*\d\r\n\$7\r\nSESSION\r\n\$\d\r\n(OPEN|KEEPALIVE)\r\n(?:\$\d+\r\n\S+\r\n)+")
+
+
+class Refusing:
+    """A relay that makes the server answer the next SESSION commands with the errors in `errors`."""
+
+    def __init__(self, server):
+        self.errors = {b"OPEN": [], b"KEEPALIVE": []}
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.address = "{}:{}".format(*self.listener.getsockname())
+        threading.Thread(target=self.accept, args=server.split(":"), daemon=True).start()
+
+    def accept(self, host, port):
+        while True:
+            try:
+                client, _ = self.listener.accept()
+            except OSError:
+                return
+            server = socket.create_connection((host, int(port)))
+            for ends in (client, server), (server, client):
+                threading.Thread(target=self.carry, args=ends, daemon=True).start()
+
+    def carry(self, source, target):
+        with source:
+            try:
+                while data := source.recv(65536):
+                    target.sendall(SESSION.sub(self.replace, data))
+                target.shutdown(socket.SHUT_WR)
+            except OSError:
+                return
+
+    def replace(self, found):
+        errors = self.errors[found[1]]
+        return encode("EVAL_RO", "return {err=ARGV[1]}", 0, errors.pop(0)) if errors else found[0]
+
+
+@pytest.fixture(scope="module")
+def relay():
+    with LocalCluster(nodes=1) as cluster:
+        cluster.wait_ready()
+        between = Refusing(cluster.servers[0])
+        with between.listener:
+            yield between
+
+
+@pytest.fixture(autouse=True)
+def without_discovery(monkeypatch):
+    """Keep the clients from learning the server's own address, and so from bypassing the relay."""
+    monkeypatch.setattr(sockets, "ClerkOptions", partial(ClerkOptions, discover=False, prefer_leader=False))
+
+
+TRANSIENT = ["TRYAGAIN the leader has changed", "CLUSTERDOWN no leader", "UNKNOWN the leader is gone"]
+
+
+@pytest.mark.parametrize("error", TRANSIENT)
+def test_a_session_is_opened_again(relay, error):
+    relay.errors[b"OPEN"] = [error]
+    with Redis(host=relay.address) as client:
+        assert client.incr(f"opened {error}") == 1
+    assert relay.errors[b"OPEN"] == []
+
+
+def test_a_session_is_opened_again_with_asyncio(relay):
+    async def write():
+        async with twin.Redis(host=relay.address) as client:
+            return await client.incr("opened with asyncio")
+
+    relay.errors[b"OPEN"] = list(TRANSIENT)
+    assert asyncio.run(write()) == 1
+    assert relay.errors[b"OPEN"] == []
+
+
+def test_a_refused_session_fails_the_write_with_the_reason(relay):
+    relay.errors[b"OPEN"] = ["ERR too many sessions"]
+    with Redis(host=relay.address) as client:
+        with pytest.raises(redis.ResponseError, match="too many sessions"):
+            client.incr("refused")
+        assert client.incr("refused") == 1
+
+
+def make_renewal_due(monkeypatch):
+    for module in failover, sockets:
+        monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + 30)
+
+
+@pytest.mark.parametrize("pooled", [True, False])
+@pytest.mark.parametrize("error", [*TRANSIENT, "SESSIONEXPIRED no such session"])
+def test_a_failed_renewal_fails_no_call(relay, monkeypatch, error, pooled):
+    key = f"renewed {error} {pooled}"
+    with Redis(host=relay.address, single_connection_client=not pooled) as client:
+        assert client.incr(key) == 1
+        relay.errors[b"KEEPALIVE"] = [error]
+        make_renewal_due(monkeypatch)
+        assert [client.get(key), client.incr(key), client.get(key)] == [b"1", 2, b"2"]
+    assert relay.errors[b"KEEPALIVE"] == []
+
+
+def test_the_unread_reply_to_a_renewal_does_not_end_a_pooled_connection(relay, monkeypatch):
+    with Redis(host=relay.address) as client:
+        client.set("kept", 1)
+        before = client.client_id()
+        make_renewal_due(monkeypatch)
+        client.get("kept")
+        time.sleep(0.2)  # lets the reply arrive
+        assert client.client_id() == before
+
+
+def test_a_change_of_state_waits_for_a_renewal(relay, monkeypatch):
+    with Redis(host=relay.address, single_connection_client=True) as client:
+        client.set("in database 0", 1)
+        make_renewal_due(monkeypatch)
+        assert client.exists("in database 0")
+        assert client.select(3)
+        assert not client.exists("in database 0")
