@@ -29,6 +29,8 @@ FILES = [
     "tests/test_multiprocessing.py",
 ]
 KNOWN = {
+    "::test_acl_log": "its user lacks the permissions +once and +session",
+    "::test_memoryviews_are_not_packed": "it inspects the packed command",
     "::test_subscriber_mode_rejects_regular_command_after_ssubscribe": "it needs a Redis Cluster",
     "::test_connection_error_raised_when_connection_dies": "a subscriber moves instead of raising",
     "::test_reconnect_socket_error": "it replaces the parser with a mock, and expects an exception",
