@@ -7,6 +7,7 @@ from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import OUT_OF_MEMORY
 from balsadb.kv.protocol.reply import OK
 from balsadb.raft.messages import KeyUses
+from balsadb.replica.eviction_queue import ENTRY_BYTES
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
@@ -205,6 +206,27 @@ def test_a_queue_that_holds_few_keys_still_protects_the_latest():
         assert rig.get("k0000") is not None
     assert set(range(490, 500)) <= set(rig.numbers())
     assert rig.size() <= 100 * KEY_BYTES
+
+
+def test_the_queue_keeps_to_its_memory_while_an_idle_database_shrinks():
+    rig, lengths = Leader(eviction_bytes_max=4_000), []
+    rig.do("MSET " + " ".join(f"{number} v" for number in range(10_000)))
+    turn, evictor = rig.replica.turn, rig.replica._evictor
+    rig.replica.turn = lambda *arguments: (
+        lengths.extend(map(len, evictor._queues.values())),
+        turn(*arguments),
+    )[1]
+    rig.do("CONFIG.SET maxmemory 100kb maxmemory-policy allkeys-lru")
+    rig.tick(100)
+    assert 0 < rig.size() <= 100 * 1024
+    assert 0 < max(lengths) <= 4_000 // ENTRY_BYTES
+
+
+def test_maxmemory_may_cover_no_database():
+    rig = limited("allkeys-lru", keys=1)
+    assert rig.do("CONFIG.SET " + " ".join(f"maxmemory-db{number} 5000" for number in range(16))) == OK
+    rig.fill(range(10))
+    assert 4 <= len(rig.numbers()) <= 5
 
 
 def test_a_followers_reads_count_as_use_and_evictions_are_published():

@@ -60,6 +60,9 @@ class EvictionQueue:
             self.forget(name)
             return
         scores = self._scores
+        if self._by_recency and name in scores:
+            scores.move_to_end(name)
+            return
         former = scores.get(name, -1)
         if self._needs_ttl and deadline_ms < 0 and (former < 0 or self._by_deadline):
             return
@@ -70,10 +73,14 @@ class EvictionQueue:
         scores[name] = score
         if former < 0:
             self._room -= ENTRY_BYTES + len(name)
-        elif self._by_recency or self._by_frequency:
+        elif self._by_frequency:
             scores.move_to_end(name)
+        self._trim()
+
+    def _trim(self) -> None:
+        """Drop the least recently used keys until the queue fits its memory."""
         while self._room < 0:
-            self.forget(next(iter(scores)))
+            self.forget(next(iter(self._scores)))
             self._has_overflowed, self._scan_at = True, self._scan_at or b""
 
     def forget(self, name: bytes) -> None:
@@ -82,16 +89,20 @@ class EvictionQueue:
             self._room += ENTRY_BYTES + len(name)
 
     def choose(self, count: int, store: CachedStore, now_ms: int) -> list[bytes]:
-        """Return up to `count` keys to evict, the best first. They stay in the queue until they are gone."""
+        """Return up to `count` keys to evict, the best first. `forget` removes them once they are gone."""
         scores = self._scores
         if not scores and self._scan_at is None:
             self._scan_at = b""
-        wanted = count if self._by_recency else max(SAMPLED_MIN, SAMPLES * count)
         for _ in range(count // SCANNED_KEYS + 2):
             if self._scan_at is not None:
                 self._scan(self._scan_at, store)
-        if self._by_recency:
-            return list(islice(scores, wanted))
+        chosen = list(islice(scores, count)) if self._by_recency else self._sample(count, now_ms)
+        self._trim()
+        return chosen
+
+    def _sample(self, count: int, now_ms: int) -> list[bytes]:
+        """Return the `count` lowest ranked keys near the front, and move the others to the back."""
+        scores, wanted = self._scores, max(SAMPLED_MIN, SAMPLES * count)
         period, self._draws = now_ms // HALF_LIFE_MS, self._draws + 1
         sample = [
             (self._rank(name, score, period), at, name)

@@ -47,6 +47,7 @@ class Pool:
     def __init__(self, limit: int, numbers: list[int]) -> None:
         self.limit = limit
         self.numbers = numbers
+        self._others = [number for number in range(DATABASES) if number not in numbers]
         self.target = limit * _TARGET_PERCENT // 100
         """RAFT.EVICT evicts down to this size, so that the next one is not due at once."""
         self.ceiling = limit * _CEILING_PERCENT // 100
@@ -54,9 +55,12 @@ class Pool:
 
     def used(self, databases: Databases) -> int:
         """Return the size of the pool's data."""
-        sizes, total = databases.sizes, 0
-        for number in self.numbers:
-            total += sizes[number]
+        sizes = databases.sizes
+        if len(self.numbers) == 1:
+            return sizes[self.numbers[0]]
+        total = sum(sizes)  # this runs for every write, and one call is faster than a loop over 16 databases
+        for number in self._others:
+            total -= sizes[number]
         return total
 
 
@@ -67,18 +71,16 @@ class MemoryLimits:
         own = [values[of_database(POLICY, number)] for number in range(DATABASES)]
         self.policies = [values[POLICY] if policy == INHERIT else policy for policy in own]
         """The policy in force in each database."""
-        self.shared = Pool(int(values[LIMIT]), [])
+        limits = [int(values[of_database(LIMIT, number)]) for number in range(DATABASES)]
+        self.shared = Pool(int(values[LIMIT]), [number for number, limit in enumerate(limits) if not limit])
         """The databases without a limit of their own."""
-        self.pools = [self.shared] if self.shared.limit else []
-        """The pools that have a limit."""
-        self.pool_of: list[Pool] = []
+        self.pool_of = [
+            Pool(limit, [number]) if limit else self.shared for number, limit in enumerate(limits)
+        ]
         """The pool of each database."""
-        for number in range(DATABASES):
-            if limit := int(values[of_database(LIMIT, number)]):
-                self.pools.append(Pool(limit, [number]))
-            else:
-                self.shared.numbers.append(number)
-            self.pool_of.append(self.pools[-1] if limit else self.shared)
+        self.pools = [self.shared] if self.shared.limit and self.shared.numbers else []
+        """The pools that have a limit."""
+        self.pools += [pool for pool in self.pool_of if pool is not self.shared]
 
     def limited(self) -> int:
         """Return a bit for each database that is under a limit."""

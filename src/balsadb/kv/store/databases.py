@@ -103,7 +103,8 @@ class Databases:
 
     def count_bytes(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's size."""
-        self.sizes = _with(self.sizes, database, self.sizes[database] + count)
+        if count:
+            self.sizes = _with(self.sizes, database, self.sizes[database] + count)
 
     def is_measured(self, name: bytes) -> bool:
         """Tell whether a storage key is included in `volatile` and `sizes`."""
@@ -142,7 +143,10 @@ class Databases:
 
     def find(self, generation: int) -> int | None:
         """Return the number of the database with a given generation; None if that generation was flushed."""
-        return self.generations.index(generation) if generation in self.generations else None
+        for number, one in enumerate(self.generations):
+            if one == generation:
+                return number
+        return None
 
     def is_alone(self, database: int) -> bool:
         """Tell whether the key and page counts in memory prove that all other databases are empty."""
