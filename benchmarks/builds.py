@@ -23,7 +23,7 @@ import uvloop
 
 from failover import Failover
 from harness import BenchError, Machine, run_main, run_output
-from report import Cell, print_rows
+from report import Cell, paired_ratio, print_rows
 from systems import START_SECONDS, Ours
 from throughput import CLIENTS, OursBench, plan
 
@@ -74,8 +74,7 @@ def judge(measured: dict[str, list[Pair]]) -> bool:
     rows, good = [], True
     for label, pairs in measured.items():
         other, this = (statistics.mean(figures) for figures in zip(*pairs, strict=True))
-        ratio = this / other
-        error = statistics.stdev([pair[1] - ratio * pair[0] for pair in pairs]) / other / len(pairs) ** 0.5
+        ratio, error = paired_ratio(pairs)
         met = ratio <= 2 - RATIO_MIN if label == PAUSE else ratio >= RATIO_MIN
         means = [f"{mean:.1f} ms" if label == PAUSE else f"{mean:,.0f} op/s" for mean in (other, this)]
         rows.append([label, *means, f"{ratio:.3f}", f"{error:.3f}", "met" if met else "MISSED"])

@@ -1,11 +1,14 @@
 """How well a bounded cache hits beside Redis, and what eviction costs.
 
-    python benchmarks/eviction.py [--only hits speed]
+    python benchmarks/eviction.py [--only hits speed] [--baseline OTHER/bin/python]
 
 *hits*: a client of a follower reads a Zipf trace over ten times as many keys as fit, and sets each key that
 it misses. Redis then gets the same trace, with a limit that holds as many keys. Afterwards every node is
-killed in turn under the same load, and the digests are compared. *speed*: SET and GET without a limit, with
-one that is never reached, and with one that a tenth of the keys fill.
+killed in turn under the same load, and the digests are compared.
+
+*speed*: SET and GET on a cluster without a limit, one whose limit is never reached, and one whose limit holds
+a tenth of the keys. `--baseline` adds a cluster of another build, such as one without eviction. As in
+`builds.py`, the clusters take many short turns and are started several times.
 """
 
 from __future__ import annotations
@@ -15,7 +18,6 @@ import itertools
 import random
 import statistics
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -24,8 +26,8 @@ import redis
 
 import balsadb.redis
 from harness import BenchError, Machine, resp_call, run_main, split_address
-from loads import fill, load_resp
-from report import print_rows
+from loads import VALUE_BYTES, fill, load_resp
+from report import paired_ratio, print_rows
 from systems import Ours, Redis
 
 POLICIES = [f"{scope}-{order}" for scope in ("allkeys", "volatile") for order in ("lru", "lfu", "random")]
@@ -33,6 +35,9 @@ VALUE = "x" * 1000
 BATCH = 50
 """Keys that are read together."""
 SPEED_KEYS = 200_000
+READ_KEYS = SPEED_KEYS // 20
+NO_LIMIT, BASELINE = "no limit", "baseline"
+LIMITS = {NO_LIMIT: 0, "not reached": 2**40, "a tenth fits": SPEED_KEYS // 10 * (VALUE_BYTES + 80)}
 
 
 def trace(keys: int, count: int) -> Iterator[list[str]]:
@@ -115,33 +120,54 @@ def kill_under_load(ours: Ours, fit: int) -> None:
     print("the digests are equal after each node was killed")
 
 
-def speed(ours: Ours, runs: int, seconds: float) -> None:
-    """Compare the throughput under three limits, in turns."""
-    limits = {"no limit": 0, "not reached": 2**40, "a tenth fits": SPEED_KEYS // 10 * 336}
-    rates: dict[tuple[str, str], list[float]] = {}
-    for _, (name, limit) in itertools.product(range(runs), limits.items()):
-        address = ours.leader_address()
-        client = redis.Redis(*split_address(address))
-        client.flushall()
-        client.config_set("maxmemory", limit, "maxmemory-policy", "allkeys-lru")
-        load_resp([address], "SET", 16, 16, 1, SPEED_KEYS)
-        rates.setdefault((name, "SET"), []).append(
-            load_resp([address], "SET", 64, 1, seconds, SPEED_KEYS).rate
-        )
-        fill(address, range(SPEED_KEYS // 20))  # so that every GET is a hit
-        time.sleep(0.5)
-        rates.setdefault((name, "GET"), []).append(
-            load_resp([address], "GET", 64, 1, seconds, SPEED_KEYS // 20).rate
-        )
+def start_clusters(stack: ExitStack, baseline: str | None) -> dict[str, Ours]:
+    """Start a cluster for each limit and for the baseline, and write all keys to each."""
+    directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+    commands: dict[str, list[str] | None] = dict.fromkeys(LIMITS)
+    if baseline is not None:
+        commands[BASELINE] = [baseline, "-P", "-m", "balsadb.cli.serve"]
+    clusters = {}
+    for name, command in commands.items():
+        ours = clusters[name] = stack.enter_context(Ours(directory / name, command=command))
+        if limit := LIMITS.get(name):
+            with redis.Redis(*split_address(ours.leader_address())) as client:
+                client.config_set("maxmemory", limit, "maxmemory-policy", "allkeys-lru")
+        fill(ours.leader_address(), range(SPEED_KEYS))
+    return clusters
+
+
+def take_turns(
+    clusters: dict[str, Ours], command: str, turns: int, seconds: float
+) -> Iterator[dict[str, float]]:
+    """Load each cluster in turn, in random order, and yield the rates of each round."""
+    addresses = {name: ours.leader_address() for name, ours in clusters.items()}
+    keys = SPEED_KEYS if command == "SET" else READ_KEYS
+    if command == "GET":
+        for address in addresses.values():
+            fill(address, range(READ_KEYS))  # so that every GET is a hit
+    for ours in clusters.values():
+        ours.rest()
+    for _ in range(turns):
+        order = random.sample(list(clusters), len(clusters))
+        yield {name: load_resp([addresses[name]], command, 64, 1, seconds, keys).rate for name in order}
+
+
+def speed(options: argparse.Namespace) -> None:
+    """Compare the throughput under each limit with that without one, and that with the baseline's."""
+    rounds: dict[str, list[dict[str, float]]] = {"SET": [], "GET": []}
+    for _ in range(options.starts):
+        with ExitStack() as stack:
+            clusters = start_clusters(stack, options.baseline)
+            for command, rates in rounds.items():
+                rates += take_turns(clusters, command, options.turns, options.seconds)
     rows = []
-    for name in limits:
-        rows.append([name])
-        for command in "SET", "GET":
-            ratios = [
-                one / off for one, off in zip(rates[name, command], rates["no limit", command], strict=True)
-            ]
-            rows[-1] += f"{statistics.median(rates[name, command]):,.0f}", f"{statistics.median(ratios):.2f}"
-    print_rows("maxmemory", ["SET/s", "ratio", "GET/s", "ratio"], rows)
+    for name in LIMITS:
+        other = BASELINE if name == NO_LIMIT and options.baseline else NO_LIMIT
+        rows.append([name, other])
+        for rates in rounds.values():
+            ratio, error = paired_ratio([(one[other], one[name]) for one in rates])
+            rows[-1] += f"{statistics.mean(one[name] for one in rates):,.0f}", f"{ratio:.3f} ± {error:.3f}"
+    print_rows("maxmemory", ["compared with", "SET/s", "ratio", "GET/s", "ratio"], rows)
 
 
 def main() -> None:
@@ -150,20 +176,21 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=["hits", "speed"], default=["hits", "speed"])
     parser.add_argument("--fit", type=int, default=5_000, help="keys that fit [%(default)s]")
     parser.add_argument("--reads", type=int, default=100_000, help="length of the trace [%(default)s]")
-    parser.add_argument("--runs", type=int, default=5, help="runs of each load [%(default)s]")
-    parser.add_argument("--seconds", type=float, default=3, help="length of a run [%(default)s]")
+    parser.add_argument("--baseline", metavar="PYTHON", help="of an environment with another build")
+    parser.add_argument("--starts", type=int, default=4, help="starts of the clusters [%(default)s]")
+    parser.add_argument("--turns", type=int, default=40, help="of each load after each start [%(default)s]")
+    parser.add_argument("--seconds", type=float, default=0.25, help="length of a turn [%(default)s]")
     options = parser.parse_args()
-    with ExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        print(*Machine.inspect(directory).lines(), sep="\n")
-        ours, theirs = Ours(directory / "nodes"), Redis(directory / "redis")
-        for system in ours, theirs:
-            stack.callback(system.close)
-            system.start()
-        if "hits" in options.only:
+    print(*Machine.inspect(Path(tempfile.gettempdir())).lines(), sep="\n")
+    if "hits" in options.only:
+        with (
+            tempfile.TemporaryDirectory() as name,
+            Ours(Path(name, "nodes")) as ours,
+            Redis(Path(name, "redis")) as theirs,
+        ):
             hits(ours, theirs, options.fit, options.reads)
-        if "speed" in options.only:
-            speed(ours, options.runs, options.seconds)
+    if "speed" in options.only:
+        speed(options)
 
 
 if __name__ == "__main__":

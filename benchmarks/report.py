@@ -165,6 +165,13 @@ def _at_least(what: str, ratio: float, aim: float, unit: str) -> Verdict:
     return Verdict(what, f"{ratio:.2f} {unit}", f">= {aim:g} x", ratio >= aim)
 
 
+def paired_ratio(pairs: Sequence[tuple[float, float]]) -> tuple[float, float]:
+    """Return the ratio of the second figures' sum to the first figures' sum, and its standard error."""
+    first, second = (statistics.mean(figures) for figures in zip(*pairs, strict=True))
+    ratio = second / first
+    return ratio, statistics.stdev([b - ratio * a for a, b in pairs]) / first / len(pairs) ** 0.5
+
+
 def print_verdicts(verdicts: Sequence[Verdict]) -> None:
     """Print which aims were met."""
     if verdicts:
