@@ -20,8 +20,9 @@ from msgspec.structs import replace
 
 from balsadb.errors import UsageError
 from balsadb.server.auth import protection
+from balsadb.server.auth.credentials import make_certificates, make_trust
 from balsadb.server.config import ServeConfig, parse_members
-from balsadb.server.node import Node, make_certificates, make_trust
+from balsadb.server.node import Node
 from balsadb.server.peers.discovery import Discovery
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory import former

@@ -25,6 +25,7 @@ from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
+from balsadb.server.auth.credentials import make_certificates, make_trust
 from balsadb.server.auth.logins import Logins
 from balsadb.server.backup.schedule import BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Backups
@@ -34,8 +35,8 @@ from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.listener import Listener
 from balsadb.server.clients.net.registry import ClientRegistry
-from balsadb.server.config import AUTO, ServeConfig
-from balsadb.server.http import default_address
+from balsadb.server.config import ServeConfig
+from balsadb.server.http.port import HTTP_CONNECTIONS_MAX, HttpPort
 from balsadb.server.peers import joining
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
@@ -43,7 +44,7 @@ from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
 from balsadb.server.peers.discovery import Discovery
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
-from balsadb.server.peers.trust import PeerTrust, Secrets
+from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
@@ -52,22 +53,18 @@ from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
 from balsadb.server.status.introspection import Introspection, Parts
+from balsadb.server.status.readiness import why_unready
 from balsadb.server.status.report import make_report
-from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
-from balsadb.server.tls.certificates import Certificates, Files
+from balsadb.server.tls.certificates import Certificates
 from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.util.address import parse_address
 from balsadb.util.password_file import read_password_file
 from balsadb.version import __version__
 
-HTTP_CONNECTIONS_MAX = 32
-"""Limit on concurrent HTTP connections; beyond it the oldest one is closed."""
 MEMBERS_EXPECTED = 8
 """Minimum number of peers for which file descriptors are reserved, since a cluster may grow."""
-BUSY_READY_MS = 60_000
-"""Maximum staleness of the node's state at which /readyz still reports ready during a long command."""
 DRAIN_SECONDS_MAX = 2.0
 """How long a stopping node waits for requests in flight."""
 
@@ -237,10 +234,10 @@ class Node:
             except OSError as error:
                 raise UsageError(f"--unix-socket {config.unix_socket}: {error.strerror or error}") from None
         stack.push_async_callback(self._drain)
-        if config.http_listen == AUTO:
-            await self._start_http_anywhere(stack, backups)
-        elif config.http_listen is not None:
-            await self._start_http(stack, config.http_listen, backups)
+        port = HttpPort(
+            config, self._introspection, self._logins, backups, self.unready, lambda: self._calling
+        )
+        self.http_address = await port.open(stack)
         if config.backup_dir is not None:
             self._schedule_backups(stack, config.backup_dir, backups)
 
@@ -385,44 +382,6 @@ class Node:
         ]
         answers = await asyncio.gather(*questions, return_exceptions=True)
         return [report for answer in answers if (report := read_report(answer)) is not None]
-
-    async def _start_http_anywhere(self, stack: contextlib.AsyncExitStack, backups: Backups) -> None:
-        """Open the HTTP port on the first free default address. If none is free, run without an HTTP port."""
-        for address in default_address.candidates(self.config, self.replica.configuration.members):
-            with contextlib.suppress(UsageError):
-                await self._start_http(stack, address, backups)
-                return
-        event_log.caution("there is no HTTP port for backups and monitoring; give --http-listen HOST:PORT")
-
-    async def _start_http(self, stack: contextlib.AsyncExitStack, address: str, backups: Backups) -> None:
-        # Imported lazily: aiohttp takes 200 ms to import.
-        from balsadb.server.http import server as http
-        from balsadb.server.http.access import Access
-        from balsadb.server.http.console import Console
-
-        host, port = parse_address(address)
-        exposed = protection.is_exposed(address)
-        access = Access(
-            self._logins,
-            is_open=not exposed or (self.config.insecure and not protection.knows_clients(self.config)),
-            needs_certificate=self.config.client_certificates == "yes",
-        )
-        console = None
-        if self.config.dashboard_commands != "no":
-            names = {parse_address(one)[0] for one in (address, self.config.advertise)}
-            reads_only = self.config.dashboard_commands == "read-only"
-            console = Console(self._registry, access, names, reads_only=reads_only)
-        survey = Survey(
-            self._introspection, self.config.listen, self.config.password_file, lambda: self._calling
-        )
-        app = http.create_app(self.unready, backups, self._introspection, access, console, survey)
-        # With an explicit --http-listen, client certificates are not required, so that metrics can be scraped
-        # without one. The default HTTP port has the same certificate requirement as the client port.
-        asked = None if self.config.http_listen == AUTO else "optional" if self.config.tls_ca else "no"
-        certificates = make_certificates(self.config, asked) if exposed else None
-        runner = await http.start(app, host, port, HTTP_CONNECTIONS_MAX, certificates)
-        stack.push_async_callback(http.stop, runner)
-        self.http_address = address
 
     # -------------------------------------------------------------------- stop
 
@@ -580,47 +539,7 @@ class Node:
 
     def unready(self) -> str | None:
         """Say why this node can't serve now, or None when it can."""
-        if self.replica.removed:
-            return "this node was removed from the cluster"
-        if self.replica.gate.diverged:
-            return "this node has diverged from the majority and takes a snapshot"
-        if self.replica.repair.refusal is not None and (fault := self.replica.gate.fault) is not None:
-            return f"log entry {fault.index} has failed on this node"
-        if self.replica.loading:
-            return "the log is being replayed"
-        if self.config.id not in self.replica.configuration.everyone():
-            return "this node is not a member of the cluster yet"
-        if not self.replica.node.eligible and not self.replica.node.leader:
-            return "waiting to meet all initial members once"
-        if not self.replica.node.leader:
-            return "no leader is known"
-        stale_ms = self.replica.stale_ms(self._clock.monotonic_ms())
-        # Tolerate more staleness during a long command. All nodes apply a long write at the same time, so
-        # otherwise they would all fail /readyz together.
-        stale_ms_max = BUSY_READY_MS if self.replica.is_busy else self.replica.options.stale_read_ms
-        if stale_ms is None or stale_ms > stale_ms_max:
-            return "this node is behind the others and catches up"
-        return None
-
-
-def make_certificates(config: ServeConfig, client_certificates: str | None = None) -> Certificates | None:
-    """Load the TLS configuration for clients; None without TLS. Raises UsageError."""
-    if config.tls_cert is None or config.tls_key is None:
-        return None
-    files = Files(config.tls_cert, config.tls_key, config.tls_ca)
-    host, _ = parse_address(config.advertise)
-    return Certificates.of_clients(files, client_certificates or config.client_certificates, host)
-
-
-def make_trust(config: ServeConfig) -> PeerTrust:
-    """Load the certificates and secrets that authenticate peers. Raises UsageError."""
-    certificates = shared = None
-    if config.peer_tls_cert is not None and config.peer_tls_key is not None:
-        files = Files(config.peer_tls_cert, config.peer_tls_key, config.peer_tls_ca, "--peer-tls")
-        certificates = Certificates.of_peers(files, config.id)
-    if config.peer_secret_file is not None:
-        shared = Secrets(config.peer_secret_file)
-    return PeerTrust(certificates, shared)
+        return why_unready(self.replica, self._clock.monotonic_ms())
 
 
 async def _end(task: asyncio.Task[None]) -> None:

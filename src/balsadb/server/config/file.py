@@ -1,0 +1,47 @@
+"""Reads the TOML file of `--config`."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+import unicodedata
+from pathlib import Path
+
+from balsadb.errors import UsageError
+from balsadb.server.config.settings import SETTINGS
+from balsadb.util.text_file import read_text
+
+
+def read_config_file(path: str | Path) -> dict[str, object]:
+    """Read a TOML file into settings by field name. An unknown key raises UsageError."""
+    data = read_text(str(path), "--config")
+    try:
+        text = data.decode().replace("\r\n", "\n").replace("\r", "\n")
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise UsageError(f"--config {path}: line {line} is not in UTF-8; save the file as UTF-8") from None
+    if "\0" in text:
+        raise UsageError(f"--config {path} is no text, or in UTF-16 without a BOM; save it as UTF-8")
+    try:
+        table = tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        raise UsageError(f"--config {path} is not TOML: {error}{_slip(text, str(error))}") from None
+    settings: dict[str, object] = {}
+    for key, value in table.items():
+        name = key.lower().replace("_", "-")
+        if name not in SETTINGS:
+            raise UsageError(f"--config {path}: unknown key {key!r}; known are {', '.join(SETTINGS)}")
+        if settings.setdefault(name.replace("-", "_"), value) is not value:
+            raise UsageError(f"--config {path} has {name} twice")
+    return settings
+
+
+def _slip(text: str, error: str) -> str:
+    """Return a hint for TOML errors that are easy to overlook: non-ASCII characters and missing quotes."""
+    place = re.search(r"at line (\d+)", error)
+    line = text.split("\n")[int(place[1]) - 1] if place else ""
+    if strange := next((c for c in line if not c.isascii()), None):
+        return f": there is a {unicodedata.name(strange, 'strange character').lower()} in this line"
+    if re.match(r"""[^=]*=\s*[^\s"'\[{]""", line):
+        return '; a text stands between "quotes"'
+    return ""

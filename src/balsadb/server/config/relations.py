@@ -1,0 +1,79 @@
+"""The constraints between settings. They are checked once, so that other modules can rely on them."""
+
+from __future__ import annotations
+
+from balsadb.errors import UsageError
+from balsadb.server.config.settings import MIB, ServeConfig
+from balsadb.server.config.values import (
+    AUTO,
+    flag,
+)
+from balsadb.util.address import parse_address
+
+CLUSTER_MEMBERS_MAX = 64
+"""Maximum number of initial members. Five or seven are sensible; this only catches mistakes."""
+ELECTION_HEARTBEATS_MIN = 3
+"""Minimum election timeout, in heartbeats: one lost heartbeat must not depose a leader."""
+SNAPSHOT_LOG_BYTES_MIN = 4 * MIB
+"""Lower bound of `--snapshot-log-bytes`. A WAL segment is a quarter of that setting, and segments below 1 MiB
+would fill faster than files can be created."""
+CACHE_BYTES_MIN = 16 * MIB
+"""Lower bound of `--cache-bytes`. With less, even a small data set would be read from disk constantly."""
+
+
+def check_relations(config: ServeConfig) -> None:
+    """Raise UsageError if settings contradict each other."""
+    if len(config.cluster) > CLUSTER_MEMBERS_MAX:
+        raise UsageError(
+            f"--cluster names {len(config.cluster)} members; at most {CLUSTER_MEMBERS_MAX} are possible"
+        )
+    if len(set(config.cluster.values())) < len(config.cluster):
+        raise UsageError("--cluster gives two nodes the same address")
+    if config.cluster and (strangers := sorted(config.dial.keys() - config.cluster.keys())):
+        raise UsageError(f"--dial names node {strangers[0]}, which --cluster does not")
+    if config.id in config.dial:
+        raise UsageError(f"--dial names node {config.id}, which is this node itself")
+    listening = [a for a in (config.listen, config.peer_listen, config.http_listen) if a is not None]
+    if len(set(listening)) < len(listening):
+        raise UsageError("--listen, --peer-listen and --http-listen must be different addresses")
+    if config.sentinel_listen is not None:
+        ports = {parse_address(address)[1] for address in listening if address != AUTO}
+        if parse_address(config.sentinel_listen)[1] in ports:
+            raise UsageError("--sentinel-listen needs a port of its own")
+    if parse_address(config.advertise)[0] in ("0.0.0.0", "::"):
+        raise UsageError(
+            f"clients can't be sent to {config.advertise}; "
+            "say with --advertise HOST:PORT where they reach this node"
+        )
+    if not config.cluster and parse_address(config.peer_address)[0] in ("0.0.0.0", "::"):
+        raise UsageError(f"--peer-listen: other servers can't be sent to {config.peer_address}; name a host")
+    if config.election_timeout_ms < ELECTION_HEARTBEATS_MIN * config.heartbeat_ms:
+        raise UsageError(
+            f"--election-timeout-ms {config.election_timeout_ms} is less than "
+            f"{ELECTION_HEARTBEATS_MIN} times --heartbeat-ms {config.heartbeat_ms}; "
+            "one lost heartbeat would depose the leader"
+        )
+    _check_certificates(config)
+    if config.snapshot_log_bytes < SNAPSHOT_LOG_BYTES_MIN:
+        raise UsageError(f"--snapshot-log-bytes must be at least {SNAPSHOT_LOG_BYTES_MIN // MIB}MiB")
+    if config.cache_bytes < CACHE_BYTES_MIN:
+        raise UsageError(f"--cache-bytes must be at least {CACHE_BYTES_MIN // MIB}MiB")
+
+
+def _check_certificates(config: ServeConfig) -> None:
+    """Reject TLS flags that are useless without another flag; they are most likely a mistake."""
+    for needed, others in (
+        (("tls_cert", "tls_key"), ("tls_ca", "tls_client_cert")),
+        (("peer_tls_cert", "peer_tls_key", "peer_tls_ca"), ()),
+    ):
+        given = [name for name in (*needed, *others) if getattr(config, name) is not None]
+        missing = [flag(name) for name in needed if getattr(config, name) is None]
+        if given and missing:
+            raise UsageError(
+                f"{flag(given[-1])} is of no use without {' and '.join(missing)}; "
+                f"a variable BALSADB_{given[-1].upper()} counts, too"
+            )
+    if config.tls_ca == "system":
+        raise UsageError("--tls-ca: clients are known by a CA of your own; name its file")
+    if config.client_certificates != "no" and config.tls_cert is not None and config.tls_ca is None:
+        raise UsageError("--tls-client-cert: with which CA? name its file with --tls-ca")
