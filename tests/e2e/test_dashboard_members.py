@@ -79,13 +79,13 @@ def test_a_member_is_added_replaced_and_removed(opened):
 
 
 @pytest.mark.parametrize(
-    ("mode", "rights", "offered"),
+    ("mode", "permissions", "offered"),
     [("yes", "+raft|add", ["Add a node"]), ("yes", "+@read", []), ("read-only", "+@all", [])],
 )
-def test_only_changes_that_are_allowed_are_offered(opened, mode, rights, offered):
+def test_only_changes_that_are_allowed_are_offered(opened, mode, permissions, offered):
     with LocalCluster(nodes=1, password=PASSWORD, settings={"dashboard-commands": mode}) as cluster:
         with redis.Redis.from_url(f"redis://{cluster.servers[0]}", password=PASSWORD) as client:
-            client.execute_command("ACL", "SETUSER", "ada", "on", ">secret", "~*", rights)
+            client.execute_command("ACL", "SETUSER", "ada", "on", ">secret", "~*", permissions)
         page = opened(cluster.nodes[1])
         go(page, "cluster")
         page.get_by_label("User").fill("ada")

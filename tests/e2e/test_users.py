@@ -122,14 +122,14 @@ def test_a_clerk_hears_of_the_keys_that_its_user_may_read_at_every_node(cluster)
                 heard.put_nowait(change.key)
 
     async def play() -> None:
-        rights = {"w:a:*": ["w:a:", "w:all:"], "w:b:*": ["w:b:", "w:all:"]}
+        permissions = {"w:a:*": ["w:a:", "w:all:"], "w:b:*": ["w:b:", "w:all:"]}
         queues: list[asyncio.Queue[bytes]] = [asyncio.Queue() for _ in cluster.servers]
         async with Clerk(cluster.servers, password=ADMIN) as admin:
             await admin.execute("ACL", "SETUSER", "reader", "on", ">r", "+get", "+hello", "~w:all:*")
             since = await admin.revision()
             readers = [asyncio.create_task(follow(node, heard, since)) for node, heard in enumerate(queues)]
             for round in range(10):
-                for pattern, prefixes in rights.items():
+                for pattern, prefixes in permissions.items():
                     await admin.execute("ACL", "SETUSER", "reader", "resetkeys", "~w:all:*", f"~{pattern}")
                     for prefix in ("w:a:", "w:b:", "w:all:"):
                         await admin.put(f"{prefix}{round}", pattern)

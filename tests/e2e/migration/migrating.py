@@ -43,9 +43,11 @@ def run(cluster, old, *flags):
     return subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
 
 
-def url_without(client, *rights):
+def url_without(client, *permissions):
     """Return the URL for a user who may do all but something."""
-    client.execute_command("ACL", "SETUSER", "few", "reset", "on", ">secret", "+@all", "~*", "&*", *rights)
+    client.execute_command(
+        "ACL", "SETUSER", "few", "reset", "on", ">secret", "+@all", "~*", "&*", *permissions
+    )
     return f"redis://few:secret@127.0.0.1:{port_of(client)}"
 
 

@@ -50,7 +50,7 @@ class Fault(NamedTuple):
     command: int = 0
     """One for the command."""
     file_bytes: int = -1
-    rights: str = ""
+    permissions: str = ""
 
 
 FAULTS = {
@@ -60,9 +60,9 @@ FAULTS = {
     "Ctrl-C": Fault(command=signal.SIGINT),
     "SIGTERM": Fault(command=signal.SIGTERM),
     "SIGKILL": Fault(command=signal.SIGKILL),
-    "some keys are refused": Fault(rights="resetkeys ~key0*"),
-    "functions are refused": Fault(rights="-function"),
-    "deadlines are refused": Fault(rights="-pexpiretime -time"),
+    "some keys are refused": Fault(permissions="resetkeys ~key0*"),
+    "functions are refused": Fault(permissions="-function"),
+    "deadlines are refused": Fault(permissions="-pexpiretime -time"),
 }
 STEPS = {"rdb": 4, "aof": 4, "export": 5}
 """Pipelines of each command."""
@@ -84,7 +84,7 @@ ROWS = [
     pytest.param(kind, name, step, marks=() if (kind, name, step) in SHORT else pytest.mark.long)
     for kind, steps in STEPS.items()
     for name, fault in FAULTS.items()
-    for step in range(1, 2 if fault.rights else steps + 1)
+    for step in range(1, 2 if fault.permissions else steps + 1)
 ]
 
 
@@ -94,7 +94,7 @@ def has_everything(client):
 
 def run_with(fault, step, cluster, client, directory, *words):
     node = cluster.nodes[1]
-    servers = url_without(client, *fault.rights.split()) if fault.rights else cluster.servers[0]
+    servers = url_without(client, *fault.permissions.split()) if fault.permissions else cluster.servers[0]
     numbers = step, node.pid if fault.node else 0, int(fault.node or fault.command), fault.file_bytes
     program = [sys.executable, "-P", Path(__file__).with_name("faulty_command.py"), *map(str, numbers)]
     try:

@@ -64,10 +64,10 @@ class Place:
         self.node, self.admin = node, admin
         self._users = 0
 
-    async def user(self, rights: str) -> str:
+    async def user(self, permissions: str) -> str:
         """Make a user; returns what it logs in with."""
         self._users += 1
-        assert await self.admin(f"ACL SETUSER u{self._users} on >word {rights}") == b"+OK"
+        assert await self.admin(f"ACL SETUSER u{self._users} on >word {permissions}") == b"+OK"
         return f"u{self._users} word"
 
     async def may(self, port: str, command: str, login: str = "") -> bool:
@@ -120,12 +120,12 @@ async def check(place: Place, row: Row, command: str) -> None:
     cells = row.cells
     assert await place.may(row.port, command) == (cells["not logged in"] == "yes")
     assert await place.may(row.port, command, "default secret") == (cells["`default`"] == "yes")
-    rights = cells["a user"].strip("`")
-    if rights == "yes":
+    permissions = cells["a user"].strip("`")
+    if permissions == "yes":
         assert await place.may(row.port, command, await place.user(""))
         return
-    assert await place.may(row.port, command, await place.user(rights))
-    for needed in rights.split():  # each of them is needed: everything else is not enough
+    assert await place.may(row.port, command, await place.user(permissions))
+    for needed in permissions.split():  # each of them is needed: everything else is not enough
         rest = f"~* -{needed[1:]}" if needed.startswith("+") else WITHOUT[needed]
         assert not await place.may(row.port, command, await place.user(f"+@all {rest}")), rest
 

@@ -308,7 +308,9 @@ def test_every_line_of_acl_list_makes_the_same_user_again(modifiers):
     assert list_users(SimpleNamespace(users=again), []) == lines
     for key in (b"a", b"a b", b"x20", b"\\x20", b" ", b"\0", "\u00a0".encode()):
         for argv in ([b"GET", key], [b"SET", key, b"1"], [b"PUBLISH", key, b"1"], [b"CONFIG", b"GET", b"x"]):
-            assert again.get(b"alice").rights.refuse(argv) == users.get(b"alice").rights.refuse(argv)
+            assert again.get(b"alice").permissions.refuse(argv) == users.get(b"alice").permissions.refuse(
+                argv
+            )
 
 
 @pytest.mark.parametrize("is_open", [True, False])
@@ -381,10 +383,12 @@ def test_a_password_gets_nowhere(tmp_path, capfd):
     assert "Tr0ub4dor" not in "".join(capfd.readouterr())
 
 
-@pytest.mark.parametrize(("rights", "status"), [("+@all ~*", 200), ("+@all ~app:*", 403), ("+@read ~*", 403)])
-def test_a_backup_is_for_users_who_may_read_everything(tmp_path, password_file, rights, status):
+@pytest.mark.parametrize(
+    ("permissions", "status"), [("+@all ~*", 200), ("+@all ~app:*", 403), ("+@read ~*", 403)]
+)
+def test_a_backup_is_for_users_who_may_read_everything(tmp_path, password_file, permissions, status):
     async def test(node, admin):
-        await admin(f"ACL SETUSER alice on >wonder {rights}")
+        await admin(f"ACL SETUSER alice on >wonder {permissions}")
         host, port = node.config.http_listen.split(":")
         reader, writer = await asyncio.open_connection(host, int(port))
         pair = base64.b64encode(b"alice:wonder").decode()

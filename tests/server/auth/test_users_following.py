@@ -1,4 +1,4 @@
-"""Users who follow changes: they hear of the keys that they may read, by the rights of that moment."""
+"""Users who follow changes: they hear of the keys that they may read, by the permissions of that moment."""
 
 from __future__ import annotations
 

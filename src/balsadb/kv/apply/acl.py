@@ -59,20 +59,20 @@ _KEY_KINDS: Final = {b"%R": b"%R~", b"%W": b"%W~", b"%RW": b"~", b"%WR": b"~", b
 class Account:
     """A user with the permissions compiled from its rules."""
 
-    __slots__ = ("rights", "user")
+    __slots__ = ("permissions", "user")
 
     def __init__(self, user: User) -> None:
         self.user = user
-        self.rights = Permissions(user.name, user.rules, user.patterns, user.channels)
+        self.permissions = Permissions(user.name, user.rules, user.patterns, user.channels)
 
     @property
     def reads_all_keys(self) -> bool:
         """Tell whether the user may read every key."""
-        return self.rights.reads_all_keys
+        return self.permissions.reads_all_keys
 
     def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
         """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
-        return self.rights.refuse(argv, level) if self.user.on else USER_GONE
+        return self.permissions.refuse(argv, level) if self.user.on else USER_GONE
 
 
 class _Stored(msgspec.Struct, array_like=True, frozen=True):
@@ -133,7 +133,7 @@ class Users:
             return ErrorReply(b"ERR Command '%b' not found" % shown(argv[0]))
         if not command.check_arity(len(argv)):
             return wrong_arity(command.name)
-        return OK if account is None else account.rights.explain(command, argv)
+        return OK if account is None else account.permissions.explain(command, argv)
 
     def load(self, data: bytes) -> None:
         """Replace all users with the serialized `data`. Raises LocalFault if it is corrupt."""

@@ -93,8 +93,8 @@ class AclClient:
         server = self._rng.choice(servers)
         match self._stage:
             case Stage.MAKING:
-                rights = [b"on", b"+append", b"+get", b"~" + KEY]
-                self._change(server, [b"ACL.SETUSER", SALT, self._name, *rights])
+                permissions = [b"on", b"+append", b"+get", b"~" + KEY]
+                self._change(server, [b"ACL.SETUSER", SALT, self._name, *permissions])
             case Stage.ENTERING:
                 self._send(
                     server, Request(ConnectionOrder(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0), None
@@ -170,7 +170,7 @@ class AclClient:
             account = None if replica is None else replica.machine.users.get(self._name)
             if account is None:
                 what = f"server {node} has confirmed its state and lacks {self._name!r}, who was made before"
-                raise SafetyViolation("rights", what, servers=(node,))
+                raise SafetyViolation("permissions", what, servers=(node,))
             self._born = account.user.born
         self._stage = Stage(self._stage.value + 1)
 
@@ -181,7 +181,7 @@ class AclClient:
                 expected = reply == USER_GONE and may_be_gone
                 if not expected and not reply.text.startswith((*DEFINITE, b"UNKNOWN")):
                     what = f"server {node} refused what a user has a right to: {reply.text!r}"
-                    raise SafetyViolation("rights", what, servers=(node,))
+                    raise SafetyViolation("permissions", what, servers=(node,))
             elif called is Stage.GONE:
                 what = f"server {node} did something for a user who had been deleted before: {reply!r}"
-                raise SafetyViolation("rights", what, servers=(node,))
+                raise SafetyViolation("permissions", what, servers=(node,))

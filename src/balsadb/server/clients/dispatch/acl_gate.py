@@ -84,7 +84,7 @@ class AclGate:
             if refusal is not None:
                 if not allowed:
                     group = self._dispatcher.refuse(argv, refusal)
-                    self._log.add_command(self._state, account.rights, argv, refusal)
+                    self._log.add_command(self._state, account.permissions, argv, refusal)
                     return group
                 break  # the next call of `dispatch` rejects the forbidden command
             allowed.append(argv)

@@ -67,16 +67,16 @@ class AclLog:
         self._add(client, b"auth", command.upper(), user or UNKNOWN_USER)
 
     def add_command(
-        self, client: ClientState, rights: Permissions, argv: list[bytes], refusal: ErrorReply
+        self, client: ClientState, permissions: Permissions, argv: list[bytes], refusal: ErrorReply
     ) -> None:
-        """Log a command that `rights` have rejected with `refusal`."""
+        """Log a command that `permissions` have rejected with `refusal`."""
         command = lookup(argv[0])
         if command is None:
             return
         if refusal is NO_KEY_PERMISSION:
-            self._add(client, b"key", rights.find_closed_key(command, argv) or b"", client.user)
+            self._add(client, b"key", permissions.find_closed_key(command, argv) or b"", client.user)
         elif refusal is NO_CHANNEL_PERMISSION:
-            self._add(client, b"channel", rights.find_closed_channel(command, argv) or b"", client.user)
+            self._add(client, b"channel", permissions.find_closed_channel(command, argv) or b"", client.user)
         else:
             # The error quotes the permission that is missing, such as 'config|get'.
             self._add(client, b"command", refusal.text.rsplit(b"'", 2)[-2], client.user)
