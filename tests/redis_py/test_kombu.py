@@ -5,8 +5,10 @@ from __future__ import annotations
 import threading
 import time
 from contextlib import closing
+from functools import partial
 
 import pytest
+import redis
 
 from balsadb.redis import Redis, failover
 from installed import require_package
@@ -111,6 +113,27 @@ def test_a_message_is_recorded_before_it_is_delivered_and_the_rest_stay_queued(k
             next(hub.loop)
         assert seen == [(taken, 12 - taken) for taken in range(1, 7)]
     hub.close()
+
+
+@pytest.mark.parametrize("options", [{}, {"global_keyprefix": "shop:"}], ids=["plain", "prefixed"])
+def test_a_worker_drains_its_queue_while_new_messages_are_refused(kombu, url, options):
+    connect = partial(kombu.Connection, url, transport_options=options)
+    with connect() as connection, connection.SimpleQueue("full") as queue:
+        for number in range(5):
+            queue.put(number)
+    with Redis.from_url(url) as client:
+        client.config_set("maxmemory", 1)
+        try:
+            with connect() as connection, connection.SimpleQueue("full") as queue:
+                with pytest.raises(redis.ResponseError, match="maxmemory"):
+                    queue.put("more")
+                queue.get(timeout=10).requeue()
+                assert queue.get(timeout=10).payload == 1  # and is requeued as the connection closes
+            with connect() as connection:
+                kombu.Queue("control", kombu.Exchange("control"), expires=10)(connection).declare()
+                assert sorted(work(kombu, connection, "full", 5)) == list(range(5))
+        finally:
+            client.config_set("maxmemory", 0)
 
 
 def test_a_password_stays_whole_in_the_url_of_a_connection(kombu):

@@ -6,20 +6,41 @@ kombu's own commands. `kombu_poller.py` lets a worker wait for them.
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Any
 from urllib.parse import quote
 
 from kombu.transport import TRANSPORT_ALIASES
 from kombu.transport import redis as theirs
 
-from balsadb.redis.connection import Connection, SSLConnection
+from balsadb.redis import connection as ours
+from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu_poller import Poller
 from balsadb.redis.settings import read_url
+
+
+class Connection(Exempting, ours.Connection):
+    """A connection of the transport."""
+
+
+class SSLConnection(Exempting, ours.SSLConnection):
+    """A TLS connection of the transport."""
+
+
+class QoS(theirs.QoS):
+    """kombu's record of unacknowledged messages."""
+
+    append = despite_limits(theirs.QoS.append)
+    restore_by_tag = despite_limits(theirs.QoS.restore_by_tag)
+    restore_visible = despite_limits(theirs.QoS.restore_visible)
 
 
 class Channel(theirs.Channel):
     """kombu's Redis channel, with failover connections."""
 
+    QoS = QoS
+    _queue_bind = despite_limits(theirs.Channel._queue_bind)
+    _restore = despite_limits(theirs.Channel._restore)
     connection_class = Connection
     connection_class_ssl = SSLConnection
     socket_timeout = 60.0
@@ -29,6 +50,12 @@ class Channel(theirs.Channel):
     twice, and a pop that times out may lose a task.
     """
     _in_poll: Any
+
+    @cached_property
+    def _refresh_binding(self) -> Any:
+        """The script with which kombu 5.7 binds a queue that expires, such as a worker's control queue."""
+        script = super()._refresh_binding
+        return script.registered_client.register_script(ALLOW_OOM + script.script)
 
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         options = self.connection.client.transport_options

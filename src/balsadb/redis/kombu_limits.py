@@ -1,0 +1,54 @@
+"""Lets a worker drain its queues while the cluster refuses to add data.
+
+A worker records each message that it has popped. If `maxmemory` or full disks refuse that write, the message
+is lost and the worker exits. Such writes only move a message or add a few bytes, so they are repeated in a
+script with the flag `allow-oom`. New messages are still refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextvars import ContextVar
+from functools import wraps
+from typing import Any, Final, ParamSpec, TypeVar
+
+import redis
+
+from balsadb.redis.connection import Blocking
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+ALLOW_OOM: Final = "#!lua flags=allow-oom\n"
+_SCRIPT: Final = f"{ALLOW_OOM}return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))".encode()
+_ADDING: Final = frozenset(b"HSET LPUSH RPUSH SADD SET ZADD".split())
+_is_exempt: Final = ContextVar("is_exempt", default=False)
+
+
+def despite_limits(method: Callable[_P, _T]) -> Callable[_P, _T]:
+    """Wrap a method of kombu, so that it runs again with its writes exempt if it fails with -OOM."""
+
+    @wraps(method)
+    def wrapped(*args: _P.args, **named: _P.kwargs) -> _T:
+        try:
+            return method(*args, **named)
+        except redis.ResponseError as error:
+            if not getattr(error, "said", "").startswith("OOM "):
+                raise
+        token = _is_exempt.set(True)
+        try:
+            return method(*args, **named)
+        finally:
+            _is_exempt.reset(token)
+
+    return wrapped
+
+
+class Exempting(Blocking):
+    """Mixin for the connections of `despite_limits`."""
+
+    def _split(self, words: Sequence[Any]) -> list[bytes]:
+        argv = super()._split(words)
+        if _is_exempt.get() and len(argv) > 1 and argv[0].upper() in _ADDING:
+            return [b"EVAL", _SCRIPT, b"1", argv[1], argv[0], *argv[2:]]
+        return argv
