@@ -185,6 +185,7 @@ class Node:
             self._data.wal,
             self._checkpoints,
             lambda: self._backups.busy or bool(self._sender.progress) or receiver.progress is not None,
+            self._sender.release,
             self._driver.wake,
         )
         self._disk_guard.start()

@@ -511,10 +511,10 @@ def test_a_copy_is_released_on_request_unless_it_is_being_sent(tmp_path):
     async def act(sender, receiver):
         await sender.send(2)
         sender.sender.send(2, 0)
-        sender.checkpoints.release_snapshot()
+        sender.sender.release()
         await sender.send()
         assert sender.copies == ["40"]
-        sender.checkpoints.release_snapshot()
+        sender.sender.release()
         while sender.copies:  # noqa: ASYNC110
             await asyncio.sleep(0.005)
 

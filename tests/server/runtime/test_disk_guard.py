@@ -21,7 +21,8 @@ def guard_of(rig: Rig, usage: Usage) -> tuple[DiskGuard, Mock]:
     """Return a guard, and the checkpoint writer that it acts on."""
     checkpoints = Mock(waiting_bytes=0, written_bytes=0)
     checkpoints.store.usage.return_value = usage
-    return DiskGuard(rig.replica, Mock(bytes=0), checkpoints, lambda: False, lambda: None), checkpoints
+    release = Mock()
+    return DiskGuard(rig.replica, Mock(bytes=0), checkpoints, lambda: False, release, lambda: None), release
 
 
 def look(guard: DiskGuard) -> Compaction:
@@ -54,6 +55,6 @@ def test_a_node_that_is_low_on_space_compacts_after_much_is_deleted(add, delete,
 
 @pytest.mark.parametrize(("usage", "is_released"), [(ROOMY, False), (LOW, True)])
 def test_a_node_that_is_low_on_space_keeps_no_unused_snapshot(usage, is_released):
-    guard, checkpoints = guard_of(fresh(), usage)
+    guard, release = guard_of(fresh(), usage)
     look(guard)
-    assert checkpoints.release_snapshot.called is is_released
+    assert release.called is is_released

@@ -110,7 +110,6 @@ class SnapshotSender:
         self._forgetting: asyncio.TimerHandle | None = None
         self._removal: asyncio.Future[None] | None = None
         """The removal of an unused snapshot, whose directory the next one may take."""
-        checkpoints.release_snapshot = self._forget
 
     def send(self, follower: NodeId, least: Index) -> None:
         """Start sending a snapshot to a follower; the replica is notified when the transfer ends.
@@ -204,9 +203,10 @@ class SnapshotSender:
     def _forget_later(self) -> None:
         if self._forgetting is not None:
             self._forgetting.cancel()
-        self._forgetting = self._loop.call_later(KEEP_SECONDS, self._forget)
+        self._forgetting = self._loop.call_later(KEEP_SECONDS, self.release)
 
-    def _forget(self) -> None:
+    def release(self) -> None:
+        """Delete the outgoing snapshot, unless a transfer uses it."""
         if not self._tasks and self._copy is not None:
             copy, self._copy = self._copy, None
             self._removal = self._loop.run_in_executor(None, copy.remove)

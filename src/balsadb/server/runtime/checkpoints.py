@@ -70,8 +70,6 @@ class CheckpointWriter:
         """Bytes of the newest checkpoint."""
         self.took = Histogram()
         """Duration of each checkpoint, from its first slice until it was on disk."""
-        self.release_snapshot: Callable[[], None] = lambda: None
-        """Deletes the outgoing snapshot of `store` if no transfer uses it. The snapshot sender sets this."""
         self._checkpoint_began = 0.0
         """When work on the oldest queued checkpoint began; 0 if that work has not begun."""
         self._replica = replica

@@ -49,13 +49,18 @@ class DiskGuard:
         wal: Wal,
         checkpoints: CheckpointWriter,
         is_copied: Callable[[], bool],
+        release_snapshot: Callable[[], None],
         wake: Callable[[], None],
     ) -> None:
-        """`is_copied` tells whether a snapshot of the state is being sent, received or backed up."""
+        """`is_copied` tells whether a snapshot of the state is being sent, received or backed up.
+
+        `release_snapshot` deletes the outgoing snapshot if no transfer uses it.
+        """
         self._replica = replica
         self._wal = wal
         self._checkpoints = checkpoints
         self._is_copied = is_copied
+        self._release_snapshot = release_snapshot
         self._wake = wake
         self._is_refusing = False
         self._reclaimed = self._sweep_end = 0.0
@@ -96,7 +101,7 @@ class DiskGuard:
         replica.note_disk(budget.is_full, budget.room - budget.margin // 2, budget.step)
         checkpoints.limit_tail(TAIL_STEPS * budget.step)
         if budget.is_low or budget.is_tight:
-            checkpoints.release_snapshot()  # its hard links keep a compaction's input on disk
+            self._release_snapshot()  # its hard links keep a compaction's input on disk
         self._wal.save_space(budget.step, budget.is_tight)
         try:
             checkpoints.store.save_space(budget.compaction, budget.is_tight)
