@@ -47,21 +47,23 @@ class Pool:
     def __init__(self, limit: int, numbers: list[int]) -> None:
         self.limit = limit
         self.numbers = numbers
-        self._others = [number for number in range(DATABASES) if number not in numbers]
         self.target = limit * _TARGET_PERCENT // 100
         """RAFT.EVICT evicts down to this size, so that the next one is not due at once."""
         self.ceiling = limit * _CEILING_PERCENT // 100
         """Above this, an entry that keeps growing the pool ends early."""
+        self._sizes: list[int] = []
+        self._used = 0
+        """The pool's share of `_sizes`. Every write needs it several times; the list is copy-on-write."""
 
     def used(self, databases: Databases) -> int:
         """Return the size of the pool's data."""
         sizes = databases.sizes
-        if len(self.numbers) == 1:
-            return sizes[self.numbers[0]]
-        total = sum(sizes)  # this runs for every write, and one call is faster than a loop over 16 databases
-        for number in self._others:
-            total -= sizes[number]
-        return total
+        if sizes is not self._sizes:
+            total = 0
+            for number in self.numbers:
+                total += sizes[number]
+            self._sizes, self._used = sizes, total
+        return self._used
 
 
 class MemoryLimits:
