@@ -80,6 +80,19 @@ def test_lfu_keeps_what_was_often_used_through_a_scan_and_lru_does_not():
         assert (0 in rig.numbers()) == kept
 
 
+@pytest.mark.parametrize(
+    ("command", "is_use"),
+    [(name, True) for name in ("GET", "STRLEN", "TOUCH", "DUMP", "BITCOUNT")]
+    + [(name, False) for name in ("EXISTS", "TYPE", "TTL", "OBJECT ENCODING", "MEMORY USAGE")],
+)
+def test_reading_a_value_is_a_use_and_inspecting_its_key_is_not(command, is_use):
+    rig = limited("allkeys-lru", keys=10)
+    rig.fill(range(10))
+    rig.do(f"{command} k0000")
+    rig.fill([10])
+    assert (0 in rig.numbers()) == is_use
+
+
 def test_random_eviction_is_not_first_in_first_out():
     rig = limited("allkeys-random")
     rig.fill(range(200))

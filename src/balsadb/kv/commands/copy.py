@@ -83,7 +83,7 @@ def object_(space: Keyspace, argv: list[bytes]) -> Reply:
         return [Status(line) for line in lines]
     if len(argv) != 3:
         return wrong_arity(b"object|" + name)
-    record = space.get(argv[2])
+    record = space.get(argv[2], is_use=False)
     if record is None:
         return None
     if name != b"ENCODING":

@@ -63,7 +63,7 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
         return wrong_arity(b"memory|usage")
     if len(argv) > 3 and (len(argv) != 5 or argv[3].upper() != b"SAMPLES" or take_integer(argv[4]) < 0):
         return SYNTAX_ERROR
-    record = space.get(argv[2])
+    record = space.get(argv[2], is_use=False)
     if record is None:
         return None
     value = record[VALUE]

@@ -132,6 +132,7 @@ def strlen(space: Keyspace, argv: list[bytes]) -> Reply:
     record = space.header(argv[1])
     if record is None:
         return 0
+    space.observed.used(space.name(argv[1]))
     return WRONG_TYPE if isinstance(record[VALUE], Collection) else len(record[VALUE])
 
 

@@ -277,14 +277,19 @@ class Keyspace(RecordSpace):
         """The current log time converted to wall-clock time, for commands that report the time."""
         return max(0, self.log_time_ms - self.ahead_ms)
 
-    def get(self, key: bytes) -> Record | None:
-        """Return the record of a key of any type; None if the key does not exist."""
+    def get(self, key: bytes, is_use: bool = True) -> Record | None:
+        """Return the record of a key of any type; None if the key does not exist.
+
+        Without `is_use`, the lookup does not protect the key from eviction.
+        """
         self.meter.add(1)
         name = self.name(key)
         record = self.records.get(name)
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             record = None
-        self.observed.found(name, record is not None)
+        self.observed.count(record is not None)
+        if is_use and record is not None:
+            self.observed.used(name)
         return record
 
     def header(self, key: bytes) -> Record | None:
