@@ -41,6 +41,7 @@ def in_memory(store: CachedStore) -> dict[bytes, Any]:
     """Return all records that a store has in memory, with None for keys known to be absent."""
     found = records(cell for part in store.table.shards for cell in part.items())
     assert len(found) == store.table.count == sum(map(len, store.table.shards))
+    assert store.table.absent == sum(cell is None for shard in store.table.shards for cell in shard.values())
     return found
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from balsadb.kv.apply import active_expiry, machine
@@ -102,6 +104,16 @@ def test_what_collected_at_a_follower_leaves_in_the_turn_in_which_a_payload_on_c
     rig.append(encode_entry(term, 1, WALL_MS, EntryKind.COMMANDS, payload), commit=1)
     assert (answer(rig), first.replies) == ([b"a"], [1])
     assert (last.replies, len(rig.proposed())) == (None, 2)
+
+
+@pytest.mark.parametrize(("command", "searches"), [(b"DEL a", 1), (b"APPEND a v", 2)])
+def test_an_entry_is_searched_for_uncached_pages_only_if_it_needs_values(rig, monkeypatch, command, searches):
+    rig.machine.store.cache.bytes_max = 2**20
+    monkeypatch.setattr(rig.machine, "cold_keys", search := Mock(wraps=rig.machine.cold_keys))
+    rig.replica.submit(write := Request(ConnectionOrder(), RequestKind.WRITE, [command.split()], [], 1, 1))
+    rig.turn()
+    assert (answer(rig), rig.finished, search.call_count) == ([b"a"], [write], searches)
+    assert rig.machine.store.base_reads == 0
 
 
 def test_what_is_overwritten_without_a_look_is_not_read_first(rig):

@@ -36,7 +36,7 @@ Keys that are still missing then are read on demand.
 class Prefetch:
     """A request to read keys from disk before the entries or reads that need them run (rule R5)."""
 
-    __slots__ = ("base", "evictions", "expiry_start", "keys", "needs", "room", "slices")
+    __slots__ = ("base", "covers", "evictions", "expiry_start", "keys", "needs", "room", "slices")
 
     def __init__(
         self,
@@ -61,6 +61,8 @@ class Prefetch:
         """Position from which to read ahead in the expiry index; None if that index is not read."""
         self.slices = slices
         """Key ranges to read ahead for scans, as (start, number of keys)."""
+        self.covers = 0
+        """The entries up to this index need nothing but these keys; 0 if that is not known."""
 
 
 class Prefetcher:
@@ -110,7 +112,7 @@ class Prefetcher:
         if prefetch is not self.in_flight:
             return
         self.in_flight = None
-        self._machine.store.prefetched(prefetch.keys[: len(records)], records, prefetch.evictions)
+        is_cached = self._machine.store.prefetched(prefetch.keys[: len(records)], records, prefetch.evictions)
         if len(records) < len(prefetch.keys) and self._ends:
             served = max(1, bisect_right(self._ends, len(records)))
             self._rounds = 0
@@ -118,6 +120,8 @@ class Prefetcher:
                 self._reads = served
             else:
                 self._index = self._first_index + served - 1
+        elif is_cached and prefetch.covers:
+            self._index, self._rounds = prefetch.covers, 0
         for record in records:
             if record is not None and not is_header(record):
                 self._bytes += len(record[VALUE])
@@ -166,13 +170,17 @@ class Prefetcher:
             wanted, keys = len(keys), dict.fromkeys(due, Need.HEADER) | keys
             self._ends = [end + len(keys) - wanted for end in self._ends]
         self._rounds += 1
+        covers = 0
         if keys and self._rounds < ROUNDS_MAX:
+            is_whole = self._index >= index and len(keys) <= self._options.prefetch_keys_max
+            if is_whole and max(keys.values()) is Need.HEADER:
+                covers = self._index  # a header leads to no pages
             self._index = 0  # check these entries again: a loaded page may point to uncached children
         else:
             # Let the first entry run even if some of its keys are still uncached; it reads them on demand.
             self._index, self._rounds = max(self._index, index), 0
         self._for_reads = False
-        return self._read(keys)
+        return self._read(keys, (), covers)
 
     def serve_reads(self, due: deque[Request]) -> bool:
         """Prefetch the keys of the next reads. Return True if the first read may be answered now."""
@@ -206,7 +214,7 @@ class Prefetcher:
         if not self._rounds:
             self._bytes = 0
 
-    def _read(self, keys: Needs, slices: tuple[tuple[bytes, int], ...] = ()) -> bool:
+    def _read(self, keys: Needs, slices: tuple[tuple[bytes, int], ...], covers: Index = 0) -> bool:
         if not keys and not slices:
             return True
         store = self._machine.store
@@ -214,4 +222,5 @@ class Prefetcher:
             keys = dict(list(keys.items())[: self._options.prefetch_keys_max])
         room = self._options.prefetch_bytes_max - self._bytes
         self.in_flight = self.wanted = Prefetch(keys, store.base, store.cache.evictions, room, None, slices)
+        self.in_flight.covers = covers
         return False

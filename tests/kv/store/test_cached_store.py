@@ -149,6 +149,21 @@ def test_a_few_keys_that_are_overwritten_for_ever_never_have_to_leave_memory(bas
     assert base.looks == []
 
 
+def test_short_lived_keys_do_not_push_the_others_out_of_memory(base):
+    store = CachedStore(base, 0, 500 * read_cache.RECORD_MEMORY_BYTES)
+    store.put(b"lasting", (b"v", 0, 0))
+    for round in range(30):
+        for position in range(100):
+            store.put(key := b"%d:%d" % (round, position), (b"v", round, position))
+            store.remove(key)
+        written(store, base)
+        while store.cache.trim():
+            pass
+    base.looks.clear()
+    assert (store.get(b"lasting"), store.get(b"0:0"), base.looks) == ((b"v", 0, 0), None, [])
+    assert store.table.count == 1
+
+
 def test_large_values_that_are_read_make_room_by_as_much_as_they_take(base):
     """A thousand small records left for each: with values of a megabyte memory grew to a gigabyte."""
     store = store_over(base, 5_000_000, key=b"1")

@@ -123,10 +123,11 @@ def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[l
         chosen, argv = run_as_database(argv), unwrap_run_as(argv)
     space.select(chosen)
     names = [space.name(key) for key in islice(_keys(argv, space.is_plain), EXAMINED_MAX)]
-    missing = [name for name in names if not store.is_resident(name)]
-    need = _need(argv) if missing else _VALUE
-    if need is not _VALUE:
-        missing = [name for name in missing if not store.has_header(name)]
+    need = _need(argv) if names else _HEADER
+    if need is _VALUE:
+        missing = [name for name in names if not store.is_resident(name)]
+    else:
+        missing = [name for name in names if not store.has_header(name)]
     if not missing and need is not _HEADER:
         missing, need = _missing_pages(space, names, argv), _VALUE
     return missing, need

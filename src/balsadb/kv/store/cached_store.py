@@ -189,6 +189,7 @@ class CachedStore(Records):
             former.deadline_ms = deadline_ms
             return
         if former is None:
+            table.absent -= 1
             self.key_count.estimate += 1
         elif former is _MISSING:
             table.count += 1
@@ -230,6 +231,7 @@ class CachedStore(Records):
             self.table.count += 1
             self.cache.headers.discard(key)
         shard[key] = self.buffer.changes[key] = None
+        self.table.absent += 1
         self.key_count.estimate -= 1
         self.buffer.changed_bytes += len(key)
 
@@ -339,8 +341,8 @@ class CachedStore(Records):
         """Tell whether `peek` can answer for a key without reading the disk."""
         return self.is_resident(key) or key in self.cache.headers.cells
 
-    def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], evictions: int) -> None:
-        """Cache the records or headers that a prefetch has read, unless they may be stale (rule R5).
+    def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], evictions: int) -> bool:
+        """Cache the records or headers that a prefetch has read; return False if they may be stale (rule R5).
 
         `evictions` is `ReadCache.evictions` from before the read. If it has changed, a key may have been
         overwritten, checkpointed and evicted meanwhile. The records are also stale if a FLUSHALL has not
@@ -348,7 +350,7 @@ class CachedStore(Records):
         """
         table, cache = self.table, self.cache
         if evictions != cache.evictions or table.complete:
-            return
+            return False
         # Decide which keys are uncached before caching any. Caching one may evict a key that was overwritten
         # after the prefetch read it, and the stale prefetched record would then be cached in its place.
         missing = [
@@ -359,6 +361,7 @@ class CachedStore(Records):
                 cache.headers.add(key, record)
             else:
                 cache.add(key, record)
+        return True
 
     # -------------------------------------------------------------- checkpoints
 

@@ -6,7 +6,8 @@ its budget, the oldest group is evicted.
 
 An overwritten record stays in its group as a stale entry. When half of all entries are stale, or fewer if the
 cache is over its budget, the oldest group is *compacted* instead: its live records go to the end of the
-queue. So a few keys that are overwritten forever need little memory and are never evicted.
+queue. So a few keys that are overwritten forever need little memory and are never evicted. While all keys
+are in memory, the entry of a deleted key is stale too, so that short-lived keys don't push out the others.
 """
 
 from __future__ import annotations
@@ -112,6 +113,7 @@ class ReadCache:
         group = self._reading
         self._table.shard(key)[key] = group.cells[key] = cell
         self._table.count += 1
+        self._table.absent += cell is None
         self.headers.discard(key)
         group.size += len(key) + (0 if cell is None else len(cell.value)) + RECORD_MEMORY_BYTES
         # Close the group of newly read records as soon as it is full. If it had more keys than one `trim`
@@ -152,7 +154,8 @@ class ReadCache:
     @property
     def _mostly_stale(self) -> bool:
         factor = OVER_BUDGET_STALE_FACTOR if self._over_budget else STALE_FACTOR
-        return self._queued_keys > factor * self._table.count
+        table = self._table
+        return self._queued_keys > factor * (table.count - table.absent if table.complete else table.count)
 
     def trim(self) -> bool:
         """Do one step of freeing, compacting and evicting; tell whether there is more to do.
@@ -213,17 +216,18 @@ class ReadCache:
                 survivors.cells[key] = cell
                 survivors.size += len(key) + len(cell.value) + RECORD_MEMORY_BYTES
                 continue
-            for changes in unwritten:
-                if key in changes:
-                    break
-            else:
-                del shard[key]
-                table.count -= 1
-                if cell is None:
-                    # A cell of None may be a cached miss or a deleted key. Assume a deleted key, and
-                    # invalidate the prefetches in flight: they may have read the key before it was deleted.
-                    evicted_absence = True
+            if cell is None:
+                # Every deletion has the same cell, so this entry may be stale although its cell matches.
+                if any(key in changes for changes in unwritten):
+                    continue
+                # The key may be a cached miss or a deleted key. Assume a deleted key, and invalidate the
+                # prefetches in flight: they may have read the key before it was deleted.
+                evicted_absence = True
+                table.absent -= 1
+                if not table.complete:  # otherwise the existence filter is empty
                     self._on_disk.discard(key)
-                elif group.needs_fingerprints:
-                    self._on_disk.add(key)
+            elif group.needs_fingerprints:
+                self._on_disk.add(key)
+            del shard[key]
+            table.count -= 1
         self.evictions += evicted_absence

@@ -33,7 +33,7 @@ MISSING: Final = Cell(b"", 0, 0, 0, 0)
 class RecordTable:
     """The records in memory, as a `Cell` for each storage key. None means that the key is known not to exist.
 
-    `CachedStore` and `ReadCache` modify the shards directly, to save a call, and keep `count` up to date.
+    `CachedStore` and `ReadCache` modify the shards directly, to save a call, and keep the counts up to date.
     """
 
     def __init__(self, capacity: int) -> None:
@@ -46,6 +46,8 @@ class RecordTable:
         milliseconds."""
         self.count = 0
         """Number of keys in all shards."""
+        self.absent = 0
+        """Number of those keys whose cell is None."""
         self.complete = True
         """True while every key is in memory, so that a miss needs no disk read."""
 
@@ -67,7 +69,7 @@ class RecordTable:
                 if shard:
                     discarded.add(shard)
                     self.shards[place] = _new_shard()
-        self.count = 0
+        self.count = self.absent = 0
 
     def refill_spare(self) -> None:
         """Allocate a few more of the empty shards that `discard_all` swaps in to empty the table quickly."""
