@@ -34,10 +34,10 @@ POLICIES = [f"{scope}-{order}" for scope in ("allkeys", "volatile") for order in
 VALUE = "x" * 1000
 BATCH = 50
 """Keys that are read together."""
-SPEED_KEYS = 200_000
-READ_KEYS = SPEED_KEYS // 20
 NO_LIMIT, BASELINE = "no limit", "baseline"
-LIMITS = {NO_LIMIT: 0, "not reached": 2**40, "a tenth fits": SPEED_KEYS // 10 * (VALUE_BYTES + 80)}
+LIMITS = {NO_LIMIT: 0, "not reached": 100, "a tenth fits": 0.1}
+"""Each limit as a multiple of the size of all keys."""
+KEY_BYTES = VALUE_BYTES + 80
 
 
 def trace(keys: int, count: int) -> Iterator[list[str]]:
@@ -120,7 +120,7 @@ def kill_under_load(ours: Ours, fit: int) -> None:
     print("the digests are equal after each node was killed")
 
 
-def start_clusters(stack: ExitStack, baseline: str | None) -> dict[str, Ours]:
+def start_clusters(stack: ExitStack, baseline: str | None, keys: int) -> dict[str, Ours]:
     """Start a cluster for each limit and for the baseline, and write all keys to each."""
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
     commands: dict[str, list[str] | None] = dict.fromkeys(LIMITS)
@@ -129,22 +129,22 @@ def start_clusters(stack: ExitStack, baseline: str | None) -> dict[str, Ours]:
     clusters = {}
     for name, command in commands.items():
         ours = clusters[name] = stack.enter_context(Ours(directory / name, command=command))
-        if limit := LIMITS.get(name):
+        if limit := int(LIMITS.get(name, 0) * keys * KEY_BYTES):
             with redis.Redis(*split_address(ours.leader_address())) as client:
                 client.config_set("maxmemory", limit, "maxmemory-policy", "allkeys-lru")
-        fill(ours.leader_address(), range(SPEED_KEYS))
+        fill(ours.leader_address(), range(keys))
     return clusters
 
 
 def take_turns(
-    clusters: dict[str, Ours], command: str, turns: int, seconds: float
+    clusters: dict[str, Ours], command: str, keys: int, turns: int, seconds: float
 ) -> Iterator[dict[str, float]]:
     """Load each cluster in turn, in random order, and yield the rates of each round."""
     addresses = {name: ours.leader_address() for name, ours in clusters.items()}
-    keys = SPEED_KEYS if command == "SET" else READ_KEYS
     if command == "GET":
+        keys //= 20
         for address in addresses.values():
-            fill(address, range(READ_KEYS))  # so that every GET is a hit
+            fill(address, range(keys))  # so that every GET is a hit
     for ours in clusters.values():
         ours.rest()
     for _ in range(turns):
@@ -157,9 +157,9 @@ def speed(options: argparse.Namespace) -> None:
     rounds: dict[str, list[dict[str, float]]] = {"SET": [], "GET": []}
     for _ in range(options.starts):
         with ExitStack() as stack:
-            clusters = start_clusters(stack, options.baseline)
+            clusters = start_clusters(stack, options.baseline, options.keys)
             for command, rates in rounds.items():
-                rates += take_turns(clusters, command, options.turns, options.seconds)
+                rates += take_turns(clusters, command, options.keys, options.turns, options.seconds)
     rows = []
     for name in LIMITS:
         other = BASELINE if name == NO_LIMIT and options.baseline else NO_LIMIT
@@ -176,6 +176,7 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=["hits", "speed"], default=["hits", "speed"])
     parser.add_argument("--fit", type=int, default=5_000, help="keys that fit [%(default)s]")
     parser.add_argument("--reads", type=int, default=100_000, help="length of the trace [%(default)s]")
+    parser.add_argument("--keys", type=int, default=200_000, help="keys that SET writes [%(default)s]")
     parser.add_argument("--baseline", metavar="PYTHON", help="of an environment with another build")
     parser.add_argument("--starts", type=int, default=4, help="starts of the clusters [%(default)s]")
     parser.add_argument("--turns", type=int, default=40, help="of each load after each start [%(default)s]")

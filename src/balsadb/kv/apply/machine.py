@@ -252,6 +252,8 @@ class StateMachine:
     def freeze(self) -> Checkpoint:
         """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""
         checkpoint = self.store.freeze(self._metadata())
+        if self._space.databases.counts_bytes:
+            checkpoint.needs_fingerprints = False  # every write reads its key, so none asks the filter
         checkpoint.sessions = self.sessions.freeze()
         checkpoint.parts = self._space.parts.freeze()
         return checkpoint

@@ -28,7 +28,7 @@ _HALVES: Final = struct.Struct(f"<Q{FINGERPRINT_BYTES}s")
 class ExistenceFilter:
     """A bounded-size set of keys that exist on disk. When it is full, it forgets some keys."""
 
-    __slots__ = ("_begin", "_buckets", "_table")
+    __slots__ = ("_begin", "_buckets", "_is_empty", "_table")
 
     def __init__(self, bytes_max: int, secret: bytes = b"") -> None:
         """Use up to `bytes_max` bytes of memory, but at least one bucket.
@@ -47,6 +47,7 @@ class ExistenceFilter:
         # needed because before Python 3.11.4 `find` reads one byte past the end (gh-105235), which can cause
         # a segmentation fault.
         self._table = mmap(-1, self._buckets * BUCKET_BYTES + 1)
+        self._is_empty = True
 
     def __contains__(self, key: bytes) -> bool:
         """Tell whether a key is known to exist. False means unknown, not absent."""
@@ -61,12 +62,14 @@ class ExistenceFilter:
         bucket, fingerprint = self._place(key)
         if self._find(fingerprint, bucket) >= 0:
             return True
-        end = bucket + BUCKET_BYTES
+        end, self._is_empty = bucket + BUCKET_BYTES, False
         self._table[bucket:end] = fingerprint + self._table[bucket : end - FINGERPRINT_BYTES]
         return False
 
     def discard(self, key: bytes) -> None:
         """Record that a key no longer exists."""
+        if self._is_empty:
+            return
         bucket, fingerprint = self._place(key)
         place = self._find(fingerprint, bucket)
         if place >= 0:

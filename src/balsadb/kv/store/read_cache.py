@@ -224,8 +224,7 @@ class ReadCache:
                 # prefetches in flight: they may have read the key before it was deleted.
                 evicted_absence = True
                 table.absent -= 1
-                if not table.complete:  # otherwise the existence filter is empty
-                    self._on_disk.discard(key)
+                self._on_disk.discard(key)
             elif group.needs_fingerprints:
                 self._on_disk.add(key)
             del shard[key]
