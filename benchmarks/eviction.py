@@ -6,9 +6,9 @@
 it misses. Redis then gets the same trace, with a limit that holds as many keys. Afterwards every node is
 killed in turn under the same load, and the digests are compared.
 
-*speed*: SET and GET on a cluster without a limit, one whose limit is never reached, and one whose limit holds
-a tenth of the keys. `--baseline` adds a cluster of another build, such as one without eviction. As in
-`builds.py`, the clusters take many short turns and are started several times.
+*speed*: SET, GET and SET EX on a cluster without a limit, one whose limit is never reached, and one whose
+limit holds a tenth of the keys. `--baseline` adds a cluster of another build, such as one without eviction.
+As in `builds.py`, the clusters take many short turns and are started several times.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import random
 import statistics
 import tempfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -38,6 +39,8 @@ NO_LIMIT, BASELINE = "no limit", "baseline"
 LIMITS = {NO_LIMIT: 0, "not reached": 100, "a tenth fits": 0.1}
 """Each limit as a multiple of the size of all keys."""
 KEY_BYTES = VALUE_BYTES + 80
+LOADS = {"SET": "SET", "GET": "GET", "SET EX": "SET key:{key} {value} EX 10000"}
+"""SET comes first, because it skips reading the old record only while no key has a TTL."""
 
 
 def trace(keys: int, count: int) -> Iterator[list[str]]:
@@ -145,16 +148,18 @@ def take_turns(
         keys //= 20
         for address in addresses.values():
             fill(address, range(keys))  # so that every GET is a hit
-    for ours in clusters.values():
-        ours.rest()
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(Ours.rest, clusters.values()))
     for _ in range(turns):
         order = random.sample(list(clusters), len(clusters))
-        yield {name: load_resp([addresses[name]], command, 64, 1, seconds, keys).rate for name in order}
+        yield {
+            name: load_resp([addresses[name]], LOADS[command], 64, 1, seconds, keys).rate for name in order
+        }
 
 
 def speed(options: argparse.Namespace) -> None:
     """Compare the throughput under each limit with that without one, and that with the baseline's."""
-    rounds: dict[str, list[dict[str, float]]] = {"SET": [], "GET": []}
+    rounds: dict[str, list[dict[str, float]]] = {command: [] for command in LOADS}
     for _ in range(options.starts):
         with ExitStack() as stack:
             clusters = start_clusters(stack, options.baseline, options.keys)
@@ -167,7 +172,9 @@ def speed(options: argparse.Namespace) -> None:
         for rates in rounds.values():
             ratio, error = paired_ratio([(one[other], one[name]) for one in rates])
             rows[-1] += f"{statistics.mean(one[name] for one in rates):,.0f}", f"{ratio:.3f} ± {error:.3f}"
-    print_rows("maxmemory", ["compared with", "SET/s", "ratio", "GET/s", "ratio"], rows)
+    print_rows(
+        "maxmemory", ["compared with", *(one for load in LOADS for one in (f"{load}/s", "ratio"))], rows
+    )
 
 
 def main() -> None:
@@ -176,11 +183,11 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=["hits", "speed"], default=["hits", "speed"])
     parser.add_argument("--fit", type=int, default=5_000, help="keys that fit [%(default)s]")
     parser.add_argument("--reads", type=int, default=100_000, help="length of the trace [%(default)s]")
-    parser.add_argument("--keys", type=int, default=200_000, help="keys that SET writes [%(default)s]")
+    parser.add_argument("--keys", type=int, default=20_000, help="keys that SET writes [%(default)s]")
     parser.add_argument("--baseline", metavar="PYTHON", help="of an environment with another build")
     parser.add_argument("--starts", type=int, default=4, help="starts of the clusters [%(default)s]")
-    parser.add_argument("--turns", type=int, default=40, help="of each load after each start [%(default)s]")
-    parser.add_argument("--seconds", type=float, default=0.25, help="length of a turn [%(default)s]")
+    parser.add_argument("--turns", type=int, default=25, help="of each load after each start [%(default)s]")
+    parser.add_argument("--seconds", type=float, default=0.2, help="length of a turn [%(default)s]")
     options = parser.parse_args()
     print(*Machine.inspect(Path(tempfile.gettempdir())).lines(), sep="\n")
     if "hits" in options.only:
