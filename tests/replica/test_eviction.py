@@ -164,7 +164,8 @@ def test_large_values_wait_for_many_small_evictions_while_other_databases_go_on(
     other = rig.request("SET task 1")
     while any(request.replies is None for request in writes):
         rig.turn()
-        rig.persist()
+        if rig.writing is not None:
+            rig.persist()
         sizes.append((rig.size(1), other.replies is None, writes[1].replies is None))
     assert max(sizes)[0] < 1.05 * 2**20 + 200_100
     assert (False, True) in [size[1:] for size in sizes]
@@ -193,7 +194,7 @@ def test_flushall_leaves_no_dead_keys_to_be_chosen():
     rig.fill(range(100))
     entries = rig.machine.applied_index
     rig.fill([100])
-    assert (rig.machine.applied_index, rig.numbers()[0]) == (entries + 2, 4)
+    assert (rig.machine.applied_index, rig.numbers()[0]) == (entries + 2, 8)
 
 
 def test_keys_from_before_the_limit_are_measured_and_evicted_first():

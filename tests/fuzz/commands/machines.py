@@ -88,6 +88,7 @@ class Machines:
             case Do.RECOUNT:
                 counted, found = self.warm.databases.usage()[:2], recount(self.warm)
                 require(counted == found, "exact sizes", counted, found)
+                require(self.warm.databases.total_size == sum(found[0]), "exact total size")
             case Do.AUDIT:
                 require(self.warm.digest() == self.cold.digest(), "equal digests")
                 for key in step.commands[0]:

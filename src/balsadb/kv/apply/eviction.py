@@ -87,7 +87,6 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
         pool = None if number is None else memory.pool_of[number]
         if pool is not None and (not pool.limit or pool.used(databases) <= pool.target):
             break
-        space.observed.used(name)  # so that the leader looks at the key again, and forgets it if it is gone
         cell = space.records.peek(name)
         if (
             number is not None
@@ -95,11 +94,15 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
             and cell.index <= chosen_at
             and memory.allows(number, cell.deadline_ms)
         ):
-            space.select(number)
+            if space.database != number:
+                space.select(number)
             space.remove(name, cell.stored())
-            space.settle_usage()
             count += 1
             space.notify(EVICTED, b"evicted", space.key(name))
+        else:
+            space.observed.used(
+                name
+            )  # so that the leader looks at the key again, and forgets it if it is gone
     space.select(0)
     space.observed.evicted += count
     return count

@@ -663,7 +663,7 @@ class StateMachine:
                 self._expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
             elif self.log_time_ms >= self._expiry_paused_ms:
                 active_expiry.expire(self._expiring, index, self.log_time_ms)
-                if len(self._space.resized) > 0:
+                if self._space.databases.counts_bytes:
                     self._space.check_memory()
         except Exception as error:
             raise self._failed(error, EXPIRY, "expiry") from error

@@ -185,7 +185,7 @@ class Keyspace(RecordSpace):
         """Lua steps used by all scripts of the current transaction."""
         self.resized: dict[bytes, int] = {}
         """The storage keys that have changed since `settle_usage`, each with its size before. Collections are
-        modified in place, so their new size is known only after the command."""
+        modified in place, so their new size is known only after the command. Strings are counted at once."""
         self.entry_sizes = self.databases.sizes
         """The databases' sizes before the commands of the current entry."""
         self.full = 0
@@ -389,7 +389,8 @@ class Keyspace(RecordSpace):
         was_volatile = False
         if not self._plain and not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
-            self.resizing(name, None if cell is None else cell.value)
+            if self.databases.counts_bytes:
+                self._resize(name, None if cell is None else cell.value, value)
             if cell is None:
                 self.databases.count_keys(self.database, 1)
             else:
@@ -543,7 +544,8 @@ class Keyspace(RecordSpace):
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
         """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
         self.meter.add(1)
-        self.resizing(name, record[VALUE])
+        if self.databases.counts_bytes:
+            self._resize(name, record[VALUE], None)
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
         if len(self.effects) >= EFFECTS_MAX:
@@ -714,6 +716,18 @@ class Keyspace(RecordSpace):
         if self.databases.counts_bytes and name not in self.resized:
             self.resized[name] = 0 if value is None else key_bytes(name, value)
 
+    def _resize(self, name: bytes, former: Value | None, value: Value | None) -> None:
+        """Update the selected database's size for a key that is set, or deleted if `value` is None."""
+        if (value is not None and not isinstance(value, bytes)) or name in self.resized:
+            self.resizing(name, former)
+            return
+        if self.databases.is_measured(name):
+            size = 0 if value is None else key_bytes(name, value)
+            self.databases.count_bytes(
+                self.database, size - (0 if former is None else key_bytes(name, former))
+            )
+        self.observed.used(name)
+
     def settle_usage(self) -> None:
         """Update the databases' sizes after keys have changed."""
         databases = self.databases
@@ -727,7 +741,8 @@ class Keyspace(RecordSpace):
 
     def check_memory(self) -> None:
         """Update the databases' sizes, and decide which databases are full."""
-        self.settle_usage()
+        if len(self.resized) > 0:
+            self.settle_usage()
         settings = self.settings
         self.full = (1 << DATABASES) - 1 if settings.disks_full else settings.memory.full(self.databases)
 

@@ -21,7 +21,11 @@ POLICIES: Final[tuple[bytes, ...]] = (
     *(b"volatile-lru", b"volatile-lfu", b"volatile-random", b"volatile-ttl"),
     *(b"allkeys-lru", b"allkeys-lfu", b"allkeys-random", NO_EVICTION),
 )
-_TARGET_PERCENT: Final = 97
+_HEADROOM_PERCENT: Final = 3
+_SMALL_HEADROOM_PERCENT: Final = 7
+_SMALL_HEADROOM_BYTES: Final = 256 * 1024
+"""A small pool gets the larger percentage, up to this size. Otherwise each batch of writes would be followed
+by a log entry that evicts."""
 _CEILING_PERCENT: Final = 105
 
 
@@ -47,23 +51,21 @@ class Pool:
     def __init__(self, limit: int, numbers: list[int]) -> None:
         self.limit = limit
         self.numbers = numbers
-        self.target = limit * _TARGET_PERCENT // 100
+        self._others = [number for number in range(DATABASES) if number not in numbers]
+        small = min(limit * _SMALL_HEADROOM_PERCENT // 100, _SMALL_HEADROOM_BYTES)
+        self.target = limit - max(limit * _HEADROOM_PERCENT // 100, small)
         """RAFT.EVICT evicts down to this size, so that the next one is not due at once."""
         self.ceiling = limit * _CEILING_PERCENT // 100
         """Above this, an entry that keeps growing the pool ends early."""
-        self._sizes: list[int] = []
-        self._used = 0
-        """The pool's share of `_sizes`. Every write needs it several times; the list is copy-on-write."""
 
     def used(self, databases: Databases) -> int:
         """Return the size of the pool's data."""
-        sizes = databases.sizes
-        if sizes is not self._sizes:
-            total = 0
-            for number in self.numbers:
-                total += sizes[number]
-            self._sizes, self._used = sizes, total
-        return self._used
+        if len(self.numbers) == 1:
+            return databases.sizes[self.numbers[0]]
+        total = databases.total_size
+        for number in self._others:
+            total -= databases.sizes[number]
+        return total
 
 
 class MemoryLimits:

@@ -49,6 +49,7 @@ class Databases:
         "limited",
         "pages",
         "sizes",
+        "total_size",
         "unmeasured",
         "volatile",
     )
@@ -74,6 +75,8 @@ class Databases:
         self.counts_bytes = False
         self.sizes: list[int] = [0] * DATABASES
         """Size of each database (`kv.store.usage`); 0 unless `counts_bytes` is set."""
+        self.total_size = 0
+        """The sum of `sizes`, which every write under a limit needs."""
 
     def take(self, other: Databases) -> None:
         """Replace the generations, key and page counts and all other fields with those of `other`."""
@@ -81,6 +84,7 @@ class Databases:
         self.pages, self.kinds, self.last_id = other.pages, other.kinds, other.last_id
         self.unmeasured, self.volatile = other.unmeasured, other.volatile
         self.limited, self.counts_bytes, self.sizes = other.limited, other.counts_bytes, other.sizes
+        self.total_size = other.total_size
 
     def count_keys(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's key count."""
@@ -105,6 +109,7 @@ class Databases:
         """Add `count`, which may be negative, to a database's size."""
         if count:
             self.sizes = _with(self.sizes, database, self.sizes[database] + count)
+            self.total_size += count
 
     def is_measured(self, name: bytes) -> bool:
         """Tell whether a storage key is included in `volatile` and `sizes`."""
@@ -114,7 +119,7 @@ class Databases:
     def set_limited(self, limited: int) -> None:
         """Note which databases have a limit. With the first, all keys must be measured again."""
         if self.counts_bytes != (limited != 0):
-            self.sizes = [0] * DATABASES
+            self.sizes, self.total_size = [0] * DATABASES, 0
             if limited:
                 self.unmeasured, self.volatile = b"", [0] * DATABASES
         self.limited, self.counts_bytes = limited, limited != 0
@@ -162,7 +167,8 @@ class Databases:
         self.generations = _with(self.generations, database, self.allocate_id())
         self.keys, self.pages = _with(self.keys, database, 0), _with(self.pages, database, 0)
         self.kinds = _with(self.kinds, database, ())
-        self.volatile, self.sizes = _with(self.volatile, database, 0), _with(self.sizes, database, 0)
+        self.volatile = _with(self.volatile, database, 0)
+        self.count_bytes(database, -self.sizes[database])
         return ranges, count
 
     def swap(self, one: int, other: int) -> None:
@@ -191,6 +197,7 @@ class Databases:
         self.set_limited(limited)
         if usage is not None:
             self.sizes, self.volatile, self.unmeasured = list(usage[0]), list(usage[1]), usage[2]
+            self.total_size = sum(self.sizes)
 
     def load(self, plain: Plain, last_id: int, kinds: Kinds) -> None:
         """Load each database's generation and counts. If `plain` is empty, only database 0 was ever used."""
