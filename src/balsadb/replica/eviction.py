@@ -53,16 +53,20 @@ class Evictor:
         self._by_generation: dict[int, EvictionQueue] = {}
         self._reported: list[bytes] = []
         """The keys that followers have used since the last turn."""
-        self.may_send = False
-        """Set once per tick, so that a follower reports its uses in batches."""
+        self.has_ticked = False
+        """Set once per tick, so that uses are processed in batches."""
 
     def take(self, message: KeyUses) -> None:
         """Take a follower's report."""
         if self._by_generation and len(self._reported) < 4 * USED_KEYS_MAX:
             self._reported += [name for name in message.names if is_key(name)]
 
-    def turn(self, now_ms: int) -> Message | None:
-        """Process the recent uses; return the report to send, if any. No entry may be partly applied."""
+    def turn(self, now_ms: int, clients_wait: bool) -> Message | None:
+        """Process the recent uses; return the report to send, if any. No entry may be partly applied.
+
+        With `clients_wait`, this turn has requests to propose or answer. The leader then leaves the uses to a
+        later turn, such as one in which it waits for the followers, unless keys must be evicted.
+        """
         machine, node = self._machine, self._node
         memory, leads = machine.settings.memory, node.role is _LEADER
         generations = machine.databases.generations
@@ -72,17 +76,20 @@ class Evictor:
         uses = machine.observed.uses
         if uses is None:
             return None
+        is_due = self.has_ticked or len(uses) >= USED_KEYS_MAX
         if leads:
-            if uses or self._reported:
+            may_evict = self._own_entries.idle and machine.applied_term == node.term
+            worst = self._worst_pool(memory) if may_evict else None
+            if (uses or self._reported) and (is_due or worst is not None or not clients_wait):
                 self._note([*uses, *self._reported], now_ms)
                 uses.clear()
-                self._reported = []
-            if self._own_entries.idle and machine.applied_term == node.term:
-                self._evict(memory, now_ms)
-        elif uses and (self.may_send or len(uses) >= USED_KEYS_MAX):
+                self._reported, self.has_ticked = [], False
+            if worst is not None:
+                self._evict(memory, worst, now_ms)
+        elif uses and is_due:
             names = _fitting(list(dict.fromkeys(uses[-USED_KEYS_MAX:])))
             uses.clear()
-            self.may_send = False
+            self.has_ticked = False
             if node.leader != NO_NODE:
                 return KeyUses(node.id, node.leader, node.term, tuple(names))
         return None
@@ -120,8 +127,8 @@ class Evictor:
             else:
                 queue.use(name, cell.deadline_ms, now_ms)
 
-    def _evict(self, memory: MemoryLimits, now_ms: int) -> None:
-        """Propose evictions for the pool that is the furthest over its limit, if there is one."""
+    def _worst_pool(self, memory: MemoryLimits) -> Pool | None:
+        """Return the pool that is the furthest over its limit and has keys to evict, if there is one."""
         databases = self._machine.databases
         worst: Pool | None = None
         for pool in memory.pools:
@@ -132,8 +139,11 @@ class Evictor:
                 and (worst is None or used * worst.limit > worst.used(databases) * pool.limit)
             ):
                 worst = pool
-        if worst is None:
-            return
+        return worst
+
+    def _evict(self, memory: MemoryLimits, worst: Pool, now_ms: int) -> None:
+        """Propose evictions for a pool."""
+        databases = self._machine.databases
         # The scores of different policies can't be compared, so the largest database decides the policy.
         size, number = max([(memory.evictable_bytes(one, databases), one) for one in worst.numbers])
         keys = databases.size(number, self._machine.store.key_count.estimate)

@@ -557,7 +557,7 @@ class Replica:
         self.repair.tick()
         if is_usable:
             self._own_entries.tick()
-            self._evictor.may_send = True
+            self._evictor.has_ticked = True
             self._disks_full = self.machine.settings.disks_full
             if node.role is Role.LEADER:
                 self._own_entries.say_full(self._room.is_exhausted())
@@ -743,7 +743,7 @@ class Replica:
             self._evicted = self._observed.evicted
             for request in held.requests:  # they time out only if eviction stalls
                 request.extend(self.now_ms - self._busy_ms + self._timeout_ms)
-        report = self._evictor.turn(self.now_ms)
+        report = self._evictor.turn(self.now_ms, len(effects.finished) > 0 or self._proposals.waiting)
         if report is not None:
             effects.messages.append(report)
 

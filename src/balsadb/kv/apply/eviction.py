@@ -82,7 +82,9 @@ def evict(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
     memory, databases, count = space.settings.memory, space.databases, 0
-    for name in filter(is_key, names):
+    for name in names:
+        if not is_key(name):
+            continue
         number = databases.find(generation_of(name))
         pool = None if number is None else memory.pool_of[number]
         if pool is not None and (not pool.limit or pool.used(databases) <= pool.target):
@@ -98,7 +100,8 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
                 space.select(number)
             space.remove(name, cell.stored())
             count += 1
-            space.notify(EVICTED, b"evicted", space.key(name))
+            if space.events:
+                space.notify(EVICTED, b"evicted", space.key(name))
         else:
             space.observed.used(
                 name
