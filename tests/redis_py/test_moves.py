@@ -20,11 +20,13 @@ PROTOCOLS = [{}] if redis.VERSION < (5,) else [{"protocol": 2}, {"protocol": 3}]
 
 
 @contextlib.contextmanager
-def frozen(cluster, connection):
-    """Freeze the node of a connection."""
+def frozen(cluster, connection, until_elected=False):
+    """Freeze the node of a connection. A subscriber would move twice if an election took several rounds."""
     node = cluster.servers.index(f"{connection.host}:{connection.port}") + 1
     cluster.pause(node)
     try:
+        if until_elected:
+            cluster.wait_leader()
         yield
     finally:
         cluster.resume(node)
@@ -53,7 +55,7 @@ def test_a_subscriber_leaves_a_frozen_node(cluster, url, protocol):
     with Redis.from_url(url, **protocol) as client, client.pubsub() as messages:
         messages.subscribe("news", "old")
         assert len(kinds(messages, 2)) == 2
-        with frozen(cluster, messages.connection):
+        with frozen(cluster, messages.connection, until_elected=True):
             messages.unsubscribe("old")  # only the next node answers this
             assert kinds(messages, 3)[2] == ("unsubscribe", b"old", 1)
             assert messages.connection.take_gap()
@@ -68,7 +70,7 @@ def test_an_asyncio_subscriber_leaves_a_frozen_node(cluster, url):
             await messages.subscribe("news")
             stream = messages.listen()
             await anext(stream)
-            with frozen(cluster, messages.connection):
+            with frozen(cluster, messages.connection, until_elected=True):
                 waiting = asyncio.ensure_future(anext(stream))
                 await asyncio.sleep(0.05)
                 await messages.subscribe("more")  # while another task reads
