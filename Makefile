@@ -26,6 +26,9 @@ COMPILED := $(addprefix tests/,e2e cli client proxy redis_py compatibility raft 
 	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py \
 	fuzz/commands)
 
+# The tools and the dashboard, which are not compiled. `make test-native` leaves them to `make test-all`.
+UNCOMPILED := --ignore=tests/e2e/migration --ignore-glob='*/test_dashboard*'
+
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
 .PHONY: setup setup-all run quick test test-left-out test-crashes test-all test-pythons check docs site sim mutants \
@@ -157,7 +160,7 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 
 # Runs the COMPILED subset of `make test`, and the simulator, on the compiled package.
 test-native: $(NATIVE_READY)
-	$(NATIVE)/bin/python $(PYTEST) $(USUAL) $(COMPILED)
+	$(NATIVE)/bin/python $(PYTEST) $(USUAL) $(UNCOMPILED) $(filter-out tests/cli,$(COMPILED))
 	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
 
 # Benchmarks the compiled package against etcd and Redis; needs etcd-server, redis-server, gcc and Go.
