@@ -6,9 +6,9 @@
 it misses. Redis then gets the same trace, with a limit that holds as many keys. Afterwards every node is
 killed in turn under the same load, and the digests are compared.
 
-*speed*: SET, GET and SET EX on a cluster without a limit, one whose limit is never reached, and one whose
-limit holds a tenth of the keys. `--baseline` adds a cluster of another build, such as one without eviction.
-As in `builds.py`, the clusters take many short turns and are started several times.
+*speed*: SET and GET on a cluster without a limit, one whose limit is never reached, and one whose limit holds
+a tenth of the keys. `--baseline` adds a cluster of another build, such as one without eviction. As in
+`builds.py`, the clusters take many short turns and are started several times.
 """
 
 from __future__ import annotations
@@ -39,8 +39,17 @@ NO_LIMIT, BASELINE = "no limit", "baseline"
 LIMITS = {NO_LIMIT: 0, "not reached": 100, "a tenth fits": 0.1}
 """Each limit as a multiple of the size of all keys."""
 KEY_BYTES = VALUE_BYTES + 80
-LOADS = {"SET": "SET", "GET": "GET", "SET EX": "SET key:{key} {value} EX 10000"}
-"""SET comes first, because it skips reading the old record only while no key has a TTL."""
+BESIDE_TTL = "SET, another key has a TTL"
+LOADS = {
+    "SET": "SET",
+    "SET, Zipf": "SET key:{zipf} {value}",
+    "GET": "GET",
+    BESIDE_TTL: "SET",
+    "SET EX": "SET key:{key} {value} EX 10000",
+}
+"""The loads with a TTL come last, because SET needs nothing of the old record while no key has one."""
+WARM_UP_KEYS_PER_SECOND = 200_000
+"""A cluster gets a second of pipelined load for this many keys before the load is measured."""
 
 
 def trace(keys: int, count: int) -> Iterator[list[str]]:
@@ -123,15 +132,17 @@ def kill_under_load(ours: Ours, fit: int) -> None:
     print("the digests are equal after each node was killed")
 
 
-def start_clusters(stack: ExitStack, baseline: str | None, keys: int) -> dict[str, Ours]:
+def start_clusters(
+    stack: ExitStack, baseline: str | None, keys: int, cache_bytes: str = ""
+) -> dict[str, Ours]:
     """Start a cluster for each limit and for the baseline, and write all keys to each."""
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
     commands: dict[str, list[str] | None] = dict.fromkeys(LIMITS)
     if baseline is not None:
         commands[BASELINE] = [baseline, "-P", "-m", "balsadb.cli.serve"]
-    clusters = {}
+    clusters, settings = {}, {"cache-bytes": cache_bytes} if cache_bytes else {}
     for name, command in commands.items():
-        ours = clusters[name] = stack.enter_context(Ours(directory / name, command=command))
+        ours = clusters[name] = stack.enter_context(Ours(directory / name, 3, settings, command))
         if limit := int(LIMITS.get(name, 0) * keys * KEY_BYTES):
             with redis.Redis(*split_address(ours.leader_address())) as client:
                 client.config_set("maxmemory", limit, "maxmemory-policy", "allkeys-lru")
@@ -148,6 +159,10 @@ def take_turns(
         keys //= 20
         for address in addresses.values():
             fill(address, range(keys))  # so that every GET is a hit
+    for address in addresses.values():
+        if command == BESIDE_TTL:
+            resp_call(address, "SET", "lock", "held", "EX", "10000")
+        load_resp([address], LOADS[command], 16, 16, 1 + keys / WARM_UP_KEYS_PER_SECOND, keys)
     with ThreadPoolExecutor() as pool:
         list(pool.map(Ours.rest, clusters.values()))
     for _ in range(turns):
@@ -159,22 +174,21 @@ def take_turns(
 
 def speed(options: argparse.Namespace) -> None:
     """Compare the throughput under each limit with that without one, and that with the baseline's."""
-    rounds: dict[str, list[dict[str, float]]] = {command: [] for command in LOADS}
+    rounds: dict[str, list[dict[str, float]]] = {one: [] for one in LOADS if one in options.loads}
     for _ in range(options.starts):
         with ExitStack() as stack:
-            clusters = start_clusters(stack, options.baseline, options.keys)
+            clusters = start_clusters(stack, options.baseline, options.keys, options.cache_bytes)
             for command, rates in rounds.items():
                 rates += take_turns(clusters, command, options.keys, options.turns, options.seconds)
+    pairs = [(BASELINE, NO_LIMIT)] if options.baseline else []
+    pairs += [(NO_LIMIT, name) for name in LIMITS if name != NO_LIMIT]
     rows = []
-    for name in LIMITS:
-        other = BASELINE if name == NO_LIMIT and options.baseline else NO_LIMIT
-        rows.append([name, other])
-        for rates in rounds.values():
+    for command, rates in rounds.items():
+        rows.append([command, f"{statistics.mean(one[NO_LIMIT] for one in rates):,.0f}"])
+        for other, name in pairs:
             ratio, error = paired_ratio([(one[other], one[name]) for one in rates])
-            rows[-1] += f"{statistics.mean(one[name] for one in rates):,.0f}", f"{ratio:.3f} ± {error:.3f}"
-    print_rows(
-        "maxmemory", ["compared with", *(one for load in LOADS for one in (f"{load}/s", "ratio"))], rows
-    )
+            rows[-1].append(f"{ratio:.3f} ± {error:.3f}")
+    print_rows("load", [f"{NO_LIMIT}, per s", *(f"{name} / {other}" for other, name in pairs)], rows)
 
 
 def main() -> None:
@@ -184,6 +198,8 @@ def main() -> None:
     parser.add_argument("--fit", type=int, default=5_000, help="keys that fit [%(default)s]")
     parser.add_argument("--reads", type=int, default=100_000, help="length of the trace [%(default)s]")
     parser.add_argument("--keys", type=int, default=20_000, help="keys that SET writes [%(default)s]")
+    parser.add_argument("--cache-bytes", default="", help="of each node, instead of the default")
+    parser.add_argument("--loads", nargs="+", choices=LOADS, default=list(LOADS), metavar="LOAD")
     parser.add_argument("--baseline", metavar="PYTHON", help="of an environment with another build")
     parser.add_argument("--starts", type=int, default=4, help="starts of the clusters [%(default)s]")
     parser.add_argument("--turns", type=int, default=25, help="of each load after each start [%(default)s]")

@@ -5,7 +5,8 @@
  * Clients are closed loops: each sends PIPELINE commands and waits for all replies before it sends more. With
  * several comma-separated commands, each client cycles through them. For each command, two uniform random numbers
  * below NUMBERS are chosen: {key} within an argument is replaced by the first, as twelve digits, and the arguments
- * {number} and {number+9} use the second. An error or nil reply ends the program: everything read must exist.
+ * {number} and {number+9} use the second. {zipf} is like {key}, but the numbers follow Zipf's law. An error or nil
+ * reply ends the program: everything read must exist.
  *
  * With a non-zero RATE the load is open-loop: that many requests a second arrive as a Poisson process. Each goes to an
  * idle client, and its latency counts from its arrival, including any time spent waiting for a free client.
@@ -35,7 +36,7 @@ enum { KEY_DIGITS = 12, NUMBER_BYTES = 20, LINE_BYTES = 256, EVENTS_MAX = 1024, 
 struct piece {
     char *bytes;
     size_t length;
-    enum { NOTHING, KEY, NUMBER, NINE_MORE } form;
+    enum { NOTHING, KEY, ZIPF, NUMBER, NINE_MORE } form;
 };
 
 struct command {
@@ -86,6 +87,13 @@ static unsigned draw(void) { /* xorshift64 (Marsaglia 2003) */
     return (unsigned)((work.random >> 11) % work.numbers);
 }
 
+/* Return a number whose chance is about inversely proportional to its rank. A prime scatters the ranks. */
+static unsigned draw_zipf(void) {
+    draw();
+    uint64_t rank = (uint64_t)pow(work.numbers + 1.0, (double)(work.random >> 11) / 9007199254740992.0);
+    return (unsigned)(rank * 2654435761u % work.numbers);
+}
+
 static char *write_digits(char *to, unsigned number, int digits) {
     for (char *digit = to + digits; digit-- > to; number /= 10) *digit = (char)('0' + number % 10);
     return to + digits;
@@ -97,6 +105,7 @@ static char *write_command(char *to, const struct command *command) {
         memcpy(to, piece->bytes, piece->length);
         to += piece->length;
         if (piece->form == KEY) to = write_digits(to, key, KEY_DIGITS);
+        if (piece->form == ZIPF) to = write_digits(to, draw_zipf(), KEY_DIGITS);
         if (piece->form != NUMBER && piece->form != NINE_MORE) continue;
         unsigned shown = piece->form == NUMBER ? number : number + 9;
         int digits = 1;
@@ -198,14 +207,14 @@ static void add(struct command *command, int form, const char *format, ...) {
 }
 
 static void add_word(struct command *command, const char *word) {
-    const char *key = strstr(word, "{key}");
+    const char *mark = strstr(word, "{zipf}") ? "{zipf}" : "{key}", *key = strstr(word, mark);
     if (!strcmp(word, "{number}") || !strcmp(word, "{number+9}")) {
         add(command, word[7] == '+' ? NINE_MORE : NUMBER, "");
         add(command, NOTHING, "\r\n");
     } else if (key) {
-        size_t length = strlen(word) - strlen("{key}") + KEY_DIGITS;
-        add(command, KEY, "$%zu\r\n%.*s", length, (int)(key - word), word);
-        add(command, NOTHING, "%s\r\n", key + strlen("{key}"));
+        size_t length = strlen(word) - strlen(mark) + KEY_DIGITS;
+        add(command, mark[1] == 'z' ? ZIPF : KEY, "$%zu\r\n%.*s", length, (int)(key - word), word);
+        add(command, NOTHING, "%s\r\n", key + strlen(mark));
     } else {
         add(command, NOTHING, "$%zu\r\n%s\r\n", strlen(word), word);
     }
