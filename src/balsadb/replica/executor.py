@@ -70,6 +70,7 @@ _TURN_SHARE: Final = 4
 """A pipeline of reads yields to other clients after `long_read_units // _TURN_SHARE` units of work."""
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
 _DIGEST_PENDING: Final = DIGEST_PENDING
+_NOT_KEPT: Final = NOT_KEPT
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_BYTES: Final = UNIT_BYTES
 
@@ -481,7 +482,7 @@ class Executor:
             self._observed.reads = []
         if replies is None or request.replies is not None:
             return  # the request continues later, or a stopping or removed node has already refused it
-        if replies and replies[-1] is NOT_KEPT and machine.level >= TYPES and self._own_entries.idle:
+        if replies and replies[-1] is _NOT_KEPT and machine.level >= TYPES and self._own_entries.idle:
             self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.events | FOLLOWED)])
         if request.waits:
             self.blocked.answer(request, replies, self._now_ms)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
 import tracemalloc
 from collections.abc import Callable
-
-from msgspec import structs
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.blocking import awaited_by
@@ -33,7 +32,7 @@ from balsadb.sim.commands import is_repeatable
 from balsadb.storage.state.reading import KEYS_AT_ONCE
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
-LIMITS = structs.replace(LEGACY, measured_keys=3)
+LIMITS = dataclasses.replace(LEGACY, measured_keys=3)
 """The current limits allow inputs that take seconds."""
 CACHE_BYTES = 2_000
 PREFETCH_BYTES = 50_000

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator
 from functools import cache
 
 import pytest
-from msgspec import structs
 
 from balsadb.cli.migration import slices
 from balsadb.errors import CommandError
@@ -63,7 +63,7 @@ def with_pages() -> Upgraded:
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", [KEY_TOO_LONG, OVER_BUDGET, SHORT_REPLIES], ids=["key", "entry", "reply"])
 def test_a_command_that_meets_a_limit_changes_nothing(cause: ErrorReply) -> None:
-    limits = structs.replace(LEGACY, reply_bytes=100) if cause is SHORT_REPLIES else LEGACY
+    limits = dataclasses.replace(LEGACY, reply_bytes=100) if cause is SHORT_REPLIES else LEGACY
     draw, moves, met = Draw(0, GRAMMAR + FIELD_EXPIRY + SINCE_8_4 + WAITING), Draw(0, MOVES), 0
     for _ in range(40):
         ours = with_pages()

@@ -6,9 +6,8 @@ feature level.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
-
-import msgspec
 
 KEY_BYTES_MAX: Final = 64 * 1024
 """Maximum length of a key. A longer key can't be written, and reads as missing."""
@@ -76,7 +75,8 @@ USERS_BYTES_MAX: Final = 256 * 1024
 """Maximum encoded size of all users. Every checkpoint writes them all."""
 
 
-class Limits(msgspec.Struct, frozen=True, gc=False):
+@dataclass(frozen=True)  # compiled code would look up the fields of a msgspec Struct by name
+class Limits:
     """The limits that depend on the feature level. The simulator scales down those of the newest level."""
 
     value_bytes: int = VALUE_BYTES_MAX
