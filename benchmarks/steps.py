@@ -70,8 +70,8 @@ class _Cutter:
         metadata = StateMetadata(STATE_VERSION, self.index, 1, 0, (1, 2, 3), b"", (), ())
         checkpoint = self._timed("freeze", "loop", lambda: self.store.freeze(metadata))
         while keys := self.store.key_count.uncounted(checkpoint):
-            present = self._timed("count", "worker", lambda: self.state.count_present(keys))
-            self._timed("note count", "loop", lambda: self.store.key_count.counted(checkpoint, keys, present))  # noqa: B023
+            found = self._timed("count", "worker", lambda: self.state.get_deadlines(keys))
+            self._timed("note count", "loop", lambda: self.store.key_count.counted(checkpoint, keys, found))  # noqa: B023
         batch = self.state.batch()
         slices = checkpoint.build(batch)
         while self._timed("sort, encode", "loop", lambda: next(slices, checkpoint)) is not checkpoint:

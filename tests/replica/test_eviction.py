@@ -6,6 +6,7 @@ from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import OUT_OF_MEMORY
 from balsadb.kv.protocol.reply import OK
+from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.messages import KeyUses
 from balsadb.replica.eviction_queue import ENTRY_BYTES
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
@@ -259,3 +260,119 @@ def test_flags_are_applied_once_so_that_config_set_prevails():
     rig.do("CONFIG.SET maxmemory 7000")
     rig.tick(3)
     assert rig.machine.settings.memory.shared.limit == 7000
+
+
+def uncache(rig):
+    """Write a checkpoint and empty the record cache; return a list that collects the keys read from disk."""
+    store, reads = rig.machine.store, []
+    store.cache.bytes_max = 0
+    rig.replica.take_snapshot()
+    rig.turn()
+    while rig.checkpoints:
+        rig.write()
+    while store.cache.trim():
+        pass
+    assert store.table.count <= len(store.cache._reading.cells)
+    get, get_many = rig.base.get, rig.base.get_many
+    rig.base.get = lambda key: reads.append(key) or get(key)
+    rig.base.get_many = lambda keys: reads.extend(keys) or get_many(keys)
+    return reads
+
+
+def test_uncached_keys_are_overwritten_and_evicted_without_a_disk_read():
+    rig = limited("allkeys-lru")
+    rig.fill(range(50), "EX 1000")
+    rig.fill(range(50, 90))
+    reads = uncache(rig)
+    for number in range(40, 60):
+        assert rig.do(f"SET k{number:04} {VALUE * 4}") == OK
+    rig.tick(3)
+    assert reads == []
+    left = rig.numbers()
+    assert left[:20] == list(range(40, 60))
+    assert 30 < len(left) < 50
+    assert rig.size() == len(left) * KEY_BYTES + 20 * 3 * len(VALUE)
+    assert rig.machine.databases.volatile[0] == 0
+    assert rig.do("DBSIZE") == len(left)
+
+
+def overwritten_blindly(write="SET k{:04} new"):
+    """Return a leader without a limit that has overwritten 10 of 20 uncached keys with a TTL, and others."""
+    rig = Leader()
+    rig.fill(range(20), "EX 1000")
+    rig.fill(range(20, 25))
+    reads = uncache(rig)
+    rig.do(*[write.format(number) for number in range(10, 30)])
+    assert reads == []
+    return rig
+
+
+def expiring(rig):
+    """Return the counts of keys with a TTL that a checkpoint stores, which the machine must have too."""
+    uncache(rig)
+    stored = decode_metadata(rig.base.data).usage[1]
+    assert tuple(rig.machine.databases.volatile) == stored
+    return {number: count for number, count in enumerate(stored) if count}
+
+
+@pytest.mark.parametrize("write", ["SET k{:04} new", "MSET k{:04} new"])
+def test_without_a_limit_keys_with_a_ttl_do_not_make_a_write_read_the_disk(write):
+    assert expiring(overwritten_blindly(write)) == {0: 10}
+
+
+@pytest.mark.parametrize("is_frozen", [False, True])
+@pytest.mark.parametrize(
+    ("lines", "counts"),
+    [
+        (["SWAPDB 0 3"], {3: 10}),
+        (["FLUSHALL", "SET a b EX 1000"], {0: 1}),
+        (["DBSIZE", "FLUSHALL", "SET a b EX 1000"], {0: 1}),
+        (["MOVE k0000 1", "FLUSHDB", "SET a b EX 1000"], {0: 1, 1: 1}),
+        (["EXEC 2", "SET a b EX 1000", "DBSIZE"], {0: 11}),
+        (["EXPIRE k0010 1000", "PERSIST k0000", "DEL k0001 k0011"], {0: 9}),
+        (["CONFIG.SET maxmemory 100000000"], {0: 10}),
+    ],
+    ids=str,
+)
+def test_ttls_that_blind_writes_have_ended_are_subtracted_once(lines, counts, is_frozen):
+    rig = overwritten_blindly()
+    if is_frozen:
+        rig.replica.take_snapshot()
+        rig.turn()
+    rig.do(*lines)
+    assert expiring(rig) == counts
+
+
+def test_a_key_that_is_known_to_exist_and_then_gets_a_ttl_loses_it_to_a_blind_write():
+    rig = Leader()
+    rig.fill([0])
+    uncache(rig)
+    rig.do("EXPIRE k0000 1000")
+    assert expiring(rig) == {0: 1}
+    rig.fill([0])
+    assert expiring(rig) == {}
+
+
+def test_a_writer_that_did_not_ask_for_the_ttl_has_counted_it_itself():
+    """A transaction reads a key, and the cache may evict it before the transaction commits."""
+    rig = Leader()
+    rig.fill(range(3), "EX 1000")
+    uncache(rig)
+    store = rig.machine.store
+    assert not store.ends_ttl(b"k0000")
+    for key in b"k0000", b"k0001":
+        store.write(key, b"new", 99, 0, 0)
+    assert (len(store), store.key_count.ended_ttls) == (3, 1)
+
+
+def test_a_transaction_that_is_discarded_changes_no_count():
+    rig = limited("noeviction")
+    rig.fill([0], "EX 1000", database=1)
+    space = rig.machine._space
+    before = space.databases.plain(), space.databases.usage()
+    space.select(1)
+    inner = space.begin()
+    assert inner.replace(b"other", b"value", 2**60, None) is None
+    assert inner.databases.usage() != before[1]
+    space.end()
+    assert (space.databases.plain(), space.databases.usage()) == before

@@ -69,6 +69,7 @@ def on_disk(*fill: bytes, then: tuple[bytes, ...] = (), events: bytes = b"") -> 
     while store.cache.trim():
         pass
     assert not any(map(store.is_resident, KEYS))
+    store._on_disk.clear()  # as after a restart
     store.cache.bytes_max = 4 * ROOM
     return rig
 

@@ -25,9 +25,9 @@ class Watched(MemoryBackend):
         self.looks.append(key)
         return super().get(key)
 
-    def count_present(self, keys):
+    def get_deadlines(self, keys):
         self.looks += keys
-        return super().count_present(keys)
+        return super().get_deadlines(keys)
 
 
 def written(store, base) -> None:

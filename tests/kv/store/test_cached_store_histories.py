@@ -17,6 +17,10 @@ from kv.delta_model import in_memory, metadata, write
 STEPS = 500
 
 
+def header(record: Any) -> Any:
+    return record and (len(record[0]), *record[1:])
+
+
 class History:
     """One store beside a dict, as a server uses it: checkpoints and reads ahead in worker threads."""
 
@@ -43,7 +47,8 @@ class History:
             [self.clear] * self.clears + [self.store.cache.trim] * 7 + [self.freeze] * 8 + [self.count] * 16
         )
         steps += [self.write] * 8 + [self.read_ahead] * 4 + [self.change_what_is_being_read] * 3
-        steps += [self.count_all, self.catch_up]
+        steps += [self.count_all, self.catch_up, *[self.peek] * 4]
+        steps += [self.choose_filter] * self.random.choice([0, 1])
         for _ in range(STEPS):
             self.random.choice(steps)()
             self.check()
@@ -58,6 +63,8 @@ class History:
         if not self.store.is_resident(key):
             self.seen["marked" if key in self.store._on_disk else "blind"] += 1
         self.model[key] = (b"v" * self.random.choice([1, 50, 900]), self.revision, 0)
+        if self.random.random() < 0.3:
+            self.model[key] += (self.revision + 1_000,)
         self.store.put(key, self.model[key])
 
     def get(self) -> bytes:
@@ -65,8 +72,15 @@ class History:
         assert self.store.get(key) == self.model.get(key)
         return key
 
+    def peek(self) -> bytes:
+        key = self.key()
+        self.seen["header"] += not self.store.is_resident(key) and self.store.has_header(key)
+        cell = self.store.peek(key)
+        assert header(cell and cell.stored()) == header(self.model.get(key))
+        return key
+
     def remove(self) -> None:
-        key = self.get()
+        key = self.random.choice([self.get, self.peek])()
         if key in self.model:
             self.store.remove(key)
             del self.model[key]
@@ -92,7 +106,7 @@ class History:
             self.store.key_count.counted(*self.counting)
             self.counting = None
         elif self.frozen and (keys := self.store.key_count.uncounted(self.store.checkpoints[0])):
-            self.counting = (self.store.checkpoints[0], keys, self.base.count_present(keys))
+            self.counting = (self.store.checkpoints[0], keys, self.base.get_deadlines(keys))
 
     def write(self) -> None:
         if not self.frozen or self.counting is not None:
@@ -124,6 +138,9 @@ class History:
         while self.frozen and self.counting is None:
             self.write()
 
+    def choose_filter(self) -> None:
+        self.store.keep_headers(self.random.random() < 0.85)
+
     def catch_up(self) -> None:
         self.store.catch_up(not self.store.catching_up)
 
@@ -138,6 +155,10 @@ class History:
         for key in self.keys:
             if not store.is_resident(key) and key in store._on_disk:
                 assert key in self.base.records
+                if (cell := store._on_disk.header(key)) is not None:
+                    assert header(cell.stored()) == header(model[key])
+                else:
+                    assert len(model[key]) == 3, "a key with a TTL has a fingerprint and no header"
 
 
 @pytest.mark.long
@@ -145,9 +166,9 @@ def test_memory_and_marks_are_right_after_every_step_of_random_histories(monkeyp
     monkeypatch.setattr(read_cache, "SLICE_KEYS", 5)
     monkeypatch.setattr(read_cache, "RECORD_MEMORY_BYTES", 100)
     seen: Counter[str] = Counter()
-    for seed in range(150):
+    for seed in range(300):
         monkeypatch.setattr(read_cache, "READ_GROUP_BYTES", random.Random(seed).choice([1, 300, 1_000]))
         history = History(seed)
         history.run()
         seen += history.seen
-    assert min(seen[what] for what in ("marked", "blind", "leaving")) > 300
+    assert min(seen[what] for what in ("marked", "blind", "leaving", "header")) > 300

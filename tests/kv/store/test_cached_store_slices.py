@@ -94,7 +94,7 @@ def test_keys_that_were_looked_up_elsewhere_are_counted_once():
     store, checkpoint, base = overwritten_blindly()
     slices = 0
     while keys := store.key_count.uncounted(checkpoint):
-        store.key_count.counted(checkpoint, keys, base.count_present(keys))
+        store.key_count.counted(checkpoint, keys, base.get_deadlines(keys))
         slices += 1
     assert slices == KEYS // COUNTED_KEYS
     assert checkpoint.metadata.keys == len(store) == KEYS
@@ -103,9 +103,9 @@ def test_keys_that_were_looked_up_elsewhere_are_counted_once():
 def test_keys_that_were_counted_meanwhile_are_not_counted_again():
     store, checkpoint, base = overwritten_blindly()
     keys = store.key_count.uncounted(checkpoint)
-    present = base.count_present(keys)
+    deadlines = base.get_deadlines(keys)
     assert len(store) == KEYS
-    store.key_count.counted(checkpoint, keys, present)
+    store.key_count.counted(checkpoint, keys, deadlines)
     assert checkpoint.metadata.keys == len(store) == KEYS
 
 
@@ -159,7 +159,7 @@ def test_keys_that_a_checkpoint_counts_late_don_t_count_after_all_were_removed()
     store.put(b"after", (b"v", 3, 0))
     later = store.freeze(metadata(3))
     while keys := store.key_count.uncounted(checkpoint):
-        store.key_count.counted(checkpoint, keys, base.count_present(keys))
+        store.key_count.counted(checkpoint, keys, base.get_deadlines(keys))
     assert (checkpoint.metadata.keys, later.metadata.keys, len(store)) == (KEYS, 1, 1)
     write(store, base, checkpoint)
     assert store.get(b"key:7") is None

@@ -5,7 +5,9 @@ from __future__ import annotations
 import random
 from mmap import PAGESIZE
 
+from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.existence_filter import BUCKET_BYTES, FINGERPRINT_BYTES, ExistenceFilter
+from balsadb.kv.store.pages import HASH, Collection, empty_leaf
 
 
 def keys(count: int, start: int = 0) -> list[bytes]:
@@ -50,12 +52,69 @@ def test_nothing_is_there_after_a_clear():
     assert not any(key in presence for key in keys(100))
 
 
-def test_a_full_one_forgets_what_came_first():
+def test_a_key_is_forgotten_only_when_its_bucket_is_full():
     presence = ExistenceFilter(0)  # a single bucket
     room = BUCKET_BYTES // FINGERPRINT_BYTES
-    for key in keys(room + 3):
+    for key in keys(room):
         presence.add(key)
-    assert [key in presence for key in keys(room + 3)] == [False] * 3 + [True] * room
+    presence.discard(b"key 3")
+    presence.add(b"in its place")
+    assert [key in presence for key in keys(room)] == [number != 3 for number in range(room)]
+    presence.add(b"one more")
+    assert b"one more" in presence
+    assert sum(key in presence for key in [*keys(room), b"in its place"]) == room - 1
+
+
+def with_headers(bytes_max: int) -> ExistenceFilter:
+    presence = ExistenceFilter(bytes_max)
+    presence.clear(has_headers=True)
+    return presence
+
+
+def fields(cell: Cell | None) -> tuple[int, int, int, int] | None:
+    return None if cell is None else (len(cell.value), cell.index, cell.position, cell.deadline_ms)
+
+
+def test_a_header_has_the_largest_revision_and_expiry_time():
+    presence = with_headers(1 << 20)
+    presence.put(b"key", Cell(b"", 2**63 - 1, 2**30 - 1, 2**63 - 1, 1))
+    assert fields(presence.header(b"key")) == (0, 2**63 - 1, 2**30 - 1, 2**63 - 1)
+
+
+def test_a_key_that_has_become_a_collection_has_no_header():
+    presence = with_headers(1 << 20)
+    presence.put(b"key", Cell(b"string", 1, 0, 0, 1))
+    presence.put(b"key", Cell(Collection(HASH, [empty_leaf()]), 2, 0, 0, 1))
+    assert presence.header(b"key") is None
+
+
+def test_a_key_that_was_added_without_a_header_has_none():
+    presence = ExistenceFilter(1 << 20)
+    presence.add(b"before")
+    assert presence.header(b"before") is None
+    presence.clear(has_headers=True)
+    presence.add(b"after")
+    assert presence.header(b"before") is presence.header(b"after") is None
+
+
+def test_a_header_is_the_last_one_of_its_key_however_often_places_are_reused():
+    rng = random.Random(1)
+    presence, model = with_headers(12 * BUCKET_BYTES), {}
+    known = 0
+    for index in range(5_000):
+        key = b"%d" % rng.randrange(60)
+        if rng.random() < 0.7:
+            model[key] = Cell(bytes(rng.randrange(50)), index, rng.randrange(9), rng.randrange(3), 1)
+            presence.put(key, model[key])
+        else:
+            presence.discard(key)
+            model.pop(key, None)
+        other = b"%d" % rng.randrange(60)
+        if (header := presence.header(other)) is not None:
+            known += 1
+            assert fields(header) == fields(model[other])
+    assert known > 1_000
+    assert len(presence._table) == 12 * BUCKET_BYTES + 1
 
 
 def test_it_holds_nearly_as_many_keys_as_it_has_room_for_at_half_load():
@@ -92,7 +151,7 @@ def test_a_mark_that_two_others_happen_to_contain_is_discarded_all_the_same(monk
     hidden = b"end" + b"begin"
     before, behind = b"12345" + b"end", b"begin" + b"678"
     presence = ExistenceFilter(0)
-    for mark in (hidden, behind, before):  # the newest stands first
+    for mark in (before, behind, hidden):
         presence.add(mark)
     assert hidden in presence
     presence.add(hidden)

@@ -26,9 +26,9 @@ class Watched(StateStore):
         self.writing: set[threading.Thread] = set()
         super().__init__(path)
 
-    def count_present(self, keys):
+    def get_deadlines(self, keys):
         self.counting.add(threading.current_thread())
-        return super().count_present(keys)
+        return super().get_deadlines(keys)
 
     def write(self, checkpoint: CheckpointBatch) -> int:
         self.writing.add(threading.current_thread())

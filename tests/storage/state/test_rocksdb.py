@@ -90,7 +90,7 @@ def put(base, index: int = 1, **records: bytes | None) -> None:
 def test_an_empty_base_has_nothing(backend, base):
     assert backend.metadata(base) is None
     assert base.get(b"a") is None
-    assert base.count_present([b"a", b"b"]) == 0
+    assert base.get_deadlines([b"a", b"b"]) == [None, None]
     assert list(base.sorted_items()) == []
 
 
@@ -141,10 +141,10 @@ def test_many_keys_are_read_in_their_order(base):
     assert base.get_many([]) == []
 
 
-def test_keys_are_counted_without_being_read(base):
+def test_the_expiry_times_tell_which_keys_exist(base):
     put(base, 1, a=b"1", c=b"")
-    assert base.count_present([b"a", b"b", b"c", b"d"]) == 2
-    assert base.count_present([]) == 0
+    assert base.get_deadlines([b"a", b"b", b"c", b"d"]) == [0, None, 0, None]
+    assert base.get_deadlines([]) == []
 
 
 def test_a_state_that_is_opened_again_has_its_filters_and_its_cache(path):
@@ -390,13 +390,13 @@ def read_all(path: str, how: str) -> None:
         if how == "get":
             for key in keys:
                 store.get(key)
-        elif how == "count_present":
-            store.count_present(keys)
+        elif how == "get_deadlines":
+            store.get_deadlines(keys)
         else:
             list(store.sorted_items())
 
 
-@pytest.mark.parametrize("read", ["get", "sorted_items", "count_present"])
+@pytest.mark.parametrize("read", ["get", "sorted_items", "get_deadlines"])
 def test_a_flipped_bit_in_a_record_is_found_when_it_is_read(path, read):
     """It says what to do: the log is intact, so the others can help."""
     filled(path)

@@ -63,7 +63,11 @@ def raise_level_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
 def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run CONFIG.SET. If it sets the first memory limit, begin to measure the data."""
     reply = set_for_cluster(space, argv)
-    space.databases.set_limited(space.settings.memory.limited())
+    limited = space.settings.memory.limited()
+    if limited:
+        space.store.key_count.exact()  # so that no correction arrives after the keys are counted anew
+        space.settle_ttls()
+    space.databases.set_limited(limited)
     space.select(space.database)
     measure(space, argv)
     space.check_memory()
@@ -103,9 +107,8 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
             if space.events:
                 space.notify(EVICTED, b"evicted", space.key(name))
         else:
-            space.observed.used(
-                name
-            )  # so that the leader looks at the key again, and forgets it if it is gone
+            # So that the leader looks at the key again, and forgets it if it is gone.
+            space.observed.used(name)
     space.select(0)
     space.observed.evicted += count
     return count

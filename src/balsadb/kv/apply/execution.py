@@ -79,7 +79,7 @@ def run_batch(
     """
     space.spent = space.read_bytes = space.looked = space.tree_looked = 0
     space.spent_max, space.stop = space.limits.change_bytes, len(commands)
-    space.halted, space.entry_sizes = False, space.databases.sizes
+    space.halted, space.entry_sizes = False, space.databases.sizes.copy()
     space.work_max = space.limits.entry_work + size if space.level >= _ROBUST else 0
     replies: list[Reply] = []
     position = 0
@@ -171,7 +171,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
     meter = space.meter
     while position < stop and position < space.stop:
         argv, space.position = commands[position], position
-        spent, sizes = space.spent, space.databases.sizes
+        spent, resizes = space.spent, space.databases.resizes
         runner = _LOGGED.get(argv[0]) if argv else None
         if skipping and _skips(space, position):
             reply, position = _skip(space, commands, position)
@@ -214,7 +214,7 @@ def _run(space: Keyspace, commands: list[list[bytes]], position: int, stop: int,
             space.spent_max = space.spent + limits.change_bytes
             if space.spent > limits.entry_bytes or space.looked + space.tree_looked > space.work_max:
                 space.stop = min(position, len(commands))
-            if len(space.resized) > 0 or space.databases.sizes is not sizes:
+            if len(space.resized) > 0 or space.databases.resizes != resizes:
                 space.check_memory()
                 if space.settings.memory.outruns_eviction(space.entry_sizes, space.databases):
                     space.stop = min(position, len(commands))  # the origin holds the rest back

@@ -251,9 +251,9 @@ class StateMachine:
 
     def freeze(self) -> Checkpoint:
         """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""
+        self._space.settle_ttls()
         checkpoint = self.store.freeze(self._metadata())
-        if self._space.databases.counts_bytes:
-            checkpoint.needs_fingerprints = False  # every write reads its key, so none asks the filter
+        self.store.keep_headers(self.databases.counts_bytes)
         checkpoint.sessions = self.sessions.freeze()
         checkpoint.parts = self._space.parts.freeze()
         return checkpoint
@@ -262,6 +262,7 @@ class StateMachine:
         """Record that the oldest unwritten checkpoint is now on disk."""
         self.store.written(checkpoint)
         self._written = checkpoint.metadata
+        self._space.settle_ttls()
 
     def _metadata(self) -> StateMetadata:
         level, databases = self.level, self._space.databases
@@ -768,6 +769,7 @@ class StateMachine:
             header = (*header, self.events)
         header = (*header, *self.settings.changed)
         if self.level >= ROBUST:
+            self._space.settle_ttls()
             header = (*header, self._space.databases.usage())
         if parts := self._space.parts.counts():
             header = (*header, parts)

@@ -122,6 +122,10 @@ def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[l
     if argv and argv[0] == RUN_AS:
         chosen, argv = run_as_database(argv), unwrap_run_as(argv)
     space.select(chosen)
+    if len(argv) == 3 and argv[0] == b"SET":  # the most common write, without the general case's lists
+        if space.is_plain or store.has_header(name := space.name(argv[1])):
+            return [], _HEADER
+        return [name], _HEADER
     names = [space.name(key) for key in islice(_keys(argv, space.is_plain), EXAMINED_MAX)]
     need = _need(argv) if names else _HEADER
     if need is _VALUE:

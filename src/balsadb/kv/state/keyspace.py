@@ -45,7 +45,7 @@ from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
-from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, end_of, generation_of, pages_of
+from balsadb.kv.store.key_encoding import NAMED, end_of, generation_of, needs_no_escape, pages_of
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
@@ -186,7 +186,7 @@ class Keyspace(RecordSpace):
         self.resized: dict[bytes, int] = {}
         """The storage keys that have changed since `settle_usage`, each with its size before. Collections are
         modified in place, so their new size is known only after the command. Strings are counted at once."""
-        self.entry_sizes = self.databases.sizes
+        self.entry_sizes = self.databases.sizes.copy()
         """The databases' sizes before the commands of the current entry."""
         self.full = 0
         """A bit for each database that refuses commands which add data. It changes only between the commands
@@ -211,6 +211,7 @@ class Keyspace(RecordSpace):
         """Return a copy of this keyspace whose writes are buffered in `changes`."""
         inner = Keyspace(changes, self.digests, self.sessions, self.cursors)
         inner.inside, inner.users, inner.meter = self.inside, self.users, self.meter
+        inner.databases.is_shared = True
         inner._follow(self)
         return inner
 
@@ -293,8 +294,7 @@ class Keyspace(RecordSpace):
         return record
 
     def header(self, key: bytes) -> Record | None:
-        """Like `get`, but return a header: a long value is replaced by a placeholder, even if the value is
-        cached (`kv.store.headers`)."""
+        """Like `get`, but return a header (`kv.store.headers`), even if the value is cached."""
         self.meter.add(1)
         cell = self.records.peek(self.name(key))
         if self._overdue and cell is not None and self.is_due(cell.deadline_ms):
@@ -321,7 +321,7 @@ class Keyspace(RecordSpace):
 
     def value(self, key: bytes) -> bytes | None:
         """Return the value of a string, or None. Raises CommandFailed when the key holds something else."""
-        if not self._overdue and not self._prefix and key < FIRST_OTHER:
+        if not self._overdue and not self._prefix and needs_no_escape(key):
             value = self.records.value(key)
             self.observed.found(key, value is not None)
         else:
@@ -349,8 +349,8 @@ class Keyspace(RecordSpace):
         direct = self._direct
         if (
             direct is not None
-            and key < FIRST_OTHER
-            # The fast path updates none of the database's counts.
+            and needs_no_escape(key)
+            # Of the database's counts, the fast path updates only that of the keys with a TTL.
             and (
                 self._plain
                 or not (self._prefix or self.databases.counts_bytes or _is_counted(direct.peek(key)))
@@ -359,6 +359,8 @@ class Keyspace(RecordSpace):
             observed = self.observed
             if observed.every or observed.awaited:
                 observed.note(key, self.position)
+            if self._plain and self._has_ttls and direct.ends_ttl(key):
+                self.count_volatile(key, -1)
             direct.write(key, value, self.index, self.position, 0)
             self.effects.append(
                 (self.database, key, value if len(value) <= _NOTED_BYTES_MAX else _noted(value), 0)
@@ -387,7 +389,9 @@ class Keyspace(RecordSpace):
         """Set a key's record, update the database's key and type counts, and free the old value's pages."""
         self.meter.add(1)
         was_volatile = False
-        if not self._plain and not self.databases.is_plain(self.database):
+        if self._plain:
+            was_volatile = self._has_ttls and self.store.ends_ttl(name)
+        elif self._has_ttls or not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
             if self.databases.counts_bytes:
                 self._resize(name, None if cell is None else cell.value, value)

@@ -118,6 +118,11 @@ class CachedStore(Records):
         self.catching_up = under_way
         self.buffer.needs_fingerprints = self.buffer.needs_fingerprints or under_way
 
+    def keep_headers(self, wanted: bool) -> None:
+        """Set whether the `ExistenceFilter` keeps headers. A change empties it."""
+        if wanted != self._on_disk.has_headers:
+            self._on_disk.clear(wanted)
+
     # -------------------------------------------------------------------- reads
 
     def get(self, key: bytes) -> Record | None:
@@ -144,13 +149,13 @@ class CachedStore(Records):
         return cell.joined() if isinstance(value, EditedString) else value
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but for a long value that is not in memory, cache and return only a header."""
+        """Like `cell`, but for a value that is not in memory, return only a header if that is cheaper."""
         cell = self.table.shard(key).get(key, _MISSING)
         if cell is not _MISSING:
             return cell
         if self.table.complete:
             return None
-        cell = self.cache.headers.cells.get(key)
+        cell = self.cache.header(key)
         if cell is not None:
             return cell
         self.base_reads += 1
@@ -195,12 +200,24 @@ class CachedStore(Records):
             table.count += 1
             if table.complete:
                 self.key_count.estimate += 1
-            else:
-                self.cache.headers.discard(key)
-                if self.catching_up or not self._on_disk.add(key):
-                    self.key_count.estimate += 1
-                    buffer.blind.add(key)  # the key may already exist on disk; `KeyCount` checks that later
+            elif not self.cache.headers.discard(key) and (self.catching_up or not self._on_disk.add(key)):
+                self.key_count.estimate += 1
+                buffer.blind.add(key)  # the key may already exist on disk; `KeyCount` checks that later
         shard[key] = buffer.changes[key] = Cell(value, index, position, deadline_ms, buffer.epoch)
+
+    def ends_ttl(self, key: bytes) -> bool:
+        """Tell whether a key that is about to be overwritten has a TTL. Never reads the disk.
+
+        If only the disk knows, return False; `KeyCount.ended_ttls` then gets the answer later.
+        """
+        cell = self.table.shard(key).get(key, _MISSING)
+        if cell is _MISSING:
+            if self.table.complete:
+                return False
+            cell = self.cache.header(key)
+            if cell is None:
+                self.buffer.unchecked_ttls.add(key)
+        return cell is not None and cell.deadline_ms != 0
 
     def own(self, name: bytes, index: i64, position: i64) -> Page:
         """Return an existing record's page for in-place modification, and set the record's revision.
@@ -256,14 +273,13 @@ class CachedStore(Records):
     def clear(self) -> None:
         """Delete all keys without visiting them: the next checkpoint has a range deletion (rule S5)."""
         self.buffer.dropped_records += self.key_count.estimate
-        self.key_count.estimate = 0
+        self.key_count.estimate = self.key_count.ended_ttls = 0
         self.deadlines.clear()
         self._discard_all()
         self.buffer.clear()
         # Invalidate prefetches in flight, which may have read records that are now deleted.
         self.cache.evictions += 1
-        if not self.table.complete:  # if all keys are in memory, the existence filter is already empty
-            self._on_disk.clear()
+        self._on_disk.clear()
         self.table.complete = True
 
     def _discard_all(self) -> None:
@@ -339,7 +355,7 @@ class CachedStore(Records):
 
     def has_header(self, key: bytes) -> bool:
         """Tell whether `peek` can answer for a key without reading the disk."""
-        return self.is_resident(key) or key in self.cache.headers.cells
+        return self.is_resident(key) or self.cache.header(key) is not None
 
     def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], evictions: int) -> bool:
         """Cache the records or headers that a prefetch has read; return False if they may be stale (rule R5).

@@ -90,8 +90,8 @@ class Backend(Protocol):
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
         """Return the record of each key, or None. May be called from a worker thread."""
 
-    def count_present(self, keys: Sequence[bytes]) -> int:
-        """Return how many of the keys exist."""
+    def get_deadlines(self, keys: Sequence[bytes]) -> list[int | None]:
+        """Return each key's expiry time: 0 if it has none, and None if the key does not exist."""
 
     def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order. `meter` is told of the bytes that are read from disk."""
@@ -140,6 +140,7 @@ class Checkpoint:
         "pinned_bytes",
         "sessions",
         "size",
+        "unchecked_ttls",
     )
 
     def __init__(
@@ -162,6 +163,8 @@ class Checkpoint:
         """Sorted view of `changes`, for scans."""
         self.blind = blind
         """Blind writes: keys that were counted as new without checking whether they existed on disk."""
+        self.unchecked_ttls: set[bytes] = set()
+        """Keys that were overwritten without knowing whether they had a TTL."""
         self.size = size
         """Bytes of keys and values written. Until `build` recomputes it, overwritten values count too."""
         self.pinned_bytes = 0

@@ -33,6 +33,7 @@ class RecordSpace:
 
     __slots__ = (
         "_direct",
+        "_has_ttls",
         "_overdue",
         "_plain",
         "_prefix",
@@ -143,6 +144,7 @@ class RecordSpace:
         # SET must read the old value only if it may replace a collection, or must update a database's own
         # counts. The total number of keys is corrected later, at a checkpoint.
         self._plain = self._direct is not None and self.databases.is_plain(self.database)
+        self._has_ttls = self.databases.volatile[self.database] != 0
 
     @property
     def is_plain(self) -> bool:
@@ -217,6 +219,14 @@ class RecordSpace:
         if self.databases.is_measured(name):
             self.databases.count_volatile(self.database, count)
             self._see_counts()
+
+    def settle_ttls(self) -> None:
+        """Subtract the TTLs that blind writes were found to have ended. No transaction may be running."""
+        key_count, number = self.store.key_count, self.databases.find(0)
+        if number is not None:
+            self.databases.count_volatile(number, -key_count.ended_ttls)
+        key_count.ended_ttls = 0
+        self._see_counts()
 
     def bytes_of(self, name: bytes) -> int:
         """Return what a storage key counts towards a memory limit; 0 if it does not exist."""

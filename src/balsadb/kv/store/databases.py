@@ -37,17 +37,19 @@ def _swapped(row: list[_T], one: int, other: int) -> list[_T]:
 class Databases:
     """The generation and the key and page counts of each database; part of the replicated state.
 
-    The lists are copy-on-write, so a transaction can share them.
+    A transaction shares the lists, and copies each before it changes it (`is_shared`).
     """
 
     __slots__ = (
         "counts_bytes",
         "generations",
+        "is_shared",
         "keys",
         "kinds",
         "last_id",
         "limited",
         "pages",
+        "resizes",
         "sizes",
         "total_size",
         "unmeasured",
@@ -69,7 +71,8 @@ class Databases:
         self.unmeasured: bytes | None = b""
         """The storage key from which on keys are not in `volatile` and `sizes` yet; None once all are."""
         self.volatile: list[int] = [0] * DATABASES
-        """Number of keys with a TTL in each database."""
+        """Number of keys with a TTL in each database. Too high until blind writes are checked
+        (`RecordSpace.settle_ttls`), so only what runs under a memory limit may depend on it."""
         self.limited = 0
         """A bit for each database that is under a memory limit."""
         self.counts_bytes = False
@@ -77,6 +80,10 @@ class Databases:
         """Size of each database (`kv.store.usage`); 0 unless `counts_bytes` is set."""
         self.total_size = 0
         """The sum of `sizes`, which every write under a limit needs."""
+        self.resizes = 0
+        """A number that changes whenever `sizes` does. Not replicated."""
+        self.is_shared = False
+        """True if the lists may belong to another instance too. `take` does not change this."""
 
     def take(self, other: Databases) -> None:
         """Replace the generations, key and page counts and all other fields with those of `other`."""
@@ -84,16 +91,22 @@ class Databases:
         self.pages, self.kinds, self.last_id = other.pages, other.kinds, other.last_id
         self.unmeasured, self.volatile = other.unmeasured, other.volatile
         self.limited, self.counts_bytes, self.sizes = other.limited, other.counts_bytes, other.sizes
-        self.total_size = other.total_size
+        self.total_size, self.resizes = other.total_size, other.resizes
+
+    def _added(self, row: list[int], database: int, count: int) -> list[int]:
+        if self.is_shared:
+            row = row.copy()
+        row[database] += count
+        return row
 
     def count_keys(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's key count."""
         if self.generations[database]:
-            self.keys = _with(self.keys, database, self.keys[database] + count)
+            self.keys = self._added(self.keys, database, count)
 
     def count_pages(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's page count."""
-        self.pages = _with(self.pages, database, self.pages[database] + count)
+        self.pages = self._added(self.pages, database, count)
 
     def count_kind(self, database: int, kind: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's count of collections of one type."""
@@ -103,13 +116,14 @@ class Databases:
 
     def count_volatile(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's count of keys with a TTL."""
-        self.volatile = _with(self.volatile, database, self.volatile[database] + count)
+        self.volatile = self._added(self.volatile, database, count)
 
     def count_bytes(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's size."""
         if count:
-            self.sizes = _with(self.sizes, database, self.sizes[database] + count)
+            self.sizes = self._added(self.sizes, database, count)
             self.total_size += count
+            self.resizes += 1
 
     def is_measured(self, name: bytes) -> bool:
         """Tell whether a storage key is included in `volatile` and `sizes`."""
@@ -120,14 +134,16 @@ class Databases:
         """Note which databases have a limit. With the first, all keys must be measured again."""
         if self.counts_bytes != (limited != 0):
             self.sizes, self.total_size = [0] * DATABASES, 0
+            self.resizes += 1
             if limited:
                 self.unmeasured, self.volatile = b"", [0] * DATABASES
         self.limited, self.counts_bytes = limited, limited != 0
 
     def is_plain(self, database: int) -> bool:
-        """Tell whether SET can skip reading old values, because no count of a database depends on them."""
-        has_others = self.pages[database] or self.kinds[database] or self.volatile[database]
-        return not (self.generations[database] or has_others or self.counts_bytes)
+        """Tell whether SET can skip reading old records, because `KeyCount` can correct the counts later."""
+        if self.counts_bytes or self.generations[database] or self.pages[database] or self.kinds[database]:
+            return False
+        return self.unmeasured is None or not self.volatile[database]
 
     def by_type(self, records: int) -> dict[str, int]:
         """Return the number of keys of each type in all databases; `records` is the number of all records."""
@@ -176,12 +192,13 @@ class Databases:
         self.generations, self.keys = _swapped(self.generations, one, other), _swapped(self.keys, one, other)
         self.pages, self.kinds = _swapped(self.pages, one, other), _swapped(self.kinds, one, other)
         self.volatile, self.sizes = _swapped(self.volatile, one, other), _swapped(self.sizes, one, other)
+        self.resizes += 1
 
     def clear(self) -> None:
         """Flush all databases. Database 0 returns to generation 0, whose keys have no prefix."""
         empty = Databases()
         empty.set_limited(self.limited)
-        empty.last_id, empty.unmeasured = self.last_id, self.unmeasured
+        empty.last_id, empty.unmeasured, empty.resizes = self.last_id, self.unmeasured, self.resizes + 1
         self.take(empty)
 
     def plain(self) -> Plain:

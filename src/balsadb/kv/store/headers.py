@@ -1,7 +1,7 @@
 """Records without their values, for commands that only check a key's existence or type, or delete it.
 
-A *header* is a record whose long value is replaced by a small placeholder. It keeps the revision, expiry
-time, type and length, and for a collection the id, number and size of its pages. Headers are never written.
+A *header* is a record whose value is replaced by a small placeholder. It keeps the revision, expiry time,
+type and length, and for a collection the id, number and size of its pages. Headers are never written.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
 from balsadb.util.compiled import mypyc_attr
 
 SHORT_BYTES_MAX: Final = 256
-"""A value up to this size is not replaced by a placeholder, so its record serves as its own header."""
+"""A collection up to this size is not replaced by a placeholder, so its record serves as its own header."""
 CACHED_BYTES_MAX: Final = 16 * 1024
 """A value up to this size is cached even if a command needs only the key's type or expiry time, since the
 value may be read next."""
@@ -25,8 +25,8 @@ HEADER_BYTES: Final = 400
 
 
 @mypyc_attr(acyclic=True)
-class LongString(Page):
-    """Placeholder for a long string; keeps only its length."""
+class StringLength(Page):
+    """Placeholder for a string; keeps only its length."""
 
     __slots__ = ()
 
@@ -36,9 +36,9 @@ class LongString(Page):
 
 
 def header_of(record: Record) -> Record:
-    """Return a record with any long value replaced by a placeholder. The input may already be a header."""
+    """Return a record with a placeholder for its value. The input may already be a header."""
     value = record[VALUE]
-    if len(value) <= SHORT_BYTES_MAX:
+    if isinstance(value, Collection) and value.size <= SHORT_BYTES_MAX:
         return record
     if deadline_ms := deadline_of(record):
         return _stand_in(value), record[INDEX], record[POSITION], deadline_ms
@@ -47,7 +47,7 @@ def header_of(record: Record) -> Record:
 
 def _stand_in(value: Value) -> Value:
     if not isinstance(value, Collection):
-        return LongString(len(value))
+        return StringLength(len(value))
     empty = Collection(value.kind, [], value.size)
     empty.collection_id, empty.pages, empty.item_bytes = value.collection_id, value.pages, value.item_bytes
     return empty
@@ -56,7 +56,7 @@ def _stand_in(value: Value) -> Value:
 def is_header(record: Record) -> bool:
     """Tell whether a record has a placeholder instead of its value."""
     value = record[VALUE]
-    return isinstance(value, LongString) or (isinstance(value, Collection) and not value.roots)
+    return isinstance(value, StringLength) or (isinstance(value, Collection) and not value.roots)
 
 
 class Headers:
@@ -71,14 +71,18 @@ class Headers:
 
     def add(self, name: bytes, record: Record) -> Cell:
         """Cache the header of a record, and return its cell."""
+        value = header_of(record)[VALUE]
+        return self.put(name, Cell(value, record[INDEX], record[POSITION], deadline_of(record), 0))
+
+    def put(self, name: bytes, header: Cell) -> Cell:
+        """Cache a header, and return it."""
         self.discard(name)
         if self.bytes > HEADERS_BYTES_MAX:
             for oldest in list(self.cells)[: (len(self.cells) + 1) // 2]:
                 self.discard(oldest)
-        value = header_of(record)[VALUE]
-        cell = self.cells[name] = Cell(value, record[INDEX], record[POSITION], deadline_of(record), 0)
+        self.cells[name] = header
         self.bytes += HEADER_BYTES + len(name)
-        return cell
+        return header
 
     def discard(self, name: bytes) -> bool:
         """Evict a header; tell whether it was cached."""

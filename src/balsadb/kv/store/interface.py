@@ -36,7 +36,7 @@ class Records:
         raise NotImplementedError
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but a long value may be replaced by a placeholder (`kv.store.headers`)."""
+        """Like `cell`, but the value may be replaced by a placeholder (`kv.store.headers`)."""
         raise NotImplementedError
 
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:

@@ -2,7 +2,8 @@
 
 A write needs no disk read, but the key count depends on whether the key existed. The `ExistenceFilter` knows
 most of the uncached keys that exist. Any other write of an uncached key is *blind*: it counts as a new key,
-and the count is corrected by a disk lookup before its checkpoint is written.
+and the count is corrected by a disk lookup before its checkpoint is written. The same lookup finds
+the TTLs that blind writes have ended.
 """
 
 from __future__ import annotations
@@ -14,10 +15,26 @@ from typing import Final
 import msgspec
 
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 COUNTED_KEYS: Final = 128
 """How many written keys are looked up on disk in one step to see if they were new, at up to 20 us each."""
+
+
+def _tally(keys: Sequence[bytes], deadlines: Sequence[int | None], unchecked: set[bytes]) -> tuple[int, int]:
+    """Return how many of the keys were on disk, and how many of the `unchecked` ones had a TTL there."""
+    ttls = sum([1 for key, ms in zip(keys, deadlines, strict=True) if ms and key in unchecked])
+    return len(keys) - deadlines.count(None), ttls
+
+
+def _corrected(metadata: StateMetadata, present: int, ttls: int) -> StateMetadata:
+    usage = metadata.usage
+    if ttls and usage is not None:
+        # Only generation 0 is written blindly.
+        rows = zip(usage[1], metadata.databases, strict=True)
+        usage = usage[0], tuple([count if row[0] else count - ttls for count, row in rows]), usage[2]
+    return msgspec.structs.replace(metadata, keys=metadata.keys - present, usage=usage)
 
 
 class KeyCount:
@@ -33,6 +50,8 @@ class KeyCount:
         self._base = base
         self.estimate = keys
         """Number of keys, counting each key written without a disk read as new until it is checked."""
+        self.ended_ttls = 0
+        """TTLs that blind writes were found to have ended, and that `Databases.volatile` still includes."""
 
     def exact(self) -> int:
         """Return the number of keys. Reads the disk if some written keys may or may not be new."""
@@ -41,9 +60,14 @@ class KeyCount:
             while self.count(checkpoint):
                 pass
         if buffer.blind:
-            self.estimate -= self._base.count_present(sorted(buffer.blind))
+            keys = sorted(buffer.blind)
+            self._correct(*_tally(keys, self._base.get_deadlines(keys), buffer.unchecked_ttls))
             buffer.blind.clear()
         return self.estimate
+
+    def _correct(self, present: int, ttls: int) -> None:
+        self.estimate -= present
+        self.ended_ttls += ttls
 
     def count(self, checkpoint: Checkpoint) -> bool:
         """Look up some keys of `checkpoint.blind` on disk to see if they were new; tell whether any are left.
@@ -52,25 +76,25 @@ class KeyCount:
         """
         some = self.uncounted(checkpoint)
         if some:
-            self.counted(checkpoint, some, self._base.count_present(some))
+            self.counted(checkpoint, some, self._base.get_deadlines(some))
         return bool(checkpoint.blind)
 
     def uncounted(self, checkpoint: Checkpoint) -> list[bytes]:
         """Return some keys that were written without a disk read, to be looked up and passed to `counted`."""
         return sorted(islice(checkpoint.blind, COUNTED_KEYS))
 
-    def counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
-        """Correct the key counts after `present` of the `keys` from `uncounted` were found on disk."""
+    def counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], deadlines: Sequence[int | None]) -> None:
+        """Correct the counts, given `Backend.get_deadlines` of the `keys` from `uncounted`."""
         if keys[0] not in checkpoint.blind:
             return  # `exact` already corrected the count for these keys during the worker thread's lookup
         checkpoint.blind.difference_update(keys)
+        present, ttls = _tally(keys, deadlines, checkpoint.unchecked_ttls)
         later = False
         for other in self._buffer.checkpoints:
             if later and other.cleared:
                 return  # a later FLUSHALL deleted `keys`, so newer key counts need no correction
             later = later or other is checkpoint
             if later:
-                left = other.metadata.keys - present
-                other.metadata = msgspec.structs.replace(other.metadata, keys=left)
+                other.metadata = _corrected(other.metadata, present, ttls)
         if not self._buffer.cleared:
-            self.estimate -= present
+            self._correct(present, ttls)

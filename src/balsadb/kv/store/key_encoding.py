@@ -56,7 +56,9 @@ def page_name(generation: int, collection_id: int, number: int) -> bytes:
 
 def is_key(name: bytes) -> bool:
     """Tell whether some bytes are the storage key of a user key."""
-    return name < NAMED or (len(name) > _KIND_AT and name[_KIND_AT] == _KEY[0] and name.startswith(NAMED))
+    if needs_no_escape(name) or name < NAMED:
+        return True
+    return len(name) > _KIND_AT and name[_KIND_AT] == _KEY[0] and name.startswith(NAMED)
 
 
 def is_page(name: bytes) -> bool:

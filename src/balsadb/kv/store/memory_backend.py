@@ -84,9 +84,9 @@ class MemoryBackend:
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
         return [self.records.get(key) for key in keys]
 
-    def count_present(self, keys: Sequence[bytes]) -> int:
-        """Return how many of the keys exist."""
-        return sum(key in self.records for key in keys)
+    def get_deadlines(self, keys: Sequence[bytes]) -> list[int | None]:
+        """Return each key's expiry time: 0 if it has none, and None if the key does not exist."""
+        return [None if data is None else decode_deadline(data) for data in self._find(keys)]
 
     def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order."""

@@ -46,7 +46,7 @@ class OverlayStore(Records):
         return self._last
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`, but a long value may be replaced by a placeholder (`kv.store.headers`)."""
+        """Like `cell`, but the value may be replaced by a placeholder (`kv.store.headers`)."""
         if key is self._last_key:
             return self._last
         return (

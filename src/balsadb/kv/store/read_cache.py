@@ -19,6 +19,7 @@ from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.headers import Headers
+from balsadb.kv.store.key_encoding import is_page
 from balsadb.kv.store.lazy_free import LazyFree
 from balsadb.kv.store.record_table import MISSING, RecordTable
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
@@ -128,6 +129,13 @@ class ReadCache:
                     break
         return cell
 
+    def header(self, key: bytes) -> Cell | None:
+        """Return the header of a key that is not in memory; None if that takes a disk read."""
+        cell = self.headers.cells.get(key)
+        if cell is None and (cell := self._on_disk.header(key)) is not None:
+            self.headers.put(key, cell)  # a command looks its key up repeatedly, and hashing it is slower
+        return cell
+
     def add_written(self, checkpoint: Checkpoint) -> None:
         """Make the records of a checkpoint evictable, now that it is on disk."""
         size = checkpoint.size + len(checkpoint.changes) * RECORD_MEMORY_BYTES
@@ -225,6 +233,12 @@ class ReadCache:
                 evicted_absence = True
                 table.absent -= 1
                 self._on_disk.discard(key)
+            elif self._on_disk.has_headers:
+                if cell.epoch and not is_page(key):  # a record that was only read has not changed
+                    self._on_disk.put(key, cell)
+            elif cell.deadline_ms:
+                if cell.epoch:
+                    self._on_disk.discard(key)  # a fingerprint alone stands for a key without a TTL
             elif group.needs_fingerprints:
                 self._on_disk.add(key)
             del shard[key]

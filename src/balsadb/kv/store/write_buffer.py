@@ -39,6 +39,8 @@ class WriteBuffer:
         self._layer = Layer(self.changes)
         self.blind: set[bytes] = set()
         """Keys in `changes` that were counted as new without checking the disk (`kv.store.key_count`)."""
+        self.unchecked_ttls: set[bytes] = set()
+        """Keys in `changes` that were overwritten without knowing whether they had a TTL."""
         self.changed_bytes = 0
         """Bytes of keys and values written since the last checkpoint."""
         self.discarded_bytes = 0
@@ -71,7 +73,7 @@ class WriteBuffer:
 
     def clear(self) -> None:
         """Drop the buffered changes, and make the next checkpoint delete all keys."""
-        self.changes, self.blind, self.dropped = {}, set(), []
+        self.changes, self.blind, self.unchecked_ttls, self.dropped = {}, set(), set(), []
         self._layer = Layer(self.changes)
         self.pending_clears += not self.cleared
         self.cleared = self.needs_fingerprints = True
@@ -89,6 +91,7 @@ class WriteBuffer:
             self.dropped,
         )
         checkpoint.layer, checkpoint.pinned_bytes = self._layer, self._epoch_pinned_bytes
+        checkpoint.unchecked_ttls = self.unchecked_ttls
         self.checkpoints.append(checkpoint)
         self._start_epoch()
         return checkpoint

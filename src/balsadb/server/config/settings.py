@@ -130,7 +130,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def presence_bytes(self) -> int:
-        """The share of `cache_bytes` for the filter that tells whether a key is on disk: 8 bytes per key."""
+        """The share of `cache_bytes` for the filter that tells whether a key is on disk."""
         few, more = self._cache
         return few * 3 // 8 + more // 8
 

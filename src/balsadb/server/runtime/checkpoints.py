@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from time import perf_counter
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from balsadb.errors import BalsaError
 from balsadb.kv.store.cached_store import CachedStore
@@ -44,6 +44,8 @@ Clients then wait a little in each turn, instead of stalling when the queue is f
 """
 SLICES_MAX: Final = 64
 """Limit on the slices of checkpoint work in one call of `_step`."""
+
+_T = TypeVar("_T")
 
 
 class CheckpointWriter:
@@ -87,9 +89,9 @@ class CheckpointWriter:
         """The scheduled call of `_step`."""
         self._next_from = 0.0
         """The earliest time at which the method `pause` may run the scheduled `_step` ahead of its timer."""
-        self._working: asyncio.Future[int] | None = None
+        self._working: asyncio.Future[Any] | None = None
         """The worker thread's job for the oldest checkpoint."""
-        self._postponed: tuple[Callable[[int], None], asyncio.Future[int]] | None = None
+        self._postponed: tuple[Callable[[Any], None], asyncio.Future[Any]] | None = None
         """The callback and future of a worker thread's job that finished while a command was suspended. The
         callback is called once that command has finished (rule B4)."""
         self._collecting = False
@@ -190,7 +192,7 @@ class CheckpointWriter:
         self._checkpoint_began = self._checkpoint_began or self._loop.time()
         if self._slices is None:
             if keys := store.key_count.uncounted(checkpoint):
-                self._work(partial(self.store.count_present, keys), partial(self._counted, checkpoint, keys))
+                self._work(partial(self.store.get_deadlines, keys), partial(self._counted, checkpoint, keys))
             else:
                 state: Any = self.store  # `Any`, because the simulator's store has its own batch type
                 batch: Batch = state.batch()
@@ -203,12 +205,12 @@ class CheckpointWriter:
             else:
                 self._work(self._write, partial(self._written, checkpoint))
 
-    def _work(self, work: Callable[[], int], done: Callable[[int], None]) -> None:
+    def _work(self, work: Callable[[], _T], done: Callable[[_T], None]) -> None:
         """Run `work` in a worker thread, and pass its result to `done` on the event loop."""
         self._working = self._loop.run_in_executor(None, work)
         self._working.add_done_callback(partial(self._worked, done))
 
-    def _worked(self, done: Callable[[int], None], future: asyncio.Future[int]) -> None:
+    def _worked(self, done: Callable[[_T], None], future: asyncio.Future[_T]) -> None:
         if self._replica.is_busy and not self._stopped:
             self._postponed = done, future
             self._next = self._loop.call_later(PATIENCE_SECONDS, self._step)
@@ -221,8 +223,8 @@ class CheckpointWriter:
         except Exception as error:
             stop_process(str(error))  # rule W4: a node must acknowledge nothing after a disk error
 
-    def _counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], present: int) -> None:
-        self._replica.machine.store.key_count.counted(checkpoint, keys, present)
+    def _counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], deadlines: list[int | None]) -> None:
+        self._replica.machine.store.key_count.counted(checkpoint, keys, deadlines)
         self._go_on()
 
     def _written(self, checkpoint: Checkpoint, written: int) -> None:

@@ -27,7 +27,7 @@ class SimulatedStore:
 
     def __init__(self, state: SimulatedState, base: MemoryBackend) -> None:
         self.base = base
-        self.get, self.get_many, self.count_present = base.get, base.get_many, base.count_present
+        self.get, self.get_many, self.get_deadlines = base.get, base.get_many, base.get_deadlines
         self.slice, self.last_key, self.expiry_entries = base.slice, base.last_key, base.expiry_entries
         self.sorted_items, self.sessions, self.batch = base.sorted_items, base.sessions, base.batch
         self.parts, self.view, self.open_views = base.parts, base.view, 0
@@ -51,7 +51,7 @@ class SimulatedStore:
     def close(self) -> None:
         """Close the store, so that further reads fail."""
         vars(self).update(
-            dict.fromkeys(("get", "get_many", "count_present", "slice", "expiry_entries"), _closed)
+            dict.fromkeys(("get", "get_many", "get_deadlines", "slice", "expiry_entries"), _closed)
         )
 
 

@@ -113,7 +113,7 @@ def _write_changes(machine: StateMachine, state: StateStore) -> None:
     """Write the state machine's buffered changes to `state` as one checkpoint."""
     checkpoint = machine.freeze()
     while keys := machine.store.key_count.uncounted(checkpoint):
-        machine.store.key_count.counted(checkpoint, keys, state.count_present(keys))
+        machine.store.key_count.counted(checkpoint, keys, state.get_deadlines(keys))
     batch = state.batch()
     for _ in checkpoint.build(batch):
         pass

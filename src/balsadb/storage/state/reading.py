@@ -27,7 +27,7 @@ from balsadb.storage.state.checkpoint_batch import (
 )
 
 KEYS_AT_ONCE = 8
-"""Keys per RocksDB lookup in `count_present`. It is small because each returned value may be large."""
+"""Keys per RocksDB lookup in `get_deadlines`. It is small because each returned value may be large."""
 SLICE_BYTES = 4 * 1024 * 1024
 """A range read ends after this many bytes of keys and values, however few keys it has found."""
 NOT_FOUND = "key not found"
@@ -64,10 +64,13 @@ class StateReader:
         """Return the records of `keys`, in the same order. The lookup releases the GIL (rule R5)."""
         return read_records(keys, self._find)
 
-    def count_present(self, keys: Sequence[bytes]) -> int:
-        """Return how many of `keys` exist."""
-        starts = range(0, len(keys), KEYS_AT_ONCE)
-        return len(keys) - sum(self._find(keys[start : start + KEYS_AT_ONCE]).count(None) for start in starts)
+    def get_deadlines(self, keys: Sequence[bytes]) -> list[int | None]:
+        """Return each key's expiry time: 0 if it has none, and None if the key does not exist."""
+        return [
+            None if data is None else decode_deadline(data)
+            for start in range(0, len(keys), KEYS_AT_ONCE)
+            for data in self._find(keys[start : start + KEYS_AT_ONCE])
+        ]
 
     def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order, as of the start of the iteration."""
