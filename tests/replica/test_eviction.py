@@ -8,6 +8,7 @@ from balsadb.kv.protocol.errors import OUT_OF_MEMORY
 from balsadb.kv.protocol.reply import OK
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.messages import KeyUses
+from balsadb.replica.checkpoints import QUIET_TICKS
 from balsadb.replica.eviction_queue import ENTRY_BYTES
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
@@ -311,7 +312,7 @@ def expiring(rig):
     """Return the counts of keys with a TTL that a checkpoint stores, which the machine must have too."""
     uncache(rig)
     stored = decode_metadata(rig.base.data).usage[1]
-    assert tuple(rig.machine.databases.volatile) == stored
+    assert rig.machine.expiring_by_database == stored
     return {number: count for number, count in enumerate(stored) if count}
 
 
@@ -376,3 +377,21 @@ def test_a_transaction_that_is_discarded_changes_no_count():
     assert inner.databases.usage() != before[1]
     space.end()
     assert (space.databases.plain(), space.databases.usage()) == before
+
+
+def test_a_quiet_node_corrects_its_counts_after_blind_writes():
+    rig = overwritten_blindly()
+    rig.tick(QUIET_TICKS - 2)
+    assert not rig.checkpoints
+    rig.tick(4)
+    rig.write()
+    assert (rig.machine.keys_by_database[0], rig.machine.expiring_by_database[0]) == (30, 10)
+    rig.do("SET another blind")
+    rig.tick(2 * QUIET_TICKS)
+    assert not rig.checkpoints
+
+
+def test_an_entry_that_rewrites_a_string_with_keepttl_is_charged_for_it_about_once():
+    rig = Leader()
+    rig.do(*[f"SET key {VALUE} KEEPTTL"] * 100)
+    assert len(VALUE) < rig.machine.spent < 2 * len(VALUE)

@@ -22,6 +22,10 @@ KEPT_STEPS_MAX: Final = 16
 DROPPED_WEIGHT: Final = 16
 """Toward the checkpoint threshold, a record deleted in bulk (as by FLUSHDB) counts as this many changed keys,
 because it may be a page of 8 KiB."""
+QUIET_TICKS: Final = 100
+"""After this many ticks without a further blind write, a checkpoint corrects the counts that INFO shows."""
+QUIET_INTERVAL_TICKS: Final = 60_000
+"""The least time between two such checkpoints, since each adds an SST file that RocksDB must compact."""
 
 
 class Checkpoints:
@@ -47,6 +51,15 @@ class Checkpoints:
         """
         self._changed_bytes_max, self._release_bytes = options.checkpoint_bytes_max, options.release_bytes
         self._kept_bytes_max = UNLIMITED_BYTES
+        self._blind_keys = self._quiet_ticks = self._next_quiet_tick = 0
+
+    def tick(self) -> None:
+        """Ask for a checkpoint if blind writes (`kv.store.key_count`) have ended and are still unchecked."""
+        blind_keys = len(self._machine.store.buffer.blind)
+        self._quiet_ticks = self._quiet_ticks + 1 if 0 < blind_keys == self._blind_keys else 0
+        self._blind_keys = blind_keys
+        if self._quiet_ticks >= QUIET_TICKS and self._node.core.now >= self._next_quiet_tick:
+            self.wanted, self._next_quiet_tick = True, self._node.core.now + QUIET_INTERVAL_TICKS
 
     def limit(self, size: int) -> None:
         """Make a checkpoint after `size` bytes of changes or of log, if that is sooner than usual."""

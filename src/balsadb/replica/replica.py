@@ -534,6 +534,7 @@ class Replica:
             self._waited_ms = now_ms
         node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
         node.tick(wall_ms, now_ms)
+        self._checkpoints.tick()
         self._applying.waits = False
         if node.removed and not self.removed:
             self._refuse_all()

@@ -443,7 +443,7 @@ class Node:
             keys=machine.keys_about,
             programs=machine.programs,
             keys_by_database=machine.keys_by_database,
-            expiring_by_database=tuple(machine.databases.volatile),
+            expiring_by_database=machine.expiring_by_database,
             bytes_by_database=tuple(machine.databases.sizes) if machine.databases.counts_bytes else (),
             is_measuring=machine.databases.unmeasured is not None,
             keys_by_type=machine.keys_by_type,

@@ -262,7 +262,6 @@ class StateMachine:
         """Record that the oldest unwritten checkpoint is now on disk."""
         self.store.written(checkpoint)
         self._written = checkpoint.metadata
-        self._space.settle_ttls()
 
     def _metadata(self) -> StateMetadata:
         level, databases = self.level, self._space.databases
@@ -357,6 +356,13 @@ class StateMachine:
         """The estimated number of keys in each database."""
         records, databases = self.store.key_count.estimate, self._space.databases
         return tuple([databases.size(database, records) for database in range(DATABASES)])
+
+    @property
+    def expiring_by_database(self) -> tuple[int, ...]:
+        """The estimated number of keys with a TTL in each database."""
+        databases, ended = self._space.databases, self.store.key_count.ended_ttls
+        rows = zip(databases.generations, databases.volatile, self.keys_by_database, strict=True)
+        return tuple([min(keys, count if generation else count - ended) for generation, count, keys in rows])
 
     @property
     def keys_by_type(self) -> dict[str, int]:
@@ -769,7 +775,7 @@ class StateMachine:
             header = (*header, self.events)
         header = (*header, *self.settings.changed)
         if self.level >= ROBUST:
-            self._space.settle_ttls()
+            self._space.settle_ttls()  # `len(self.store)` has checked all blind writes
             header = (*header, self._space.databases.usage())
         if parts := self._space.parts.counts():
             header = (*header, parts)

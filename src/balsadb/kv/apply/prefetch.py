@@ -6,7 +6,7 @@ because each page names its children. The most common commands declare how to fi
 first uncached page that the dry run reaches is loaded, and the dry run is repeated, at most once for each
 level of the tree.
 
-Many commands need only a key's header, which is its record without a long value (`kv.store.headers`).
+Many commands need only a key's header, which is its record without the value (`kv.store.headers`).
 """
 
 from __future__ import annotations

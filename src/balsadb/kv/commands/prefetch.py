@@ -55,7 +55,7 @@ class Headers(Prefetch):
     """Prefetching for commands that need a key's type, length or expiry time, but not its value."""
 
     def need(self, argv: list[bytes]) -> Need:
-        """Prefetch only the headers: the records without long values (`kv.store.headers`)."""
+        """Prefetch only the headers: the records without their values (`kv.store.headers`)."""
         return Need.HEADER
 
 

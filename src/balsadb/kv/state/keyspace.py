@@ -43,7 +43,7 @@ from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
-from balsadb.kv.store.headers import header_of
+from balsadb.kv.store.headers import StringLength, header_of
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import NAMED, end_of, generation_of, needs_no_escape, pages_of
 from balsadb.kv.store.overlay import OverlayStore
@@ -480,7 +480,7 @@ class Keyspace(RecordSpace):
         reused = 0
         if former is not None and self.level >= ROBUST:
             self.look_in_tree(len(value) // _COPIED_BYTES)
-            if former[INDEX] == self.index and isinstance(former[VALUE], bytes):
+            if former[INDEX] == self.index and isinstance(former[VALUE], (bytes, StringLength)):
                 # This log entry has already charged the old value to the write budget. The new value replaces
                 # it in memory, so most of that charge is refunded (rule S5).
                 reused = min(len(value), len(former[VALUE]))

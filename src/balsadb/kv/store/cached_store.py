@@ -208,7 +208,8 @@ class CachedStore(Records):
     def ends_ttl(self, key: bytes) -> bool:
         """Tell whether a key that is about to be overwritten has a TTL. Never reads the disk.
 
-        If only the disk knows, return False; `KeyCount.ended_ttls` then gets the answer later.
+        If only the disk knows, return False. The write is then blind, and `KeyCount.ended_ttls` gets the
+        answer later.
         """
         cell = self.table.shard(key).get(key, _MISSING)
         if cell is _MISSING:

@@ -141,8 +141,8 @@ class RecordSpace:
         self._see_counts()
 
     def _see_counts(self) -> None:
-        # SET must read the old value only if it may replace a collection, or must update a database's own
-        # counts. The total number of keys is corrected later, at a checkpoint.
+        # SET needs the old record only if it may replace a collection, or must update a database's size or
+        # own key count. The total number of keys and that of keys with a TTL are corrected at a checkpoint.
         self._plain = self._direct is not None and self.databases.is_plain(self.database)
         self._has_ttls = self.databases.volatile[self.database] != 0
 

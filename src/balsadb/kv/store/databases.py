@@ -143,6 +143,7 @@ class Databases:
         """Tell whether SET can skip reading old records, because `KeyCount` can correct the counts later."""
         if self.counts_bytes or self.generations[database] or self.pages[database] or self.kinds[database]:
             return False
+        # A later correction could not tell whether the key had been counted when it was overwritten.
         return self.unmeasured is None or not self.volatile[database]
 
     def by_type(self, records: int) -> dict[str, int]:

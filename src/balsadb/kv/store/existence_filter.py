@@ -2,7 +2,8 @@
 
 Writing a key that is not cached leaves the key count uncertain until a disk lookup shows whether the key
 existed, and that lookup is the most expensive part of the write. But most such keys were written earlier and
-then evicted. This table remembers that those keys exist and have no TTL, in 8 bytes each.
+then evicted. This table remembers that those keys exist, in 8 bytes each. A key with a TTL is discarded
+when it leaves the cache, so that overwriting a known key ends no TTL.
 
 Under a memory limit, a write needs the old record's header (`kv.store.headers`), and so does an
 eviction. The table then holds strings only, each with its header, in 32 bytes.
@@ -106,7 +107,7 @@ class ExistenceFilter:
         return Cell(StringLength(size), index, position, deadline_ms, 0)
 
     def discard(self, key: bytes) -> None:
-        """Record that a key no longer exists."""
+        """Forget a key."""
         place = self._lookup(key)
         if place >= 0:
             self._table[place : place + FINGERPRINT_BYTES] = _FREE

@@ -60,7 +60,7 @@ def is_header(record: Record) -> bool:
 
 
 class Headers:
-    """A cache of headers (records without their long values) for keys whose full record is only on disk."""
+    """A cache of headers (records without their values) for keys whose full record is only on disk."""
 
     __slots__ = ("bytes", "cells")
 

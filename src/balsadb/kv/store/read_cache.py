@@ -76,7 +76,7 @@ class ReadCache:
 
     def _start_empty(self) -> None:
         self.headers = Headers()
-        """Headers (records without their long values) of keys that are not cached in full. A header is
+        """Headers (records without their values) of keys that are not cached in full. A header is
         dropped when its key's value is read or written."""
         self._reading = Group({}, 0, False)
         """The group that collects records read from disk, until it is full and joins the eviction queue."""

@@ -1,6 +1,6 @@
 """How many bytes each database holds, and how many of its keys have a TTL; part of the replicated state.
 
-Counting bytes makes every write read its key's old record, so they are counted only while the cluster has a
+To count bytes, every write needs its key's old header, so they are counted only while the cluster has a
 memory limit. Keys that exist when counting begins are added by a scan (`kv.apply.eviction.measure`).
 """
 
