@@ -722,7 +722,8 @@ class Keyspace(RecordSpace):
 
     def _resize(self, name: bytes, former: Value | None, value: Value | None) -> None:
         """Update the selected database's size for a key that is set, or deleted if `value` is None."""
-        if (value is not None and not isinstance(value, bytes)) or name in self.resized:
+        is_pending = len(self.resized) > 0 and name in self.resized
+        if is_pending or (value is not None and not isinstance(value, bytes)):
             self.resizing(name, former)
             return
         if self.databases.is_measured(name):

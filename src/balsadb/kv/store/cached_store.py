@@ -245,10 +245,11 @@ class CachedStore(Records):
     def remove(self, key: bytes) -> None:
         """Delete a key, which must exist."""
         shard = self.table.shard(key)
-        if key not in shard:
+        count = len(shard)
+        shard[key] = self.buffer.changes[key] = None
+        if len(shard) > count:
             self.table.count += 1
             self.cache.headers.discard(key)
-        shard[key] = self.buffer.changes[key] = None
         self.table.absent += 1
         self.key_count.estimate -= 1
         self.buffer.changed_bytes += len(key)

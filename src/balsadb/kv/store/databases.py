@@ -96,7 +96,7 @@ class Databases:
     def _added(self, row: list[int], database: int, count: int) -> list[int]:
         if self.is_shared:
             row = row.copy()
-        row[database] += count
+        row[database] = row[database] + count  # compiled, `+=` on a list item is not an integer addition
         return row
 
     def count_keys(self, database: int, count: int) -> None:
