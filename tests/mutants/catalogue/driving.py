@@ -154,7 +154,11 @@ DRIVING = (
         "blind writes make the key count wrong",
         "C1",
         100,
-        ("server.runtime.checkpoints:CheckpointWriter._counted", "keys, present)", "keys, present + 1)"),
+        (
+            "server.runtime.checkpoints:CheckpointWriter._counted",
+            "keys, deadlines)",
+            "keys, [0] * len(keys))",
+        ),
         focus=CHECKPOINTS,
     ),
     mutant(
