@@ -5,6 +5,7 @@ import pytest
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import OUT_OF_MEMORY
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import OK
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.messages import KeyUses
@@ -395,3 +396,12 @@ def test_an_entry_that_rewrites_a_string_with_keepttl_is_charged_for_it_about_on
     rig = Leader()
     rig.do(*[f"SET key {VALUE} KEEPTTL"] * 100)
     assert len(VALUE) < rig.machine.spent < 2 * len(VALUE)
+
+
+def test_a_new_cluster_counts_keys_with_a_ttl_from_its_first_write():
+    rig = Rig(1, (1,))
+    rig.replica.levels[1] = NEWEST
+    rig.lead()
+    rig.replica.submit(Request(ConnectionOrder(), RequestKind.WRITE, [b"SET k v EX 9".split()], [], 1, 1))
+    rig.turn()
+    assert rig.machine.expiring_by_database[0] == 1

@@ -61,6 +61,11 @@ class OwnEntries:
         else:
             self._proposals.add(request)
 
+    def begin_cluster(self) -> None:
+        """Raise a new cluster's feature level without waiting for a tick, ahead of its first clients."""
+        if self._node.role is Role.LEADER and self._machine.applied_term == self._node.term:
+            self._raise_level()
+
     def tick(self) -> None:
         """As leader, propose the internal entries that are due."""
         if self._node.role is Role.LEADER:

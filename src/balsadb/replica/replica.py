@@ -653,6 +653,8 @@ class Replica:
             self._resume()
         for _ in range(READY_ROUNDS_MAX):
             self._recover(effects)
+            if machine.applied_index == 1 and not executor.is_busy:
+                self._own_entries.begin_cluster()
             self._evict(effects)
             self._pass_requests(disk_idle)
             before = machine.applied_index
