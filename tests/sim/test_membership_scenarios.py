@@ -315,6 +315,7 @@ def test_a_server_that_gets_a_state_gets_the_configuration_with_it(seed):
         cluster.connect(away)
         cluster.connected -= {gone}
         until_voters(cluster, away, {1, 2, 3, 4} - {gone})
+        cluster.one(3)  # the configuration is adopted before the installation is counted
         assert cluster.servers[away].installs > installs, "the entry of the change is not in any log"
         cluster.one(3)
 
