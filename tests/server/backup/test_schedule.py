@@ -219,7 +219,8 @@ def test_what_members_say_is_read():
 @pytest.mark.timeout(300)  # a backup runs at a low priority, so it waits for other tests
 def test_a_node_puts_backups_into_a_bucket_and_says_why_it_can_not(tmp_path, monkeypatch):
     async def run(variables):
-        settings = {"backup_dir": "s3://backups/here", "backup_every_ms": 500, "backup_keep": 1}
+        # Two backups of one entry within a second would have the same name.
+        settings = {"backup_dir": "s3://backups/here", "backup_every_ms": 1_500, "backup_keep": 1}
         async with lone_node(tmp_path / "data", **settings) as node, asyncio.timeout(240):
             schedule = node._introspection.backup_schedule
             while schedule.made < 2:  # noqa: ASYNC110
