@@ -21,6 +21,8 @@ SIZE_KIB = 32 * KIB
 ROOM_KIB = (0, 24, 300, 4_000, 60)
 """What is free at each further start: nothing, room for some files of a start, room for some writes."""
 SECONDS_MAX = 60.0
+REMOUNTS_MAX = 20
+"""A remount fails if the node has written more than the new size meanwhile."""
 
 
 class Disk:
@@ -41,9 +43,15 @@ class Disk:
 
     def leave_room(self, kib: int) -> None:
         """Let so much be free."""
-        status = os.statvfs(self.path)
-        used = (status.f_blocks - status.f_bfree) * status.f_frsize // KIB
-        self._mount(f"remount,size={used + kib}k")
+        for attempts_left in reversed(range(REMOUNTS_MAX)):
+            status = os.statvfs(self.path)
+            used = (status.f_blocks - status.f_bfree) * status.f_frsize // KIB
+            try:
+                self._mount(f"remount,size={used + kib}k")
+                return
+            except subprocess.CalledProcessError:
+                if not attempts_left:
+                    raise
 
 
 def write_until_it_stops(cluster: LocalCluster, disk: Disk, known: dict[bytes, set[bytes | None]]) -> None:
