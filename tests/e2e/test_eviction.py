@@ -40,3 +40,17 @@ def test_a_cache_stays_bounded_through_a_followers_reads_and_restarts():
         with pytest.raises(redis.ResponseError, match="used memory > 'maxmemory'"):
             cache.set("more", "x")
         assert tasks.set("lock", "yours", get=True) == b"mine"
+
+
+def test_a_database_that_is_larger_than_the_record_cache_keeps_its_size_when_keys_come_back():
+    limit, value = 6_000_000, "x" * 931
+    settings = {"maxmemory": limit, "maxmemory_policy": "allkeys-lru"}
+    settings |= {"cache_bytes": "16MiB", "snapshot_log_bytes": "4MiB"}
+    with LocalCluster(nodes=3, settings=settings) as cluster:
+        cache = connect(cluster, cluster.wait_leader() % 3 + 1, 0)
+        eventually(lambda: cache.config_get("maxmemory") == {"maxmemory": str(limit)})
+        for start in 3 * [*range(0, 10_000, 100)]:
+            cache.mset({f"k{number:04}": value for number in range(start, start + 100)})
+        eventually(lambda: cache.info()["used_memory_db0"] <= limit)
+        assert cache.info()["used_memory_db0"] == 1_000 * cache.dbsize() > 0.9 * limit
+        assert cache.exists("k0000", "k9999") == 1

@@ -12,6 +12,7 @@ from balsadb.kv.store import read_cache
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.kv.store.record_table import MISSING
 from kv.delta_model import in_memory, metadata, write
 
 STEPS = 500
@@ -153,12 +154,14 @@ class History:
         for key, record in in_memory(store).items():
             assert record == model.get(key)
         for key in self.keys:
-            if not store.is_resident(key) and key in store._on_disk:
+            if store.is_resident(key):
+                continue
+            if (cell := store._on_disk.header(key)) is not MISSING:
+                self.seen["deleted"] += cell is None
+                assert header(cell and cell.stored()) == header(model.get(key))
+            elif key in store._on_disk:
                 assert key in self.base.records
-                if (cell := store._on_disk.header(key)) is not None:
-                    assert header(cell.stored()) == header(model[key])
-                else:
-                    assert len(model[key]) == 3, "a key with a TTL has a fingerprint and no header"
+                assert len(model[key]) == 3, "a key with a TTL has a fingerprint and no header"
 
 
 @pytest.mark.long
@@ -171,4 +174,4 @@ def test_memory_and_marks_are_right_after_every_step_of_random_histories(monkeyp
         history = History(seed)
         history.run()
         seen += history.seen
-    assert min(seen[what] for what in ("marked", "blind", "leaving", "header")) > 300
+    assert min(seen[what] for what in ("marked", "blind", "leaving", "header", "deleted")) > 300

@@ -26,7 +26,7 @@ from balsadb.kv.store.expiry_index import ExpiryIndex
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, is_header
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_count import KeyCount
-from balsadb.kv.store.key_encoding import Range
+from balsadb.kv.store.key_encoding import Range, is_page
 from balsadb.kv.store.lazy_free import LazyFree
 from balsadb.kv.store.merge import merged, outside
 from balsadb.kv.store.metadata import StateMetadata
@@ -156,7 +156,7 @@ class CachedStore(Records):
         if self.table.complete:
             return None
         cell = self.cache.header(key)
-        if cell is not None:
+        if cell is not _MISSING:
             return cell
         self.base_reads += 1
         record = self.base.get(key)
@@ -198,9 +198,10 @@ class CachedStore(Records):
             self.key_count.estimate += 1
         elif former is _MISSING:
             table.count += 1
-            if table.complete:
+            header = None if table.complete else self.cache.headers.discard(key)
+            if header is None:
                 self.key_count.estimate += 1
-            elif not self.cache.headers.discard(key) and (self.catching_up or not self._on_disk.add(key)):
+            elif header is _MISSING and (self.catching_up or not self._on_disk.add(key)):
                 self.key_count.estimate += 1
                 buffer.blind.add(key)  # the key may already exist on disk; `KeyCount` checks that later
         shard[key] = buffer.changes[key] = Cell(value, index, position, deadline_ms, buffer.epoch)
@@ -216,7 +217,7 @@ class CachedStore(Records):
             if self.table.complete:
                 return False
             cell = self.cache.header(key)
-            if cell is None:
+            if cell is _MISSING:
                 self.buffer.unchecked_ttls.add(key)
         return cell is not None and cell.deadline_ms != 0
 
@@ -250,6 +251,8 @@ class CachedStore(Records):
         if len(shard) > count:
             self.table.count += 1
             self.cache.headers.discard(key)
+        if self._on_disk.has_headers and not self.table.complete and not is_page(key):
+            self._on_disk.put(key, None)  # now, while the key's bucket is in the CPU cache
         self.table.absent += 1
         self.key_count.estimate -= 1
         self.buffer.changed_bytes += len(key)
@@ -357,7 +360,7 @@ class CachedStore(Records):
 
     def has_header(self, key: bytes) -> bool:
         """Tell whether `peek` can answer for a key without reading the disk."""
-        return self.is_resident(key) or self.cache.header(key) is not None
+        return self.is_resident(key) or self.cache.header(key) is not _MISSING
 
     def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], evictions: int) -> bool:
         """Cache the records or headers that a prefetch has read; return False if they may be stale (rule R5).

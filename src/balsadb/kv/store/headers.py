@@ -10,6 +10,7 @@ from typing import Final
 
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.pages import Collection, Page, Value
+from balsadb.kv.store.record_table import MISSING
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
 from balsadb.util.compiled import mypyc_attr
 
@@ -22,6 +23,7 @@ HEADERS_BYTES_MAX: Final = 16 * 1024 * 1024
 """Memory limit of the header cache. When it is exceeded, the older half is evicted."""
 HEADER_BYTES: Final = 400
 """Memory overhead of a cached header, excluding its key."""
+_MISSING: Final = MISSING  # mypyc would look up the imported name on every use
 
 
 @mypyc_attr(acyclic=True)
@@ -65,28 +67,29 @@ class Headers:
     __slots__ = ("bytes", "cells")
 
     def __init__(self) -> None:
-        self.cells: dict[bytes, Cell] = {}
-        """The cached headers by storage key, oldest first."""
+        self.cells: dict[bytes, Cell | None] = {}
+        """The cached headers by storage key, oldest first; None for a key that does not exist."""
         self.bytes = 0
 
     def add(self, name: bytes, record: Record) -> Cell:
         """Cache the header of a record, and return its cell."""
         value = header_of(record)[VALUE]
-        return self.put(name, Cell(value, record[INDEX], record[POSITION], deadline_of(record), 0))
-
-    def put(self, name: bytes, header: Cell) -> Cell:
-        """Cache a header, and return it."""
+        header = Cell(value, record[INDEX], record[POSITION], deadline_of(record), 0)
         self.discard(name)
+        self.put(name, header)
+        return header
+
+    def put(self, name: bytes, header: Cell | None) -> None:
+        """Cache the header of a key that has none cached."""
         if self.bytes > HEADERS_BYTES_MAX:
             for oldest in list(self.cells)[: (len(self.cells) + 1) // 2]:
                 self.discard(oldest)
         self.cells[name] = header
         self.bytes += HEADER_BYTES + len(name)
-        return header
 
-    def discard(self, name: bytes) -> bool:
-        """Evict a header; tell whether it was cached."""
-        if len(self.cells) == 0 or self.cells.pop(name, None) is None:
-            return False
-        self.bytes -= HEADER_BYTES + len(name)
-        return True
+    def discard(self, name: bytes) -> Cell | None:
+        """Evict a header and return it; `MISSING` if it was not cached."""
+        header = _MISSING if len(self.cells) == 0 else self.cells.pop(name, _MISSING)
+        if header is not _MISSING:
+            self.bytes -= HEADER_BYTES + len(name)
+        return header

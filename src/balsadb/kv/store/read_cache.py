@@ -130,11 +130,15 @@ class ReadCache:
         return cell
 
     def header(self, key: bytes) -> Cell | None:
-        """Return the header of a key that is not in memory; None if that takes a disk read."""
-        cell = self.headers.cells.get(key)
-        if cell is None and (cell := self._on_disk.header(key)) is not None:
-            self.headers.put(key, cell)  # a command looks its key up repeatedly, and hashing it is slower
-        return cell
+        """Return the header of a key that is not in memory: None if it is deleted, `MISSING` if unknown."""
+        missing = MISSING
+        cell = self.headers.cells.get(key, missing)
+        if cell is not missing:
+            return cell
+        header = self._on_disk.header(key)
+        if header is not missing:
+            self.headers.put(key, header)  # a command looks its key up repeatedly, and hashing it is slower
+        return header
 
     def add_written(self, checkpoint: Checkpoint) -> None:
         """Make the records of a checkpoint evictable, now that it is on disk."""
@@ -232,7 +236,8 @@ class ReadCache:
                 # prefetches in flight: they may have read the key before it was deleted.
                 evicted_absence = True
                 table.absent -= 1
-                self._on_disk.discard(key)
+                if not self._on_disk.has_headers:  # else `CachedStore.remove` has told the filter
+                    self._on_disk.discard(key)
             elif self._on_disk.has_headers:
                 if cell.epoch and not is_page(key):  # a record that was only read has not changed
                     self._on_disk.put(key, cell)
