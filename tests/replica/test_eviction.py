@@ -6,7 +6,8 @@ from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import OUT_OF_MEMORY
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import OK
+from balsadb.kv.protocol.reply import OK, ErrorReply
+from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.messages import KeyUses
 from balsadb.replica.checkpoints import QUIET_TICKS
@@ -255,6 +256,37 @@ def test_a_followers_reads_count_as_use_and_evictions_are_published():
     assert rig.published == [b"k0001", b"k0002"]
 
 
+def test_a_key_whose_deletion_was_rolled_back_is_evicted(monkeypatch):
+    rig = limited("allkeys-lru", keys=10)
+    rig.fill(range(20))
+    remove = Keyspace.remove
+    with monkeypatch.context() as patch:
+        patch.setattr(Keyspace, "remove", lambda *arguments: remove(*arguments) or 1 / 0)
+        uncache(rig)
+        assert isinstance(rig.do("DEL k0019"), ErrorReply)
+    assert 19 in rig.numbers()
+    rig.fill(range(20, 40))
+    assert 19 not in rig.numbers()
+
+
+def test_the_leader_tracks_the_writes_of_transactions_and_forgets_deleted_keys():
+    rig = limited("allkeys-lru")
+    rig.do("SET deleted v", "RPUSH emptied v")
+    rig.do("EXEC 5", "SET string v", "RPUSH list v", "SET short v", "DEL short deleted", "LPOP emptied")
+    rig.tick()
+    (queue,) = rig.replica._evictor._queues.values()
+    assert sorted(queue._scores) == [b"list", b"string"]
+
+
+def test_a_command_that_reads_and_writes_its_key_is_one_use():
+    rig = limited("allkeys-lfu")
+    for line in ["INCR counter", "SET string v"] * 3:
+        rig.do(line)
+        rig.tick()
+    (queue,) = rig.replica._evictor._queues.values()
+    assert queue._scores[b"counter"] == queue._scores[b"string"]
+
+
 def test_flags_are_applied_once_so_that_config_set_prevails():
     rig = Leader(cluster_settings=((b"maxmemory", b"5000"),))
     rig.tick(3)
@@ -296,6 +328,19 @@ def test_uncached_keys_are_overwritten_and_evicted_without_a_disk_read():
     assert rig.size() == len(left) * KEY_BYTES + 20 * 3 * len(VALUE)
     assert rig.machine.databases.volatile[0] == 0
     assert rig.do("DBSIZE") == len(left)
+
+
+def test_an_evicted_key_is_written_again_without_a_disk_read():
+    rig = limited("allkeys-lru")
+    rig.fill(range(90))
+    uncache(rig)
+    rig.fill(range(90, 200))
+    reads = uncache(rig)
+    assert 0 not in rig.numbers()
+    rig.fill(range(50))
+    assert reads == []
+    assert rig.numbers()[:50] == list(range(50))
+    assert rig.size() == rig.do("DBSIZE") * KEY_BYTES == len(rig.numbers()) * KEY_BYTES
 
 
 def overwritten_blindly(write="SET k{:04} new"):

@@ -12,6 +12,7 @@ from typing import Final
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.state.memory_limits import NO_EVICTION, MemoryLimits, Pool
+from balsadb.kv.state.side_effects import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key
 from balsadb.raft.messages import USED_KEYS_MAX, KeyUses, Message
 from balsadb.raft.node import Node, Role
@@ -71,17 +72,24 @@ class Evictor:
         memory, leads = machine.settings.memory, node.role is _LEADER
         generations = machine.databases.generations
         if memory is not self._memory or leads != self._leads or generations is not self._generations:
+            if memory is not self._memory:
+                # This includes a rollback, which may have restored keys that the queues have forgotten.
+                for queue in self._queues.values():
+                    queue.rescan()
             self._memory, self._leads, self._generations = memory, leads, generations
             self._regroup(memory)
-        uses = machine.observed.uses
+        uses, writes = machine.observed.uses, machine.observed.writes
         if uses is None:
             return None
         is_due = self.has_ticked or len(uses) >= USED_KEYS_MAX
-        if leads:
+        if writes is not None:
             may_evict = self._own_entries.idle and machine.applied_term == node.term
             worst = self._worst_pool(memory) if may_evict else None
-            if (uses or self._reported) and (is_due or worst is not None or not clients_wait):
-                self._note([*uses, *self._reported], now_ms)
+            is_due = is_due or len(writes) >= USED_KEYS_MAX or worst is not None or not clients_wait
+            if is_due and (uses or writes or self._reported):
+                self._note_writes(writes, now_ms)
+                self._note_reads(uses + self._reported, writes, now_ms)
+                writes.clear()
                 uses.clear()
                 self._reported, self.has_ticked = [], False
             if worst is not None:
@@ -102,7 +110,8 @@ class Evictor:
                 if memory.policies[number] != NO_EVICTION:
                     groups.setdefault((at, memory.policies[number]), []).append(number)
         observed = self._machine.observed
-        observed.uses, observed.notes_writes = (observed.uses or []) if groups else None, self._leads
+        observed.uses = (observed.uses or []) if groups else None
+        observed.writes = (observed.writes or {}) if groups and self._leads else None
         former, self._queues, self._by_generation, self._reported = self._queues, {}, {}, []
         for (_, policy), numbers in groups.items() if self._leads else ():
             generations = [self._generations[number] for number in numbers]
@@ -114,17 +123,30 @@ class Evictor:
             self._queues[key] = queue
             self._by_generation |= dict.fromkeys(generations, queue)
 
-    def _note(self, names: list[bytes], now_ms: int) -> None:
+    def _note_writes(self, writes: dict[bytes, int], now_ms: int) -> None:
+        generation, queue = 0, self._by_generation.get(0)
+        for name, deadline_ms in writes.items():
+            if generation_of(name) != generation:
+                generation = generation_of(name)
+                queue = self._by_generation.get(generation)
+            if queue is None:
+                continue
+            if deadline_ms == GONE:
+                queue.forget(name)
+            else:
+                queue.use(name, deadline_ms, now_ms)
+
+    def _note_reads(self, names: list[bytes], writes: dict[bytes, int], now_ms: int) -> None:
         store = self._machine.store
+        for known in self._queues.values():
+            names = known.use_known(names, writes, now_ms)
         for name in dict.fromkeys(names):
             queue = self._by_generation.get(generation_of(name))
             if queue is None:
                 continue
             if not store.has_header(name):
                 queue.use(name, -1, now_ms)  # only a follower has the key in its cache
-            elif (cell := store.peek(name)) is None:
-                queue.forget(name)
-            else:
+            elif (cell := store.peek(name)) is not None:
                 queue.use(name, cell.deadline_ms, now_ms)
 
     def _worst_pool(self, memory: MemoryLimits) -> Pool | None:

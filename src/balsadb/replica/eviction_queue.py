@@ -7,6 +7,7 @@ not been used lately, so a scan puts them at the front when keys must be evicted
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Callable
 from itertools import islice
 from typing import Final
 from zlib import crc32
@@ -43,6 +44,7 @@ class EvictionQueue:
         self._by_deadline = policy.endswith(b"ttl")
         self._scores: OrderedDict[bytes, int] = OrderedDict()
         """Storage keys, least recently used first, each with its use count or expiry time."""
+        self._move_to_end: Callable[[bytes], None] = self._scores.move_to_end
         self._room = bytes_max
         self._scan_at: bytes | None = b""
         """Where the scan for unknown keys goes on; None if the queue has all keys."""
@@ -60,10 +62,11 @@ class EvictionQueue:
             self.forget(name)
             return
         scores = self._scores
-        if self._by_recency and name in scores:
-            scores.move_to_end(name)
+        is_known = name in scores
+        if self._by_recency and is_known:
+            self._move_to_end(name)
             return
-        former = scores.get(name, -1)
+        former = scores[name] if is_known else -1
         if self._needs_ttl and deadline_ms < 0 and (former < 0 or self._by_deadline):
             return
         score = deadline_ms if self._by_deadline else 0
@@ -74,8 +77,23 @@ class EvictionQueue:
         if former < 0:
             self._room -= ENTRY_BYTES + len(name)
         elif self._by_frequency:
-            scores.move_to_end(name)
+            self._move_to_end(name)
         self._trim()
+
+    def use_known(self, names: list[bytes], written: dict[bytes, int], now_ms: int) -> list[bytes]:
+        """Note reads of the keys that are in the queue, and return the other keys.
+
+        The `written` keys were just counted. A command such as INCR reads its key too, but is one use.
+        """
+        scores, unknown = self._scores, []
+        for name in list(dict.fromkeys(names)) if self._by_frequency else names:
+            if name not in scores:
+                unknown.append(name)
+            elif self._by_recency:
+                self._move_to_end(name)
+            elif self._by_frequency and name not in written:
+                self.use(name, -1, now_ms)
+        return unknown
 
     def _trim(self) -> None:
         """Drop the least recently used keys until the queue fits its memory."""
@@ -87,6 +105,10 @@ class EvictionQueue:
         """Drop a key that no longer exists, or that must not be evicted."""
         if self._scores.pop(name, -1) >= 0:
             self._room += ENTRY_BYTES + len(name)
+
+    def rescan(self) -> None:
+        """Scan all keys again for unknown ones when keys must next be evicted."""
+        self._scan_at = b""
 
     def choose(self, count: int, store: CachedStore, now_ms: int) -> list[bytes]:
         """Return up to `count` keys to evict, the best first. `forget` removes them once they are gone."""

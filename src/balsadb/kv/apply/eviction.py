@@ -14,6 +14,7 @@ from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.side_effects import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key, keys_of
 
 MEASURE: Final = b"RAFT.MEASURE"
@@ -65,7 +66,7 @@ def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
     reply = set_for_cluster(space, argv)
     limited = space.settings.memory.limited()
     if limited:
-        space.store.key_count.exact()  # so that no correction arrives after the keys are counted anew
+        space.store.key_count.exact()  # so that no correction arrives after the keys are recounted
         space.settle_ttls()
     space.databases.set_limited(limited)
     space.select(space.database)
@@ -107,8 +108,8 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
             if space.events:
                 space.notify(EVICTED, b"evicted", space.key(name))
         else:
-            # So that the leader looks at the key again, and forgets it if it is gone.
-            space.observed.used(name)
+            # So that the leader does not choose the key again at once.
+            space.observed.wrote(name, GONE if cell is None else cell.deadline_ms)
     space.select(0)
     space.observed.evicted += count
     return count

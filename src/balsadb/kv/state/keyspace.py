@@ -36,7 +36,7 @@ from balsadb.kv.state.rng import Rng
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.state.side_effects import SideEffects
+from balsadb.kv.state.side_effects import GONE, SideEffects
 from balsadb.kv.state.user import AccountView, UsersView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
@@ -394,7 +394,7 @@ class Keyspace(RecordSpace):
         elif self._has_ttls or not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
             if self.databases.counts_bytes:
-                self._resize(name, None if cell is None else cell.value, value)
+                self._resize(name, None if cell is None else cell.value, value, deadline_ms)
             if cell is None:
                 self.databases.count_keys(self.database, 1)
             else:
@@ -549,7 +549,7 @@ class Keyspace(RecordSpace):
         """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
         self.meter.add(1)
         if self.databases.counts_bytes:
-            self._resize(name, record[VALUE], None)
+            self._resize(name, record[VALUE], None, GONE)
         self.records.remove(name)
         self.effects.append((self.database, self.key(name), None))
         if len(self.effects) >= EFFECTS_MAX:
@@ -720,8 +720,8 @@ class Keyspace(RecordSpace):
         if self.databases.counts_bytes and name not in self.resized:
             self.resized[name] = 0 if value is None else key_bytes(name, value)
 
-    def _resize(self, name: bytes, former: Value | None, value: Value | None) -> None:
-        """Update the selected database's size for a key that is set, or deleted if `value` is None."""
+    def _resize(self, name: bytes, former: Value | None, value: Value | None, deadline_ms: int) -> None:
+        """Update the database's size and record the write, for a key that is set or (with None) deleted."""
         is_pending = len(self.resized) > 0 and name in self.resized
         if is_pending or (value is not None and not isinstance(value, bytes)):
             self.resizing(name, former)
@@ -731,7 +731,7 @@ class Keyspace(RecordSpace):
             self.databases.count_bytes(
                 self.database, size - (0 if former is None else key_bytes(name, former))
             )
-        self.observed.used(name)
+        self.observed.wrote(name, deadline_ms)
 
     def settle_usage(self) -> None:
         """Update the databases' sizes after keys have changed."""
@@ -739,9 +739,13 @@ class Keyspace(RecordSpace):
         for name, before in self.resized.items():
             self.meter.add(1)
             number = databases.find(generation_of(name))
-            if number is not None and databases.is_measured(name):
-                databases.count_bytes(number, self.bytes_of(name) - before)
-            self.observed.used(name)
+            if number is not None:
+                cell = self.records.peek(name)
+                if databases.is_measured(name):
+                    databases.count_bytes(
+                        number, (0 if cell is None else key_bytes(name, cell.value)) - before
+                    )
+                self.observed.wrote(name, GONE if cell is None else cell.deadline_ms)
         self.resized.clear()
 
     def check_memory(self) -> None:

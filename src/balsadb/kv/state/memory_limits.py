@@ -75,6 +75,7 @@ class MemoryLimits:
         own = [values[of_database(POLICY, number)] for number in range(DATABASES)]
         self.policies = [values[POLICY] if policy == INHERIT else policy for policy in own]
         """The policy in force in each database."""
+        self._evicts_all = [policy.startswith(b"allkeys") for policy in self.policies]
         limits = [int(values[of_database(LIMIT, number)]) for number in range(DATABASES)]
         self.shared = Pool(int(values[LIMIT]), [number for number, limit in enumerate(limits) if not limit])
         """The databases without a limit of their own."""
@@ -92,8 +93,7 @@ class MemoryLimits:
 
     def allows(self, database: int, deadline_ms: int) -> bool:
         """Tell whether a database's policy allows evicting a key with this expiry time; 0 for none."""
-        policy = self.policies[database]
-        return policy.startswith(b"allkeys") or (deadline_ms > 0 and policy != NO_EVICTION)
+        return self._evicts_all[database] or (deadline_ms > 0 and self.policies[database] != NO_EVICTION)
 
     def evictable_bytes(self, database: int, databases: Databases) -> int:
         """Return a database's size if it may hold a key that can be evicted, and else 0."""

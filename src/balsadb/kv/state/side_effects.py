@@ -19,7 +19,8 @@ UNOWNED: Final = -1
 Changes: TypeAlias = dict[bytes, tuple[int, int]]
 """Maps a storage key to the positions, within one log entry, of the first and last command that changed
 it."""
-
+GONE: Final = -2
+"""Used in place of an expiry time for a key that does not exist."""
 
 SLOW_MAX: Final = 64
 """Limit on slow commands buffered until the node collects them. Further ones are dropped."""
@@ -140,12 +141,12 @@ class SideEffects:
         "hits",
         "messages",
         "misses",
-        "notes_writes",
         "reading",
         "reads",
         "stopwatch",
         "tracking",
         "uses",
+        "writes",
     )
 
     def __init__(self) -> None:
@@ -172,16 +173,18 @@ class SideEffects:
         self.hits = self.misses = self.expired = self.evicted = 0
         """Totals since the node started: keyspace hits, keyspace misses, expired keys and evicted keys."""
         self.uses: list[bytes] | None = None
-        """The storage keys that were used, for the eviction policies; None while no policy needs them."""
-        self.notes_writes = False
-        """True on the leader, whose `uses` also has the keys of logged commands."""
+        """The storage keys that were read, for the eviction policies; None while no policy needs them."""
+        self.writes: dict[bytes, int] | None = None
+        """The storage keys that have changed, each with its expiry time or `GONE`. Only a leader that keeps
+        `uses` has these, and only its `uses` include the reads of logged commands."""
         self.stopwatch: Stopwatch | None = None
         """Times commands for the slow log. None if timing is off, and in a transaction's `SideEffects`."""
 
     def follow(self, outer: SideEffects) -> None:
         """Configure a transaction's `SideEffects` to record the same things as the enclosing `outer`."""
         self.awaited = outer.awaited
-        self.uses = outer.uses if outer.reading or outer.notes_writes else None
+        self.uses = outer.uses if outer.reading or outer.writes is not None else None
+        self.writes = None if outer.writes is None else {}
         self.want(outer.tracking, outer.following)
 
     def discard(self) -> None:
@@ -202,10 +205,16 @@ class SideEffects:
             self.changes[name] = (position if first is None else first[0]), position
 
     def used(self, name: bytes) -> None:
-        """Record that a key was read or changed."""
+        """Record that a key was read."""
         uses = self.uses
-        if uses is not None and (self.reading or self.notes_writes):
+        if uses is not None and (self.reading or self.writes is not None):
             uses.append(name)
+
+    def wrote(self, name: bytes, deadline_ms: int) -> None:
+        """Record that a key has changed, and now has this expiry time or is `GONE`."""
+        writes = self.writes
+        if writes is not None:
+            writes[name] = deadline_ms
 
     def found(self, name: bytes, exists: bool) -> None:
         """Record a lookup of a key's value. Unlike one of its type or TTL, that counts as a use."""
@@ -232,6 +241,8 @@ class SideEffects:
         if len(inner.changes) > 0:
             for name, (first, last) in inner.changes.items():
                 self.changes[name] = self.changes.get(name, (first, last))[0], last
+        if self.writes is not None and inner.writes:
+            self.writes.update(inner.writes)
         self.database_replaced |= inner.database_replaced
         if inner.reads or inner.messages:
             self.reads += inner.reads
