@@ -7,10 +7,12 @@ from unittest.mock import Mock
 import pytest
 
 from balsadb.kv.apply import active_expiry, machine
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store import expiry_index
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
+from balsadb.replica import prefetch
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import WALL_MS, Rig, write_of
 
@@ -104,6 +106,22 @@ def test_what_collected_at_a_follower_leaves_in_the_turn_in_which_a_payload_on_c
     rig.append(encode_entry(term, 1, WALL_MS, EntryKind.COMMANDS, payload), commit=1)
     assert (answer(rig), first.replies) == ([b"a"], [1])
     assert (last.replies, len(rig.proposed())) == (None, 2)
+
+
+@pytest.mark.parametrize(("bytes_max", "decodings"), [(1_000, 0), (0, 2)])
+def test_a_follower_applies_the_batches_that_it_decoded_for_a_prefetch(monkeypatch, bytes_max, decodings):
+    monkeypatch.setattr(prefetch, "DECODED_BYTES_MAX", bytes_max)
+    monkeypatch.setattr(machine, "decode_batch", decode := Mock(wraps=machine.decode_batch))
+    rig = Rig(2, (1, 2, 3))
+    rig.machine.store.table.complete = False
+    rig.follow()
+    payloads = {index: encode_batch(1, 1, index, [[b"APPEND", b"a", b"%d" % index]]) for index in (1, 2)}
+    rig.append(
+        *[encode_entry(1, at, WALL_MS, EntryKind.COMMANDS, one) for at, one in payloads.items()], commit=2
+    )
+    assert rig.machine.store.value(b"a") == b"12"
+    assert decode.call_count == decodings
+    assert not rig.replica._executor.prefetcher._batches
 
 
 @pytest.mark.parametrize(("command", "searches"), [(b"DEL a", 1), (b"APPEND a v", 2)])

@@ -276,6 +276,7 @@ class Executor:
         machine, observed = self._machine, self._observed
         expired, evicted = observed.expired, observed.evicted
         observed.stopwatch = None
+        self.prefetcher.take_batch(entry.index)  # only to free it
         apply_entry(machine, entry, skips)
         observed.expired, observed.evicted = expired, evicted
         self.spent_bytes += machine.spent if entry.kind is _COMMANDS else 0
@@ -329,7 +330,7 @@ class Executor:
         """Apply a COMMANDS entry. If this process proposed it, answer its clients and return True."""
         payload, index, stopwatch = payload_of(entry), entry.index, self.stopwatch
         own = self._proposals.find(payload)
-        slots, batch = ([], None) if own is None else (own.reads, own.batch)
+        slots, batch = ([], self.prefetcher.take_batch(index)) if own is None else (own.reads, own.batch)
         is_timed = stopwatch is not None and (own is not None or stopwatch.of_all_nodes)
         self._observed.stopwatch = stopwatch if is_timed else None
         foreign = stopwatch if is_timed and own is None else None

@@ -17,6 +17,8 @@ from typing import Final
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.prefetch import Needs
 from balsadb.kv.commands.prefetch import Need
+from balsadb.kv.protocol.batch import decode_batch
+from balsadb.kv.protocol.batch_types import Batch
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.records import VALUE, Record
@@ -31,6 +33,8 @@ ROUNDS_MAX: Final = 10
 
 Keys that are still missing then are read on demand.
 """
+DECODED_BYTES_MAX: Final = 256 * 1024
+"""Limit on the entries that are kept decoded until they are applied. Decoding multiplies their size."""
 
 
 class Prefetch:
@@ -92,10 +96,17 @@ class Prefetcher:
         """True once the part of the expiry index that the next entry needs has been prefetched."""
         self._reads = 0
         """Number of reads at the head of the executor's queue whose keys have been prefetched."""
+        self._batches: dict[Index, Batch] = {}
+        """Other nodes' batches that were decoded to find their keys, until they are applied."""
 
     def reset(self) -> None:
         """Abandon the prefetch in flight, because the state has been replaced."""
         self.in_flight, self._reads, self._index = None, 0, 0
+        self._batches.clear()
+
+    def take_batch(self, index: Index) -> Batch | None:
+        """Return the batch of an entry that is about to be applied, if it is already decoded."""
+        return self._batches.pop(index, None) if len(self._batches) > 0 else None
 
     def read_answered(self) -> None:
         """Note that the first read in the executor's queue has been taken off it."""
@@ -150,17 +161,12 @@ class Prefetcher:
         keys: Needs = {}
         self._begin_round()
         self._first_index = index
-        count = 0
-        time_ms = 0
+        count = size = time_ms = 0
         for entry in entries:
             count, time_ms = count + 1, entry.time_ms
             if entry.kind is EntryKind.COMMANDS and not is_risky(entry.index):
-                payload = payload_of(entry)
-                own = self._proposals.find(payload)
-                if own is None:
-                    self._machine.cold_keys(payload, (), None, keys)
-                else:
-                    self._machine.cold_keys(payload, own.reads, own.batch, keys)
+                size += len(entry.encoded)
+                self._add_cold_keys(entry, keys, size <= DECODED_BYTES_MAX)
             self._ends.append(len(keys))
             if len(keys) > self._options.prefetch_keys_max:
                 break
@@ -181,6 +187,16 @@ class Prefetcher:
             self._index, self._rounds = max(self._index, index), 0
         self._for_reads = False
         return self._read(keys, (), covers)
+
+    def _add_cold_keys(self, entry: Entry, keys: Needs, keeps_batch: bool) -> None:
+        payload = payload_of(entry)
+        own = self._proposals.find(payload)
+        if own is not None:
+            self._machine.cold_keys(payload, own.reads, own.batch, keys)
+        elif (batch := self._batches.get(entry.index) or decode_batch(payload)) is not None:
+            self._machine.cold_keys(payload, (), batch, keys)
+            if keeps_batch:
+                self._batches[entry.index] = batch
 
     def serve_reads(self, due: deque[Request]) -> bool:
         """Prefetch the keys of the next reads. Return True if the first read may be answered now."""

@@ -151,6 +151,7 @@ class StateMachine:
         entry that carried such a list."""
         self.checksum = 0
         """Running checksum of the changes made by all entries since feature level 4 (rule S10)."""
+        self._checksum_buffer = bytearray()
         self._expiry_paused_ms = 0
         self._records_seen = 0
         self._running: list[list[bytes]] | None = None
@@ -409,7 +410,7 @@ class StateMachine:
         batch: Batch | None = None,
         skips: tuple[int, ...] = (),
     ) -> Outcome:
-        """Apply a COMMANDS entry, even a malformed one. The proposing node passes the decoded `batch` too.
+        """Apply a COMMANDS entry, even a malformed one. `batch` is the payload, if already decoded.
 
         `reads` are this node's interleaved reads (rule P6), as (position in the batch, argument vector) in
         ascending order. Each runs right before the command at its position, or at the end. Reads change
@@ -493,7 +494,7 @@ class StateMachine:
                 space.effects.append(
                     (ran, space.skips, len(sessions), sessions.bytes, programs, space.classes)
                 )
-                self.checksum = checksum.extend(self.checksum, space.effects)
+                self.checksum = checksum.extend(self.checksum, space.effects, self._checksum_buffer)
             space.effects.clear()
             if self.digests.wanted:
                 self.digests.fulfil(space.index, self._digest(space.index, space.meter))

@@ -7,7 +7,7 @@
 A transaction is flat: a header `EXEC <n> [<key> <version> ...]` followed by its n commands, or in a session
 `ONCE.EXEC <id> <sequence> <ack> <n> [<key> <version> ...]`. The key and version pairs are the WATCHed keys
 with their revisions; the transaction is discarded if one of these keys has changed since (rule S7). Each node
-decodes a batch once, when applying it: the leader appends a follower's batch without decoding it.
+decodes a batch only to apply it: the leader appends a follower's batch without decoding it.
 
 Format 2 adds one field: the users who sent the commands (rule S7). This format is written only for commands
 of users other than `default`, or when users are changed. So a node that knows only format 1 can run beside

@@ -27,22 +27,24 @@ def _outline(value: object) -> object:
     return outline(value)
 
 
-_ENCODE: Final = msgspec.msgpack.Encoder(enc_hook=_outline).encode
+_ENCODE: Final = msgspec.msgpack.Encoder(enc_hook=_outline).encode_into
 
 
-def extend(checksum: int, effects: list[object]) -> int:
+def extend(checksum: int, effects: list[object], buffer: bytearray) -> int:
     """Return the running checksum extended by one entry's changes.
 
     Once the checksums of two replicas differ, they stay different even if all later changes are the same.
+    `buffer` is scratch space. Reusing it saves growing a new one for every entry.
     """
-    extended: int = _EXTEND(checksum, _ENCODE(effects))
+    _ENCODE(effects, buffer)
+    extended: int = _EXTEND(checksum, bytes(buffer))
     return extended
 
 
 def fold(effects: list[object]) -> list[object]:
     """Shorten a log entry's list of changes to two items at most: the list's checksum, and its last change to
     a stream."""
-    folded: list[object] = [extend(0, effects)]
+    folded: list[object] = [extend(0, effects, bytearray())]
     for effect in reversed(effects):
         if isinstance(effect, tuple) and isinstance(effect[-1], Collection):
             # The running command may still change this stream's metadata, so keep the stream in the list of

@@ -14,9 +14,9 @@ A checkpoint is built in short steps, so that clients don't wait while thousands
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.changed_keys import Layer
@@ -37,6 +37,8 @@ SLICE_VALUE_BYTES: Final = 256 * 1024
 in another, so that each step stays short."""
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
+
+_T = TypeVar("_T")
 
 
 class Encodable(Protocol):
@@ -196,12 +198,11 @@ class Checkpoint:
         """
         if self.cleared:
             batch.clear()
-        changes = self.changes
         size = 0
-        for keys in _in_order(changes):
+        for keys, cells in _in_order(self.changes):
             yield
             for key in keys:
-                cell = changes[key]
+                cell = cells[key]
                 size += len(key)
                 if cell is None:
                     batch.remove(key)
@@ -220,10 +221,10 @@ class Checkpoint:
             batch.set_part(id, self.parts[id])
             yield
         yield from self._build_sessions(batch)
-        for entries in _in_order(self.expiry_changes):
+        for entries, is_present in _in_order(self.expiry_changes):
             yield
             for entry in entries:
-                batch.set_expiry_entry(entry, self.expiry_changes[entry])
+                batch.set_expiry_entry(entry, is_present[entry])
         if self.dropped:
             batch.drop(self.dropped)
 
@@ -266,30 +267,32 @@ def _put_in_steps(batch: Batch, name: bytes, cell: Cell) -> Iterator[None]:
     yield
 
 
-def _in_order(names: Collection[bytes]) -> Iterator[list[bytes]]:
-    """Yield storage keys in sorted order, at most `SLICE_KEYS` at a time.
+def _in_order(changes: dict[bytes, _T]) -> Iterator[tuple[list[bytes], dict[bytes, _T]]]:
+    """Yield storage keys in sorted order, at most `SLICE_KEYS` at a time, with a dict of their values.
 
     The keys are first partitioned at sampled boundaries, in steps that yield an empty list. Then each
     partition is sorted when it is needed. A single sort, a merge of sorted runs, or even one pass over all
-    keys would block the event loop for milliseconds.
+    keys would block the event loop for milliseconds. A lookup in a partition is faster than one in `changes`,
+    which misses the CPU cache.
     """
     bounds: list[bytes] = []
-    rest = iter(names)
+    rest = iter(changes)
     while some := list(islice(rest, SLICE_KEYS - 1, PASSED_KEYS, SLICE_KEYS)):
         bounds += some
-        yield []
+        yield [], {}
     bounds.sort()
     # The partitions are dicts, not lists: the garbage collector would visit every key in a list, but skips a
-    # dict of bytes.
-    parts: list[dict[bytes, None]] = [{} for _ in range(len(bounds) + 1)]
+    # dict of bytes and compiled cells.
+    parts: list[dict[bytes, _T]] = [{} for _ in range(len(bounds) + 1)]
     left = SLICE_KEYS
-    for name in names:
-        parts[bisect_right(bounds, name)][name] = None
+    for name, value in changes.items():
+        parts[bisect_right(bounds, name)][name] = value
         left -= 1
         if not left:
             left = SLICE_KEYS
-            yield []
+            yield [], {}
     for part in parts:
         ordered = sorted(part)
         for start in range(0, len(ordered), SLICE_KEYS):
-            yield ordered[start : start + SLICE_KEYS]
+            yield ordered[start : start + SLICE_KEYS], part
+        part.clear()  # freeing all partitions at the end would be one long step
