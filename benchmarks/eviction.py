@@ -40,10 +40,12 @@ LIMITS = {NO_LIMIT: 0, "not reached": 100, "a tenth fits": 0.1}
 """Each limit as a multiple of the size of all keys."""
 KEY_BYTES = VALUE_BYTES + 80
 BESIDE_TTL = "SET, another key has a TTL"
+THROUGH_FOLLOWER = "GET, follower"
 LOADS = {
     "SET": "SET",
     "SET, Zipf": "SET key:{zipf} {value}",
     "GET": "GET",
+    THROUGH_FOLLOWER: "GET",
     BESIDE_TTL: "SET",
     "SET EX": "SET key:{key} {value} EX 10000",
 }
@@ -97,9 +99,14 @@ def redis_limit(client: redis.Redis, keys: int) -> int:
     return int(client.info("memory")["used_memory"])
 
 
+def follower_address(ours: Ours) -> str:
+    """Return the client address of a follower."""
+    return ours.cluster.nodes[ours.leader() % 3 + 1].client_address
+
+
 def hits(ours: Ours, theirs: Redis, fit: int, reads: int) -> None:
     """Compare the hit rates of all policies."""
-    follower = ours.cluster.nodes[ours.leader() % 3 + 1].client_address
+    follower = follower_address(ours)
     client, peer = (redis.Redis(*split_address(one), socket_timeout=60) for one in (follower, theirs.address))
     limit, rows = fit * (len(VALUE) + 76), []
     for policy in [*POLICIES, "volatile-ttl"]:
@@ -154,8 +161,9 @@ def take_turns(
     clusters: dict[str, Ours], command: str, keys: int, turns: int, seconds: float
 ) -> Iterator[dict[str, float]]:
     """Load each cluster in turn, in random order, and yield the rates of each round."""
-    addresses = {name: ours.leader_address() for name, ours in clusters.items()}
-    if command == "GET":
+    address_of = follower_address if command == THROUGH_FOLLOWER else Ours.leader_address
+    addresses = {name: address_of(ours) for name, ours in clusters.items()}
+    if LOADS[command] == "GET":
         keys //= 20
         for address in addresses.values():
             fill(address, range(keys))  # so that every GET is a hit
@@ -173,7 +181,7 @@ def take_turns(
 
 
 def speed(options: argparse.Namespace) -> None:
-    """Compare the throughput under each limit with that without one, and that with the baseline's."""
+    """Compare the throughput under each limit with that without one, and each with the baseline's."""
     rounds: dict[str, list[dict[str, float]]] = {one: [] for one in LOADS if one in options.loads}
     for _ in range(options.starts):
         with ExitStack() as stack:
@@ -181,7 +189,8 @@ def speed(options: argparse.Namespace) -> None:
             for command, rates in rounds.items():
                 rates += take_turns(clusters, command, options.keys, options.turns, options.seconds)
     pairs = [(BASELINE, NO_LIMIT)] if options.baseline else []
-    pairs += [(NO_LIMIT, name) for name in LIMITS if name != NO_LIMIT]
+    others = [NO_LIMIT, BASELINE] if options.baseline else [NO_LIMIT]
+    pairs += [(other, name) for other in others for name in LIMITS if name != NO_LIMIT]
     rows = []
     for command, rates in rounds.items():
         rows.append([command, f"{statistics.mean(one[NO_LIMIT] for one in rates):,.0f}"])
