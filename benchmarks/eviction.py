@@ -40,12 +40,12 @@ LIMITS = {NO_LIMIT: 0, "not reached": 100, "a tenth fits": 0.1}
 """Each limit as a multiple of the size of all keys."""
 KEY_BYTES = VALUE_BYTES + 80
 BESIDE_TTL = "SET, another key has a TTL"
-THROUGH_FOLLOWER = "GET, follower"
 LOADS = {
     "SET": "SET",
     "SET, Zipf": "SET key:{zipf} {value}",
+    "GET, Zipf, follower": "GET key:{zipf}",
     "GET": "GET",
-    THROUGH_FOLLOWER: "GET",
+    "GET, follower": "GET",
     BESIDE_TTL: "SET",
     "SET EX": "SET key:{key} {value} EX 10000",
 }
@@ -161,7 +161,7 @@ def take_turns(
     clusters: dict[str, Ours], command: str, keys: int, turns: int, seconds: float
 ) -> Iterator[dict[str, float]]:
     """Load each cluster in turn, in random order, and yield the rates of each round."""
-    address_of = follower_address if command == THROUGH_FOLLOWER else Ours.leader_address
+    address_of = follower_address if command.endswith("follower") else Ours.leader_address
     addresses = {name: address_of(ours) for name, ours in clusters.items()}
     if LOADS[command] == "GET":
         keys //= 20

@@ -6,7 +6,7 @@
  * several comma-separated commands, each client cycles through them. For each command, two uniform random numbers
  * below NUMBERS are chosen: {key} within an argument is replaced by the first, as twelve digits, and the arguments
  * {number} and {number+9} use the second. {zipf} is like {key}, but the numbers follow Zipf's law. An error or nil
- * reply ends the program: everything read must exist.
+ * reply ends the program: everything read must exist, except with {zipf}, which models a cache.
  *
  * With a non-zero RATE the load is open-loop: that many requests a second arrive as a Poisson process. Each goes to an
  * idle client, and its latency counts from its arrival, including any time spent waiting for a free client.
@@ -130,15 +130,17 @@ static void ask(struct client *client) {
         fail("could not send: %s", strerror(errno));
 }
 
+static int may_miss;
+
 /* Process one complete line of a reply. */
 static void take_line(struct client *client) {
     client->line[client->line_length] = 0;
     client->line_length = 0;
     long number = atol(client->line + 1);
-    if (client->line[0] == '-' || (client->line[0] == '$' && number < 0))
+    if (client->line[0] == '-' || (client->line[0] == '$' && number < 0 && !may_miss))
         fail("the server answered %.200s", client->line);
     if (client->line[0] == '*') client->expected += number;
-    if (client->line[0] == '$') client->skipped = (size_t)number + 2;
+    if (client->line[0] == '$' && number >= 0) client->skipped = (size_t)number + 2;
     client->expected--;
 }
 
@@ -298,6 +300,7 @@ static void run_at_rate(int epoll, struct client *all, int clients, double end, 
 }
 
 int main(int count, char **words) {
+    for (int at = 1; at < count; at++) may_miss |= strstr(words[at], "{zipf}") != NULL;
     if (count < 9) fail("HOST PORT CLIENTS PIPELINE SECONDS RATE NUMBERS WORD ... [, WORD ...]");
     int clients = atoi(words[3]), epoll = epoll_create1(EPOLL_CLOEXEC);
     double rate = atof(words[6]);
