@@ -143,9 +143,10 @@ def test_a_state_with_patches_is_among_them(tmp_path):
         state.close()
 
 
-def test_a_state_with_a_checksum_and_appliers_is_among_them(tmp_path):
-    held = inspect(str(unpack(HERE / "level-4", tmp_path))).state.bookkeeping
-    assert (held.version, held.level) == (7, 4)
+@pytest.mark.parametrize(("level", "version"), [(4, 7), (5, 8)])
+def test_a_state_with_a_checksum_and_appliers_is_among_them(tmp_path, level, version):
+    held = inspect(str(unpack(HERE / f"level-{level}", tmp_path))).state.bookkeeping
+    assert (held.version, held.level) == (version, level)
     assert held.checksum != 0
     assert [one.node for one in decode_appliers(held.appliers).admitted] == [1]
 

@@ -24,8 +24,9 @@ from e2e.load import Appender, Connection, expected, wait_until
 from installed import leave_out, require, unpack
 
 ROOT = Path(__file__).parents[2]
-RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18"}
+RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18", "level-4": "5e8db8bb"}
 """The commit of each."""
+CALLS_ITSELF = {"level-4": "0.3.0"}
 FIRST = "0.1.0"
 SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0"))
 APPENDS = 20
@@ -110,6 +111,8 @@ def upgrade(older: LocalCluster, newer: LocalCluster, version: str) -> list[Appe
             newer.wait_ready()
             if version == FIRST or node == len(older.nodes):
                 check_new_commands(newer, node)
+            if version == "level-4":
+                check_sessions(newer, node)
             let_write(some)
         finally:
             stop.set()
@@ -131,6 +134,21 @@ def check_new_commands(cluster: LocalCluster, node: int) -> None:
         else:
             wait_until(lambda: not is_held_back(cluster, node), 10, "the nodes agree on the new commands")
             assert ask(cluster, node, command) == answer
+
+
+def check_sessions(cluster: LocalCluster, node: int) -> None:
+    """A user without permissions can open a session only once the last node is upgraded."""
+    assert ask(cluster, node, "ACL SETUSER nobody on nopass") == b"OK"
+    with closing(Connection(cluster.nodes[node].client_address)) as connection:
+        assert connection.call(b"AUTH", b"nobody", b"any") == b"OK"
+
+        def is_refused() -> bool:
+            return "NOPERM" in str(connection.call(b"SESSION", b"OPEN", b"nonce", b"60000"))
+
+        if node < len(cluster.nodes):
+            assert is_refused()
+        else:
+            wait_until(lambda: not is_refused(), 10, "the cluster is at level 5")
 
 
 def is_held_back(cluster: LocalCluster, node: int) -> bool:
@@ -168,7 +186,10 @@ def test_a_cluster_is_upgraded_node_by_node_while_clients_write(version, release
         LocalCluster(directory=tmp_path, command=serve_of(release)) as older,
         closing(LocalCluster(directory=tmp_path)) as newer,
     ):
-        assert f"event=started version={version} " in older.nodes[1].log_path.read_text()
+        assert (
+            f"event=started version={CALLS_ITSELF.get(version, version)} "
+            in older.nodes[1].log_path.read_text()
+        )
         if version == FIRST:
             assert "unknown command" in str(ask(older, 1, "HSET hash field value"))
         asyncio.run(play(older, newer, version))
@@ -198,3 +219,18 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
         assert ask(older, 1, "MGET state log") == [b"1", b"2"]
         index, digest = ask(older, 2, "RAFT DIGEST")
         assert ask(older, 1, f"RAFT DIGEST {index}") == [index, digest]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["level-4"], scope="module")
+def test_the_release_refuses_the_data_and_the_backup_of_level_5(release, tmp_path):
+    fixture = Path(__file__).parent / "level-5"
+    unpack(fixture / "node.tar.xz", tmp_path)
+    start = f"import sys; sys.path.insert(0, {str(release)!r}); from balsadb.cli.main import main; main()"
+    for words, said in (
+        (["inspect", tmp_path / "data"], "has version 8 and this BalsaDB reads version 7"),
+        (["backup", "--verify", fixture / "backup.balsa"], "have version 5, and this program knows 4"),
+    ):
+        done = subprocess.run([sys.executable, "-P", "-c", start, *words], capture_output=True, check=False)
+        assert done.returncode
+        assert said in " ".join((done.stdout + done.stderr).decode().split())

@@ -292,7 +292,12 @@ def test_a_new_kind_of_command_waits_until_the_log_says_that_all_members_know_it
 def test_a_cluster_goes_to_the_highest_level_that_all_members_know():
     rig = Rig(1, (1,))
     rig.lead()
-    for known, level, state_version in ((2, 0, 3), (TYPES, TYPES, 6), (ROBUST + 1, ROBUST, 7)):
+    for known, level, state_version in (
+        (2, 0, 3),
+        (TYPES, TYPES, 6),
+        (ROBUST, ROBUST, 7),
+        (NEWEST + 1, NEWEST, 8),
+    ):
         rig.replica.levels[1] = known
         push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"%d" % known, b"x"]], [], 1, 3)
         rig.replica.submit(push)

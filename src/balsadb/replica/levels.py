@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.options import OPTIONS_MAX
-from balsadb.kv.commands.table import lookup
+from balsadb.kv.commands.table import COMMANDS, lookup
 from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.protocol.reply import ErrorReply
@@ -19,6 +20,9 @@ from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.refusals import too_new
 from balsadb.replica.request import Request
+
+NEEDED_MAX: Final = max(ROBUST, *(one.level for one in COMMANDS.values() if one.level != UNSHARED))
+"""The highest feature level that a request can need. From this level on, requests are not checked."""
 
 
 def _is_too_large_for_older(request: Request) -> bool:

@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.side_effects import Stopwatch
@@ -30,7 +30,7 @@ from balsadb.replica.eviction import Evictor
 from balsadb.replica.executor import Executor
 from balsadb.replica.gate import ApplyGate
 from balsadb.replica.large_writes import LargeWrites
-from balsadb.replica.levels import FeatureLevels
+from balsadb.replica.levels import NEEDED_MAX, FeatureLevels
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX, ReplicaOptions
 from balsadb.replica.long_writes import LongWrites
 from balsadb.replica.membership import Membership
@@ -319,7 +319,7 @@ class Replica:
         elif request.kind is _WRITE:
             if (request.size > _CHECKED_BYTES or self._disks_full) and self._lacks_room(request):
                 pass
-            elif self.machine.level < NEWEST and self._levels.is_early(request):
+            elif self.machine.level < NEEDED_MAX and self._levels.is_early(request):
                 refusal = self._levels.hold(request)
                 if refusal is not None:
                     requests.refuse(request, refusal)

@@ -11,7 +11,7 @@ from balsadb.kv.apply.permissions import Permissions, is_known
 from balsadb.kv.apply.runners import LOGGED, READS
 from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch, encode_batch
 from balsadb.kv.protocol.batch_types import Caller, CallerBatch
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT
 from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX, USER_PATTERNS_MAX
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import (
@@ -325,7 +325,46 @@ def test_everything_about_users_is_bounded(monkeypatch):
     assert found.change(b"bob", [b"~a long pattern"], SALT, 1).text.startswith(b"ERR all users together")
 
 
+@pytest.mark.parametrize("rules", ["+incr", "+@all -once -session -set"])
+def test_sessions_need_no_permission_from_level_5_on(ruled, rules):
+    ruled.batch(f"RAFT.LEVEL {ROBUST}")
+    assert ruled.set_user("alice", f"on ~a* {rules}") == "+OK"
+    assert ruled.run("SESSION OPEN n 1000000") == no("session|open")
+    assert ruled.run("ONCE n 1 1 INCR a") == no("once")
+    assert b"no permissions" in ruled.read("ACL.DRYRUN alice SESSION OPEN n 1000000")
+
+    ruled.batch(f"RAFT.LEVEL {TRANSPARENT}")
+    assert ruled.set_user("alice", rules) == "+OK"
+    assert ruled.read("ACL.DRYRUN alice SESSION OPEN n 1000000") == "+OK"
+    id = ruled.run("SESSION OPEN n 1000000").decode()
+    assert [ruled.run(f"once {id} 1 1 INCR a") for _ in range(2)] == [1, 1]
+    assert ruled.run(f"ONCE {id} 2 1 INCR b") == NO_KEY
+    assert ruled.run(f"ONCE {id} 3 1 SET a 5") == no("set")
+    ruled.set_user("bob", "on ~* +incr")
+    assert ruled.run(f"ONCE {id} 4 1 INCR a", "bob").startswith("-SESSIONEXPIRED")
+    ruled.set_user("alice", "off")
+    assert ruled.run(f"ONCE {id} 4 1 INCR a") == ruled.run("SESSION OPEN m 1000000") == GONE
+
+
+def test_an_exec_inside_once_needs_its_permission():
+    wrapped = words("ONCE id 1 1 exec")
+    assert plain(Permissions(b"alice", [b"+multi"], []).refuse(wrapped)) == no("exec")
+    assert Permissions(b"alice", [b"+multi", b"+exec"], []).refuse(wrapped) is None
+
+
 # ------------------------------------------------------------------ checkpoints, digests, formats
+
+
+@pytest.mark.parametrize(("level", "version"), [(ROBUST, 7), (TRANSPARENT, 8)])
+def test_a_level_writes_its_own_formats_and_keeps_its_checksum(ruled, level, version):
+    base = MemoryBackend()
+    ruled.machine = StateMachine([1, 2, 3], base)
+    ruled.batch(f"RAFT.LEVEL {level}", "SET a 1")
+    ruled.machine.freeze()
+    write_all(ruled.machine, base)
+    stored = decode_metadata(base.data)
+    assert (stored.version, encode_batch(1, 1, 1, [], (), level)[0]) == (version, level)
+    assert stored.checksum != 0
 
 
 def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled):
@@ -358,8 +397,8 @@ def test_older_nodes_can_read_everything_until_there_is_a_user(ruled):
     batch = decode_batch(asked)
     assert isinstance(batch, CallerBatch)
     assert batch.askers == [Caller(0, 1, b"alice", 5)]
-    with pytest.raises(UnknownFormat, match="format 5 and this BalsaDB reads format 4 at most"):
-        decode_batch(b"\x05" + asked[1:])
+    with pytest.raises(UnknownFormat, match="format 6 and this BalsaDB reads format 5 at most"):
+        decode_batch(b"\x06" + asked[1:])
 
 
 def test_a_script_that_only_reads_has_the_rights_of_its_user(ruled):

@@ -1,6 +1,7 @@
 """A script's step count is a replicated format: it decides whether the script ends, and `os.clock` shows it.
 
 `steps/level_3.txt` has the numbers of release 0.3.0. The numbers of a released level never change.
+Level 5 has those of level 4.
 """
 
 from __future__ import annotations
@@ -10,22 +11,22 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.commands.scripting import DIRECT
-from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.features import AGREED, ROBUST, TYPES
 from balsadb.kv.types import btree
 from kv.script_steps import Meter, measure_again
 
 
 def golden(level: int) -> list[str]:
-    return (Path(__file__).parents[1] / "steps" / f"level_{level}.txt").read_text().splitlines()
+    return (Path(__file__).parents[1] / "steps" / f"level_{min(level, ROBUST)}.txt").read_text().splitlines()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", [TYPES, ROBUST])
+@pytest.mark.parametrize("level", AGREED)
 def test_scripts_take_the_steps_of_their_feature_level(level):
     assert measure_again(level, golden(level)) == golden(level)
 
 
-@pytest.mark.parametrize("level", [TYPES, ROBUST])
+@pytest.mark.parametrize("level", AGREED)
 def test_every_command_of_scripts_has_a_pinned_price(level):
     pinned = {line.split()[3].encode() for line in golden(level)}
     assert {command.name for command in DIRECT.values() if command.level <= level} <= pinned

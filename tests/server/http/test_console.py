@@ -255,6 +255,7 @@ def test_a_dashboard_that_only_reads_refuses_every_change(tmp_path):
             "RAFT REMOVE 1",
             "ACL SETUSER x",
             "ONCE 1 1 0 SET k v",
+            "session open n 60000",
         ):
             assert await page.run("PING", change) == b"403", change
         assert await redis(node, b"EXISTS k") == [b":0"]

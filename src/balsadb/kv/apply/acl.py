@@ -123,7 +123,7 @@ class Users:
             return None
         return caller is None or caller.refuse(argv, level) is None
 
-    def dry_run(self, name: bytes, argv: list[bytes]) -> Reply:
+    def dry_run(self, name: bytes, argv: list[bytes], level: int) -> Reply:
         """Return the reply of ACL DRYRUN."""
         account = self._accounts.get(name)
         if account is None and name != DEFAULT:
@@ -133,7 +133,7 @@ class Users:
             return ErrorReply(b"ERR Command '%b' not found" % shown(argv[0]))
         if not command.check_arity(len(argv)):
             return wrong_arity(command.name)
-        return OK if account is None else account.permissions.explain(command, argv)
+        return OK if account is None else account.permissions.explain(command, argv, level)
 
     def load(self, data: bytes) -> None:
         """Replace all users with the serialized `data`. Raises LocalFault if it is corrupt."""

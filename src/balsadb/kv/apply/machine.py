@@ -267,7 +267,7 @@ class StateMachine:
     def _metadata(self) -> StateMetadata:
         level, databases = self.level, self._space.databases
         return StateMetadata(
-            version=version_of(self._users.data, ROBUST if self.appliers else level),
+            version=version_of(self._users.data, max(level, ROBUST) if self.appliers else level),
             index=self.applied_index,
             term=self.applied_term,
             log_time_ms=self.log_time_ms,

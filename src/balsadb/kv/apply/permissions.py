@@ -12,14 +12,19 @@ from typing import Final
 from balsadb.kv.commands.conditions import CONDITIONS
 from balsadb.kv.commands.spec import CATEGORIES, Command
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
+from balsadb.kv.protocol.batch import EXEC, ONCE
 from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES, UNSHARED
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT, TYPES, UNSHARED
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS
 
 BACKUP: Final = b"RAFT|BACKUP"
 """The permission for a backup over HTTP, which is checked as if it were the command RAFT BACKUP."""
+
+SESSION_COMMANDS: Final = frozenset({ONCE, b"SESSION"})
+"""The commands that need no permission from `features.TRANSPARENT` on. Rules may still name them."""
 
 READ: Final = 1
 WRITE: Final = 2
@@ -169,6 +174,10 @@ class Permissions:
                 return None
             if command.name == b"HEARTBEAT":  # it reveals nothing, and our clients send it for every user
                 return None
+            if command.name in SESSION_COMMANDS and level >= TRANSPARENT:
+                # The state machine checks the command inside a ONCE, but never an EXEC.
+                is_exec = command.name == ONCE and argv[HEADER_ARGUMENTS][: len(EXEC) + 1].upper() == EXEC
+                return self.refuse([EXEC], level) if is_exec else None
             name = name or name_of(command, argv)
         if name is None:
             return None
@@ -184,13 +193,13 @@ class Permissions:
             return NO_CHANNEL_PERMISSION
         return None
 
-    def explain(self, command: Command, argv: Sequence[bytes]) -> Reply:
+    def explain(self, command: Command, argv: Sequence[bytes], level: int) -> Reply:
         """Return the reply of ACL DRYRUN for a valid call: OK, or the permission that is missing."""
-        refusal = self.refuse(argv)
+        refusal = self.refuse(argv, level)
         if refusal is None:
             return OK
         if refusal is NO_KEY_PERMISSION:
-            what = b"'%b' key" % (self.find_closed_key(command, argv) or b"")
+            what = b"'%b' key" % (self.find_closed_key(command, argv, level) or b"")
         elif refusal is NO_CHANNEL_PERMISSION:
             what = b"'%b' channel" % (self.find_closed_channel(command, argv) or b"")
         else:

@@ -105,7 +105,7 @@ def user_names(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def dry_run(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.DRYRUN name command [argument ...]`."""
-    return space.users.dry_run(argv[1], argv[2:])
+    return space.users.dry_run(argv[1], argv[2:], space.level)
 
 
 WRITES: Final[dict[bytes, tuple[Handler, int]]] = {

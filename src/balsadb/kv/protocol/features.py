@@ -24,9 +24,11 @@ user has a session quota."""
 ROBUST: Final = 4
 """Feature level 4: everything that a command or script can observe, including a script's step count, depends
 only on the log."""
-AGREED: Final = (TYPES, ROBUST)
+TRANSPARENT: Final = 5
+"""Feature level 5: ONCE and SESSION need no ACL permission of their own."""
+AGREED: Final = (TYPES, ROBUST, TRANSPARENT)
 """The feature levels that a leader raises its cluster to once all members support them, ascending."""
-NEWEST: Final = ROBUST
+NEWEST: Final = TRANSPARENT
 """The highest level that this version supports."""
 UNSHARED: Final = NEWEST + 1
 """A pseudo feature level for node-local commands, such as SLOWLOG, that even members at the newest level may

@@ -26,7 +26,7 @@ from urllib.parse import urlsplit
 import msgspec
 from aiohttp import web
 
-from balsadb.kv.apply.permissions import Permissions
+from balsadb.kv.apply.permissions import SESSION_COMMANDS, Permissions
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.errors import no_permission
 from balsadb.kv.protocol.reply import ErrorReply
@@ -318,6 +318,8 @@ def _refuse_change(argv: list[bytes]) -> ErrorReply | None:
     # refuse their RESET subcommands explicitly.
     if name in (b"SLOWLOG|RESET", b"LATENCY|RESET"):
         return no_permission(_READER, name)
+    if argv and argv[0].upper() in SESSION_COMMANDS:  # they need no permission, and ONCE can wrap a write
+        return no_permission(_READER, argv[0].upper())
     return _READING.refuse(argv)
 
 

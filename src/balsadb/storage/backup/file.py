@@ -25,11 +25,12 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.store.records import (
     RECORDS_VERSION,
     RECORDS_VERSION_WITHOUT_ROBUST,
+    RECORDS_VERSION_WITHOUT_TRANSPARENT,
     RECORDS_VERSION_WITHOUT_TYPES,
     decode_record,
 )
@@ -156,8 +157,10 @@ def _records_version(level: int) -> int:
 
     A release rejects a backup with a version that it does not know.
     """
-    if level >= ROBUST:
+    if level >= TRANSPARENT:
         return RECORDS_VERSION
+    if level >= ROBUST:
+        return RECORDS_VERSION_WITHOUT_TRANSPARENT
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
 
 
