@@ -16,7 +16,7 @@ from balsadb.resp.parser import CommandParser
 Act = Callable[["ScriptedServer", socket.socket], None]
 """What the server does with one connection. When it returns the connection is closed."""
 
-NO_HEARTBEATS = b"-ERR unknown command 'HEARTBEAT'\r\n"
+NO_HEARTBEATS = b"-ERR unknown command 'CLERK'\r\n-ERR unknown command 'HEARTBEAT'\r\n"
 _ONE_AT_A_TIME = threading.Lock()
 
 
@@ -76,7 +76,7 @@ class ScriptedServer:
         """Return the next commands; an empty list when the client has gone."""
         while data := connection.recv(65536):
             commands = parser.feed(data)
-            if commands == [[b"HEARTBEAT"]]:
+            if commands == [[b"CLERK", b"HELLO"], [b"HEARTBEAT"]]:
                 connection.sendall(NO_HEARTBEATS)
             elif commands:
                 return commands

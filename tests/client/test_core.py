@@ -8,7 +8,8 @@ from math import inf
 import pytest
 
 from balsadb.client.call import SPEAKS_TLS, ClerkOptions, Close, Connect, Probe, Send
-from balsadb.client.core import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ClerkCore
+from balsadb.client.core import ClerkCore
+from balsadb.client.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ASK_FOR_TAG
 from balsadb.client.encoding import Kind, command
 from balsadb.errors import AuthenticationError, CommandError, NoServer, NotApplied, OutcomeUnknown, UsageError
 
@@ -19,6 +20,7 @@ NAMES = {
     WRITE.encoded(): "write",
     READ.encoded(): "read",
     ASK_FOR_MEMBERS: "leader?",
+    ASK_FOR_TAG: "tag?",
     ASK_FOR_HEARTBEATS: "heartbeats?",
 }
 

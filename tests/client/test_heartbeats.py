@@ -8,13 +8,15 @@ from balsadb.client.link import GRACE_SECONDS
 from balsadb.errors import OutcomeUnknown
 from balsadb.replica.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
 
-ACCEPTED, BEAT = b"$11\r\nHEARTBEAT x\r\n", b"-HEARTBEAT x\r\n"
+TAGGED, UNTAGGED = b"*2\r\n$3\r\ntag\r\n*0\r\n", b"-ERR unknown command 'CLERK'\r\n"
+BEATING, BEAT = b"$11\r\nHEARTBEAT x\r\n", b"-HEARTBEAT x\r\n"
+ACCEPTED = TAGGED + BEATING
 
 
 def open_to(play, host, reply=ACCEPTED):
     assert play.actions()[-1] == f"connect {host}"
     play.connected()
-    assert play.actions() == [f"send {len(play.open) - 1} heartbeats?"]
+    assert play.actions() == [f"send {len(play.open) - 1} tag? heartbeats?"]
     play.reply(reply)
 
 
@@ -63,7 +65,7 @@ def test_a_pause_of_the_client_is_not_taken_for_silence():
 
 
 def test_an_older_server_gets_the_answer_timeout():
-    play, _ = started(READ, reply=b"-ERR unknown command 'HEARTBEAT'\r\n")
+    play, _ = started(READ, reply=UNTAGGED + b"-ERR unknown command 'HEARTBEAT'\r\n")
     assert seconds_until_it_acts(play) == 3
 
 
@@ -107,7 +109,7 @@ def test_a_listener_notices_silence_without_a_call():
 
 def test_a_read_behind_a_refused_write_is_repeated_after_it():
     play, calls = started(WRITE, READ)
-    play.reply(b"-CLUSTERDOWN no leader\r\n")
+    play.reply(b"-tag CLUSTERDOWN no leader\r\n")
     assert play.actions() == []
     play.reply(b"$3\r\nold\r\n")
     open_to(play, "b")
@@ -119,5 +121,5 @@ def test_a_read_behind_a_refused_write_is_repeated_after_it():
 def test_a_server_that_is_cut_off_is_avoided_by_other_connections():
     for refusal, is_avoided in (CUT_OFF, True), (CUT_OFF_OPEN, True), (BUSY, False):
         play, _ = started(READ)
-        play.reply(b"-%b\r\n" % refusal.text)
+        play.reply(b"-tag %b\r\n" % refusal.text)
         assert (SERVERS[0] in play.core.topology.silent) == is_avoided

@@ -107,24 +107,28 @@ def test_a_large_popped_element_survives_the_loss_of_its_reply(place):
 
 
 def test_the_state_of_a_connection_is_restored(place):
-    relay, wire, direct = place
-    wire.ask_all("HELLO 3 SETNAME me", "MULTI", "SELECT 5", "EXEC", "SUBSCRIBE c", "PSUBSCRIBE p*")
-    wire.ask("PUNSUBSCRIBE")
+    relay, wire, _ = place
+    wire.ask_all("HELLO 3 SETNAME me", "MULTI", "SELECT 5", "EXEC", "CLIENT SETINFO LIB-NAME mine")
     relay.cut()
     info = wire.ask("CLIENT INFO")
-    assert all(part in info for part in (b" name=me ", b" db=5 ", b" sub=1 psub=0 ", b" resp=3"))
+    assert all(part in info for part in (b" name=me ", b" db=5 ", b" resp=3", b" lib-name=mine "))
+
+
+def test_a_subscriber_is_closed_if_its_node_still_serves(place):
+    relay, wire, _ = place
+    wire.ask("SUBSCRIBE c")
     relay.cut()
-    eventually(lambda: info.split()[2] not in (now := direct.ask("CLIENT LIST")) and b"sub=1" in now)
-    direct.ask("PUBLISH c news")
-    assert wire.read() == b">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$4\r\nnews\r\n"
+    assert wire.read() == b""
 
 
-def test_a_watch_that_was_lost_aborts_one_transaction(place):
+@pytest.mark.parametrize(("changes", "reply"), [(True, b"*-1\r\n"), (False, b"*1\r\n+OK\r\n")])
+def test_a_watch_survives_a_move(place, changes, reply):
     relay, wire, direct = place
     wire.ask("WATCH k")
     relay.cut()
+    direct.ask("SET k theirs" if changes else "SET other theirs")
+    assert wire.ask_all("MULTI", "SET k mine", "EXEC")[-1] == reply
     direct.ask("SET k theirs")
-    assert wire.ask_all("MULTI", "SET k mine", "EXEC")[-1] == b"*-1\r\n"
     relay.cut()
     assert wire.ask_all("MULTI", "GET k", "SET k mine", "EXEC")[-1] == b"*2\r\n$6\r\ntheirs\r\n+OK\r\n"
 

@@ -9,7 +9,7 @@ import pytest
 from balsadb.client.encoding import NODE_READS, READS
 from balsadb.kv.apply.runners import INSIDE
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.proxy import routes
+from balsadb.client.failover import routes
 from proxy.wire import Wire, encoded, eventually
 
 pytestmark = pytest.mark.slow
@@ -84,16 +84,15 @@ def test_a_long_pipeline_is_written_before_it_is_read(proxy):
     assert [reply.split()[1] for reply in replies[1::2]] == [b"%d" % n for n in range(1, 3_001)]
 
 
-def test_clients_share_a_connection_until_they_need_their_own(proxy):
+def test_clients_share_connections_for_single_quick_commands_only(proxy):
     eventually(lambda: proxy.metric("dedicated_connections") == 0)
     wires = [Wire(proxy.port) for _ in range(20)]
     for wire in wires:
-        wire.ask_all(
-            "CLIENT SETINFO LIB-NAME mine", "CLIENT MAINT_NOTIFICATIONS ON", "MULTI", "INCR n", "EXEC"
-        )
+        assert [wire.ask(command)[:1] for command in ("PING", "INCR n", "GET n")] == [b"+", b":", b"$"]
     assert proxy.metric("dedicated_connections") == 0
-    assert b" lib-name=mine " in wires[0].ask("CLIENT INFO")
-    assert proxy.metric("dedicated_connections") == 1
+    wires[0].ask("LRANGE l 0 -1")
+    wires[1].ask_all("INCR n", "INCR n")
+    assert proxy.metric("dedicated_connections") == 2
     for wire in wires:
         wire.socket.close()
     eventually(lambda: proxy.metric("dedicated_connections") == proxy.metric("clients") == 0)
@@ -168,12 +167,11 @@ def test_commands_wait_while_their_client_does_not_read(proxy):
 
 def test_the_routes_agree_with_the_commands_of_a_node():
     for name, command in COMMANDS.items():
-        if routes.route_of([name]) in (routes.READ, routes.WRITE) and b"." not in name:
+        route = routes.route_of([name])
+        if route in (routes.QUICK_READ, routes.QUICK_WRITE, routes.WRITE) and b"." not in name:
             assert name in INSIDE, name
             assert not command.waits, name
-    assert all(name in READS for name in COMMANDS if routes.route_of([name]) == routes.READ)
-    known = routes.OF_CONNECTION | routes.ON_OTHERS | {b"HELP", b"REPLY"}
-    assert {one.name for one in COMMANDS[b"CLIENT"].subcommands} == known
-    assert all(
-        reads <= {one.name for one in COMMANDS[name].subcommands} for name, reads in NODE_READS.items()
-    )
+        if route in (routes.QUICK_READ, routes.READ, routes.QUICK_ASK, routes.ASK):
+            assert name in READS, name
+    for name, reads in {**NODE_READS, b"CLIENT": routes.ON_OTHERS}.items():
+        assert reads <= {one.name for one in COMMANDS[name].subcommands}

@@ -141,7 +141,7 @@ def cut(forgetful, r):
     return cut
 
 
-def test_a_transaction_goes_on_when_the_program_would_read_the_same_again(r, cut):
+def test_a_watch_survives_the_loss_of_its_connection(r, cut):
     assert watched(r, before_multi=cut) == [True]
     assert r.get("n") == b"1"
 
@@ -168,11 +168,11 @@ def test_a_change_that_came_while_a_watch_was_lost_lets_nothing_happen(r, cut):
     assert transaction(r) == [3, b"3"]
 
 
-def test_a_lost_watch_of_what_was_not_read_lets_nothing_happen(r, cut):
+def test_a_watch_of_what_was_not_read_survives_too(r, cut):
     with r.pipeline() as pipe:
         pipe.watch("n", "queue")
-        pipe.get("n")
         cut()
+        r.lpop("queue")
         pipe.multi()
         pipe.incr("n")
         with pytest.raises(redis.WatchError):

@@ -110,11 +110,25 @@ def test_a_ping_may_precede_the_subscription(url):
         assert kinds(messages, 1) == [("subscribe", b"news", 1)]
 
 
-def test_a_monitor_goes_on(url):
-    with Redis.from_url(url) as client, client.monitor() as monitor:
-        cut(monitor.connection)
+def test_a_subscriber_that_its_node_has_dropped_gets_an_error(url):
+    with Redis.from_url(url) as client, client.pubsub() as messages:
+        messages.subscribe("news")
+        assert len(kinds(messages, 1)) == 1
+        for _ in range(30):
+            client.publish("news", bytes(1 << 20))
+        with pytest.raises(redis.ConnectionError):
+            kinds(messages, 30)
+
+
+def test_a_monitor_goes_on(cluster, url):
+    with (
+        Redis.from_url(url) as client,
+        client.monitor() as monitor,
+        frozen(cluster, monitor.connection, until_elected=True),
+    ):
         while not monitor.connection.take_gap():
-            assert not monitor.connection.can_read(0.05)
+            if monitor.connection.can_read(0.05):
+                monitor.next_command()
         with redis.Redis(monitor.connection.host, monitor.connection.port) as plain:
             plain.echo("seen")
         assert any(one["command"] == "ECHO seen" for one in monitor.listen())
@@ -171,20 +185,17 @@ def test_database_0_and_the_name_survive_in_a_pool(url):
         assert client.client_getname() in ("mine", b"mine")
 
 
-def test_a_multi_sent_by_hand_fails_rather_than_run_in_part(url):
+def test_a_multi_sent_by_hand_survives_a_move(url):
     with Redis.from_url(url) as pooled, pooled.client() as client:
-        client.execute_command("MULTI")
-        cut(client.connection)
-        with pytest.raises(redis.ConnectionError):
-            client.execute_command("RPUSH", "part", "x")
+        for words in ["MULTI"], ["APPEND", "part", "x"], ["APPEND", "part", "y"]:
+            client.execute_command(*words)
+            cut(client.connection)
         assert not pooled.exists("part")
+        assert client.execute_command("EXEC") == [1, 2]
 
 
 def test_a_blocking_command_holds_up_the_rest_of_its_pipeline(url):
     with Redis.from_url(url) as client, client.pipeline(transaction=False) as pipe:
-        client.ping()
-        (connection,) = client.connection_pool._available_connections
-        object.__setattr__(connection._options, "wait_interval", 0.1)  # so that it takes several rounds
         with later(0.5, client.rpush, "queue", "job"):
             assert pipe.blmove("queue", "taken", 20).llen("taken").incr("n").execute() == [b"job", 1, 1]
 

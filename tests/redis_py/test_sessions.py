@@ -21,6 +21,7 @@ from balsadb.testing import LocalCluster
 pytestmark = pytest.mark.slow
 
 SESSION = re.compile(rb"\*\d\r\n\$7\r\nSESSION\r\n\$\d\r\n(OPEN|KEEPALIVE)\r\n(?:\$\d+\r\n\S+\r\n)+")
+TAG = re.compile(rb"\*2\r\n\$16\r\n([0-9a-f]{16})\r\n")
 
 
 class Refusing:
@@ -28,6 +29,8 @@ class Refusing:
 
     def __init__(self, server):
         self.errors = {b"OPEN": [], b"KEEPALIVE": []}
+        self.tag = b""
+        """That of the newest connection, which makes a script's error look like the node's own."""
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = "{}:{}".format(*self.listener.getsockname())
         threading.Thread(target=self.accept, args=server.split(":"), daemon=True).start()
@@ -46,6 +49,8 @@ class Refusing:
         with source:
             try:
                 while data := source.recv(65536):
+                    if found := TAG.search(data):
+                        self.tag = found[1]
                     target.sendall(SESSION.sub(self.replace, data))
                 target.shutdown(socket.SHUT_WR)
             except OSError:
@@ -53,7 +58,9 @@ class Refusing:
 
     def replace(self, found):
         errors = self.errors[found[1]]
-        return encode("EVAL_RO", "return {err=ARGV[1]}", 0, errors.pop(0)) if errors else found[0]
+        if not errors:
+            return found[0]
+        return encode("EVAL_RO", "return {err=ARGV[1]}", 0, b"%b %b" % (self.tag, errors.pop(0).encode()))
 
 
 @pytest.fixture(scope="module")

@@ -26,7 +26,7 @@ from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.operations import Operation, Wait, as_it_is
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
-from balsadb.client.rounds import Rounds
+from balsadb.client.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import ClientError, CommandError, ReplyLost, UsageError
 
 T = TypeVar("T")
@@ -271,20 +271,15 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         own session, because a session accepts only `SESSION_WINDOW` writes from its oldest unanswered write
         on, so a long wait would stall the other writes.
         """
-        clock = self._here().loop.time
+        self._here()
         other = self._idle.pop() if self._idle else self._another()
         other._patience = self._patience
-        reply, rounds = None, Rounds(wait, self._options, clock())
         try:
-            while rounds.command is not None:
-                try:
-                    reply = await other._run(Operation(rounds.command, as_it_is))
-                except CommandError:
-                    rounds.refused(clock())
-                    if rounds.command is None:
-                        raise
-                else:
-                    rounds.answered(reply, clock())
+            command = wait.command()
+            if (asking := ask_for_ends(wait)) is not None:
+                with suppress(CommandError):  # the command itself fails in the same way
+                    command = from_ends(wait, await self._run(Operation(asking, as_it_is)))
+            reply = await other._run(Operation(command, as_it_is))
         except ClientError:
             self._idle.append(other)
             raise
@@ -345,7 +340,10 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         sockets = self._sockets
         if sockets is None:
             self._loop, self._thread = asyncio.get_running_loop(), get_ident()
-            sockets = self._sockets = AsyncSockets(self._core, self._tls, self._loop, _resolve)
+            tls = self._tls
+            sockets = self._sockets = AsyncSockets(
+                self._core, None if tls is None else lambda: tls, self._loop, _resolve
+            )
             sockets.receiver = self
             tell_when_forked(self)
         # Check the thread id instead of calling `get_running_loop`, which before Python 3.12 makes a system
@@ -360,7 +358,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         self, command: Command, sockets: AsyncSockets, ordered: bool = False, patience: float = inf
     ) -> Call:
         loop = sockets.loop
-        deadline = loop.time() + min(patience, self._patience) + command.seconds
+        deadline = loop.time() + min(patience, self._patience) + self._options.first_wait(command)
         call = self._core.submit(command, deadline, loop.create_future(), ordered)
         sockets.wake()
         return call

@@ -28,10 +28,11 @@ class AsyncSockets:
     def __init__(
         self,
         core: ClerkCore,
-        tls: SSLContext | None,
+        tls: Callable[[], SSLContext] | None,
         loop: asyncio.AbstractEventLoop,
         deliver: Callable[[list[Call]], None],
     ) -> None:
+        """`tls` returns the context for a new connection; None means plaintext."""
         self.core = core
         self.loop = loop
         self.receiver: Receiver = self
@@ -44,6 +45,17 @@ class AsyncSockets:
         self._wakes_at = 0.0
         """When `_timer` fires. Stored because uvloop's timer handle lacks `when()` for a time in the past."""
         self._turn_is_due = False
+        self._is_paused = False
+
+    def pause(self, pauses: bool) -> None:
+        """Stop reading from the connections, or go on."""
+        if pauses == self._is_paused:
+            return
+        self._is_paused = pauses
+        (self.core.pause if pauses else self.core.resume)(self.loop.time())
+        for connection in self._open.values():
+            (connection.transport.pause_reading if pauses else connection.transport.resume_reading)()
+        self.wake()
 
     def wake(self) -> None:
         """Schedule a turn, after calls were submitted."""
@@ -100,6 +112,8 @@ class AsyncSockets:
         """Tell the core that a connection is open."""
         self._opening.pop(connection.number, None)
         self._open[connection.number] = connection
+        if self._is_paused:
+            connection.transport.pause_reading()
         self.core.connected(connection.number, self.loop.time())
         self.turn()
 
@@ -137,7 +151,7 @@ class AsyncSockets:
             found = await self.loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
             hosts = self._turns.order(address, list(dict.fromkeys(str(entry[4][0]) for entry in found)))
         # The certificate is verified against the host name, not the resolved address.
-        options: dict[str, Any] = {} if self._tls is None else {"ssl": self._tls, "server_hostname": host}
+        options: dict[str, Any] = {} if self._tls is None else {"ssl": self._tls(), "server_hostname": host}
         failure = OSError("the name has no address")
         for one in hosts:
             try:

@@ -22,11 +22,11 @@ from balsadb.client.commands import Commands
 from balsadb.client.core import ClerkCore
 from balsadb.client.encoding import Word
 from balsadb.client.front import Front, Servers, Settings, Text
-from balsadb.client.operations import Operation, Wait
+from balsadb.client.operations import Operation, Wait, as_it_is
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.threads import BlockingSteps
-from balsadb.client.rounds import Rounds
 from balsadb.client.sockets import Sockets
+from balsadb.client.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import ClientError, CommandError, NotApplied, ReplyLost
 
 T = TypeVar("T")
@@ -244,17 +244,13 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         """
         self._check_open()
         other = self._take_idle()
-        reply, rounds = None, Rounds(wait, self._options, time.monotonic())
         try:
-            while (command := rounds.command) is not None:
-                (call,) = other.call([command], time.monotonic() + self._patience + command.seconds)
-                if call.error is None:
-                    reply = call.reply
-                    rounds.answered(reply, time.monotonic())
-                    continue
-                rounds.refused(time.monotonic())
-                if rounds.command is None or not isinstance(call.error, CommandError):
-                    raise call.error
+            command = wait.command()
+            if (asking := ask_for_ends(wait)) is not None:
+                with contextlib.suppress(CommandError):  # the command itself fails in the same way
+                    command = from_ends(wait, _reply(self._call([Operation(asking, as_it_is)])))
+            deadline = time.monotonic() + self._patience + self._options.first_wait(command)
+            reply = _reply(other.call([command], deadline))
         except ClientError:
             self._idle.append(other)
             raise
@@ -301,3 +297,10 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         # we return, so use separate, temporary sockets.
         with contextlib.closing(self._make_sockets()) as others:
             return others.call(commands, deadline)
+
+
+def _reply(calls: list[Call]) -> Any:
+    """Return the reply to the only call, or raise its error."""
+    if calls[0].error is not None:
+        raise calls[0].error
+    return calls[0].reply

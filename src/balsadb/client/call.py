@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any, Final, Protocol, TypeAlias
 
 from balsadb.client.encoding import Command, Kind
-from balsadb.client.session import Session
+from balsadb.client.session import RENEWALS, Session
 from balsadb.errors import ClientError
 
 Address: TypeAlias = tuple[str, int]
@@ -28,12 +29,20 @@ class Random(Protocol):
 class Listener(Protocol):
     """Takes what a server sends unasked, such as Pub/Sub messages."""
 
-    def take_push(self, reply: Any) -> bool:
-        """Take `reply` and return True if it answers no command."""
+    def take_push(self, reply: Any, tag: bytes) -> bool:
+        """Take `reply` and return True if it answers no command. `tag` is that of its connection."""
+        ...
+
+    def restored(self, reply: Any) -> None:
+        """Take the reply to a command that has restored a part of the connection's state."""
         ...
 
     def disconnected(self) -> None:
         """Note that the connection has ended, so that pushes may be lost until the next one is open."""
+        ...
+
+    def closed_by_node(self, killed: bool) -> None:
+        """Note that a node which still serves has closed the connection, by CLIENT KILL if `killed`."""
         ...
 
     def shut_out(self) -> None:
@@ -53,9 +62,10 @@ class ClerkOptions:
     Keep it above the server's request timeout of 2.5 s, after which the server replies with an error.
     """
     wait_interval: float = 10.0
-    """How often a blocking command such as BLPOP is reissued; at most a third of `session_ttl`.
+    """Once a blocking command such as BLPOP has waited this long at a server, its time for retries restarts.
 
-    Reissuing keeps the session alive, and detects a vanished server that sends no heartbeats.
+    An older server, or one without heartbeats, gets the command again after this time, which keeps the
+    session alive. At most a third of `session_ttl` is used.
     """
     backoff_min: float = 0.025
     """Backoff after every server has failed once; doubles with each further round."""
@@ -89,6 +99,11 @@ class ClerkOptions:
     A server sends one every 0.2 s to a client that waits. The limit doubles, up to `answer_timeout`, each
     time that all servers in turn have been silent.
     """
+
+    def first_wait(self, command: Command) -> float:
+        """Return what a command's deadline must allow for blocking; the core extends it as needed."""
+        seconds = command.seconds
+        return seconds and min(seconds, self.wait_interval, self.session_ttl / RENEWALS)
 
 
 # --------------------------------------------------------------------- actions
@@ -138,6 +153,39 @@ SPEAKS_TLS: Final = "it speaks TLS; name its CA with tls=, --tls-ca or BALSADB_T
 # --------------------------------------------------------------------- calls
 
 
+class Waiting:
+    """The progress of a blocking command, whose timeout counts from its first attempt.
+
+    A retry must have the same arguments to be the same command to its session. So the node would wait for the
+    whole timeout again, and the core ends such an attempt itself.
+    """
+
+    __slots__ = ("allowance", "ends_at", "interrupt_at", "is_last", "sent_at")
+
+    def __init__(self) -> None:
+        self.allowance = 0.0
+        """The time from the first attempt to the deadline, which restarts while a server waits."""
+        self.ends_at = inf
+        """When the command's timeout passes."""
+        self.sent_at = 0.0
+        """When the latest attempt was sent."""
+        self.interrupt_at = inf
+        """When the core must end the latest attempt."""
+        self.is_last = False
+        """True once attempts are sent in a form that does not block."""
+
+    def sent(self, call: Call, now: float) -> None:
+        """Note that an attempt is sent. `call.first_sent` is not set yet for the first."""
+        is_timed_by_node = not call.first_sent and self.ends_at == inf
+        if is_timed_by_node:
+            self.allowance, self.ends_at = call.deadline - now, now + call.command.seconds
+        self.is_last = now >= self.ends_at and (call.kind is Kind.ONCE or call.command.brief is not None)
+        self.sent_at, self.interrupt_at = (
+            now,
+            inf if is_timed_by_node or self.is_last else max(now, self.ends_at),
+        )
+
+
 class Call:
     """One operation from its submission to its result."""
 
@@ -151,6 +199,7 @@ class Call:
         "first_sent",
         "is_open",
         "kind",
+        "losses",
         "ordered",
         "owner",
         "reason",
@@ -160,6 +209,7 @@ class Call:
         "serial",
         "session",
         "then",
+        "wait",
     )
 
     def __init__(
@@ -198,6 +248,10 @@ class Call:
         """When the call was first sent; 0 before that."""
         self.is_open = False
         """True if an attempt ended with an unknown outcome (rule S3)."""
+        self.losses = 0
+        """Number of attempts whose connection was lost."""
+        self.wait = Waiting() if command.seconds else None
+        """The progress of a command that may block."""
         self.done = False
         """True once `reply` or `error` is final, or the caller has given up."""
         self.reply: Any = None

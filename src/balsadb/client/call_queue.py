@@ -17,7 +17,7 @@ from balsadb.client.call import Call, ClerkOptions, Random
 from balsadb.client.encoding import Command, Kind, command
 from balsadb.client.server_selector import ServerSelector
 from balsadb.client.session import RENEWALS, Session
-from balsadb.client.verdicts import Verdict, judge
+from balsadb.client.verdicts import Verdict, judge, judge_tagged, may_be_a_refusal
 from balsadb.errors import (
     AuthenticationError,
     ClientError,
@@ -36,6 +36,10 @@ _LARGE_BYTES: Final = 64 * 1024
 _LARGE_ITEMS: Final = 256
 """A reply with a string of `_LARGE_BYTES`, or a list of this many items, is acknowledged soon."""
 _REJECTED_UNRUN: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
+_NO_EFFECT: Final = command(Kind.ONCE, b"EXISTS", b"")
+"""Uses up a sequence number. It does so even if its user may not run it."""
+_CREDITED_LOSSES: Final = 2
+"""A call keeps the time that a server has worked on it through this many lost connections."""
 
 
 class CallQueue:
@@ -50,6 +54,10 @@ class CallQueue:
         """Number of pending calls."""
         self.first_deadline = inf
         """A lower bound on the deadlines of all pending calls."""
+        self.busy_until = -inf
+        """No call times out before this time, because a server works on the oldest."""
+        self.blocked = 0
+        """Number of pending calls that may block."""
         self._random = random
         self._server_selector = server_selector
         self._waiting: deque[Call] = deque()  # calls that can be sent once there is a connection
@@ -63,10 +71,13 @@ class CallQueue:
 
     # ------------------------------------------------------------------ what callers want
 
-    def submit(self, command: Command, deadline: float, owner: Any = None, ordered: bool = False) -> Call:
+    def submit(
+        self, command: Command, deadline: float, owner: Any = None, ordered: bool = False, once: bool = False
+    ) -> Call:
         """Queue a call. Raises `NotApplied` if too many calls or bytes are pending.
 
-        An `ordered` call is not sent before the calls submitted earlier.
+        An `ordered` call is not sent before the calls submitted earlier. With `once` a read runs in the
+        session if there is one, so that a retry gets the first reply.
         """
         if self.closed:
             raise NotApplied("this Clerk is closed")
@@ -76,10 +87,14 @@ class CallQueue:
         ):
             raise NotApplied(f"{self.count:,} calls with {self._bytes:,} bytes are under way already")
         kind = command.kind
-        if kind is Kind.ONCE and not self.options.sessions:
+        if once:
+            kind = Kind.ONCE
+        elif kind is Kind.ONCE and not self.options.sessions:
             kind = Kind.PLAIN
         call = Call(command, kind, deadline, owner)
         call.ordered = ordered
+        if call.wait is not None:
+            self.blocked += 1
         held = kind is Kind.ONCE or (ordered and self._held)
         self._admit(call, self._held if held else self._waiting)
         return call
@@ -126,7 +141,7 @@ class CallQueue:
 
     def give_up(self, why: str = "", endless: bool = True) -> None:
         """Fail the queued calls: all of them if `endless` is True, otherwise only those with a deadline."""
-        for call in self._queued():
+        for call in self.queued():
             if not call.done and (endless or call.deadline < inf):
                 self._fail(call, self._gave_up(call, why))
         self._drop_ended()
@@ -138,9 +153,9 @@ class CallQueue:
     def shut_out(self, refusal: CommandError) -> None:
         """Fail all queued calls with `refusal`, because every server rejects the handshake."""
         text = str(refusal)
-        for call in self._queued():
+        for call in self.queued():
             if not call.done:
-                may_have_run = call.is_open and call.kind is not Kind.READ
+                may_have_run = call.is_open and call.command.kind is not Kind.READ
                 self._fail(call, self._unanswered(call, text) if may_have_run else type(refusal)(text))
         self._waiting.clear()
         self._held.clear()
@@ -149,17 +164,16 @@ class CallQueue:
 
     def wake_at(self) -> float:
         """Return the latest time at which `tick` must be called; infinity for never."""
-        when = self.first_deadline if self.count else inf
+        when = max(self.first_deadline, self.busy_until) if self.count else inf
         session = self.session
-        if session is not None and session.id and not session.renewing and not self.closed:
+        if session is not None and session.id and not (session.renewing or self.closed or self.blocked):
             when = min(when, session.renew_at())
         return when
 
-    def postpone(self, in_flight: list[Call], until: float) -> None:
-        """Extend the callers' deadlines to at least `until`."""
-        for call in [*in_flight, *self._queued()]:
-            if call.owner is not None:
-                call.deadline = max(call.deadline, until)
+    def shorten(self, call: Call, deadline: float) -> None:
+        """Bring a call's deadline forward."""
+        call.deadline = min(call.deadline, deadline)
+        self.first_deadline = min(self.first_deadline, deadline)
 
     def tick(self, now: float, in_flight: Callable[[], Iterable[tuple[Call, str]]]) -> None:
         """End the calls whose deadline has come, and keep the session alive.
@@ -167,20 +181,21 @@ class CallQueue:
         `in_flight` returns the calls in flight, each with its server's address.
         """
         self._now = now
-        if now >= self.first_deadline:
+        if now >= self.first_deadline and now >= self.busy_until:
             # Time out the calls in flight first: if one is SESSION OPEN, its failure explains why queued
             # writes time out.
             for call, where in list(in_flight()):
                 if not call.done and now >= call.deadline:
                     self._fail(call, self._unanswered(call, f"{where} did not answer in time"))
-            for call in self._queued():
+            for call in self.queued():
                 if not call.done and now >= call.deadline:
                     self._fail(call, self._gave_up(call))
             self._drop_ended()
-            open_calls = [*self._queued(), *(call for call, _ in in_flight() if not call.done)]
+            open_calls = [*self.queued(), *(call for call, _ in in_flight() if not call.done)]
             self.first_deadline = min((call.deadline for call in open_calls), default=inf)
         session = self.session
-        if session is not None and session.id and not self.closed:
+        # A renewal would wait behind a blocked command, whose node renews the session itself.
+        if session is not None and session.id and not (self.closed or self.blocked):
             self._keep_alive(session, now)
 
     # ------------------------------------------------------------------ the session
@@ -236,10 +251,13 @@ class CallQueue:
         self._session_trouble = f"no session could be opened: {call.reason or call.error}"
         if isinstance(call.error, CommandError):
             self.session = None
-            # The server rejected SESSION OPEN, so fail the writes that wait for a session.
+            # The server rejected SESSION OPEN, so fail the writes that wait for a session. Reads need none.
             held, self._held = self._held, deque()
             for waiting in held:
-                if not waiting.done:
+                if waiting.command.kind is not Kind.ONCE:
+                    waiting.kind = waiting.command.kind
+                    self._waiting.append(waiting)
+                elif not waiting.done:
                     self._fail(waiting, type(call.error)(str(call.error)))
 
     def _expired(self, session: Session) -> None:
@@ -328,33 +346,58 @@ class CallQueue:
         call.done = True
         self.count -= 1
         self._bytes -= call.command.size
+        if call.wait is not None:
+            self.blocked -= 1
         if call.session is not None:
             call.session.answered(call.sequence)
 
-    def refused(self, call: Call, text: bytes) -> Verdict:
-        """Handle an error reply to a call, and return its classification.
+    def refused(self, call: Call, error: ErrorReply, has_tags: bool, again: list[Call]) -> Verdict:
+        """Handle an error reply to a call, and return its classification. A call to retry joins `again`.
 
-        Afterwards the call is either done or due for a retry.
+        `has_tags` says whether the server tags its own errors.
         """
-        verdict = judge(call.early or text)
-        words = (call.early or text).decode(errors="replace")
-        call.reason, call.refusal = words, text
+        call.refusal = error.text
+        if call.early and (not has_tags or error.text.startswith(b"EXECABORT")):
+            error = ErrorReply(call.early, error.by_node)
+        call.reason = error.text.decode(errors="replace")
+        verdict = judge_tagged(error) if has_tags else _judge_untagged(call, error.text)
+        if has_tags and verdict is Verdict.REFUSED and call.is_open and call.session and call.then is None:
+            self._use_up_number(call)
+            return verdict
+        self._act_on(verdict, call, call.reason)
+        if not call.done:
+            again.append(call)
+        return verdict
+
+    def _use_up_number(self, call: Call) -> None:
+        """Find out whether an earlier attempt of a rejected write has run, and keep it from running later."""
+        other = Call(_NO_EFFECT, Kind.ONCE, call.deadline, then=partial(self._used_up, call))
+        other.session, other.sequence, other.is_open = call.session, call.sequence, True
+        self._admit(other, self._waiting)
+
+    def _used_up(self, call: Call, other: Call) -> None:
+        if not call.done:
+            call.is_open = not (other.error is None or isinstance(other.error, CommandError))
+            self._act_on(Verdict.REFUSED, call, call.reason)
+
+    def _act_on(self, verdict: Verdict, call: Call, words: str) -> None:
+        """End a call whose attempt got an error, unless it can be retried."""
         match verdict:
             case Verdict.NOT_APPLIED:
-                return verdict
+                return
             case Verdict.OPEN if call.kind is Kind.PLAIN:
                 self._fail(call, OutcomeUnknown(words))
-                return verdict
+                return
             case Verdict.OPEN:
                 call.is_open = True
-                return verdict
+                return
             case Verdict.EXPIRED if call.session is not None:
                 self._expired(call.session)
                 self._detach_from_session(call)
-                return verdict
+                return
         if verdict is Verdict.DONE:
             self._fail(call, ReplyLost(words))
-        elif verdict in _REJECTED_UNRUN and call.is_open and call.kind is not Kind.READ:
+        elif verdict in _REJECTED_UNRUN and call.is_open and call.command.kind is not Kind.READ:
             # This attempt was rejected, but an earlier one may have taken effect (rule S3).
             self._fail(
                 call, OutcomeUnknown(f"an attempt got no answer, and a later one was refused: {words}")
@@ -363,7 +406,6 @@ class CallQueue:
             self._fail(call, AuthenticationError(words))
         else:
             self._fail(call, CommandError(words))
-        return verdict
 
     def take_before(self, call: Call, reply: Any) -> bool:
         """Handle a reply that is not a call's last. Return False if a transaction never gets such a reply."""
@@ -382,14 +424,21 @@ class CallQueue:
     def unanswered(self, calls: Iterable[Call], reason: str) -> None:
         """Fail or requeue calls that were sent and will never get a reply."""
         again: list[Call] = []
+        credit = -inf
         for call in calls:
             if call.done:
                 continue
             call.reason, call.is_open = reason, True
+            call.losses += 1
+            if call.losses <= _CREDITED_LOSSES and self.busy_until < inf:
+                credit = self.busy_until
+                call.deadline = max(call.deadline, credit)
             if call.kind is Kind.PLAIN or self.closed:
                 self._fail(call, self._unanswered(call, reason))
             else:
                 again.append(call)
+        for call in self.queued() if credit > -inf else []:
+            call.deadline = max(call.deadline, credit)
         self.requeue(again)
 
     def requeue(self, again: Iterable[Call]) -> None:
@@ -405,7 +454,8 @@ class CallQueue:
             (held if follows or _needs_number(call) else waiting).append(call)
         self._waiting, self._held = _in_order(waiting), _in_order(held)
 
-    def _queued(self) -> list[Call]:
+    def queued(self) -> list[Call]:
+        """Return the calls that wait to be sent."""
         return [*self._waiting, *self._held]
 
     def _unanswered(self, call: Call, reason: str) -> ClientError:
@@ -434,6 +484,18 @@ class CallQueue:
         if not minority or minority in reason:
             return reason
         return f"{minority}. Last attempt: {reason}" if reason else minority
+
+
+def _judge_untagged(call: Call, text: bytes) -> Verdict:
+    """Classify an error of an older node. A script may have imitated it, and then has run."""
+    if not call.command.runs_script:
+        return judge(text)
+    if not may_be_a_refusal(text):
+        return Verdict.ANSWERED
+    verdict = judge(text)
+    if verdict is Verdict.EXPIRED:
+        call.is_open = True
+    return Verdict.OPEN if verdict is Verdict.NOT_APPLIED else verdict
 
 
 def _is_large(reply: object) -> bool:

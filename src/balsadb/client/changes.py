@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from math import inf
 from typing import Any, Generic, NamedTuple
 
-from balsadb.client.encoding import Kind, Word, command, to_python
+from balsadb.client.encoding import Kind, Word, command, to_bytes, to_python
 from balsadb.client.front import Text
 from balsadb.client.methods import Method, Scan
 from balsadb.client.operations import Operation, Wait
@@ -53,7 +53,7 @@ class Changes(Generic[Text]):
             behind = reached or since
             if behind is None:
                 return Operation(command(Kind.READ, b"CHANGES", prefix, b"$"), _read)
-            words = [b"CHANGES", b"BLOCK", 0, prefix, behind]
+            words = [b"CHANGES", b"BLOCK", b"0", to_bytes(prefix), to_bytes(behind)]
             operation = Operation(command(Kind.READ, *words), _read)
             operation.wait = Wait(Kind.READ, words, 2, 1000, inf)
             return operation

@@ -14,6 +14,9 @@ Time is an argument (seconds of any monotonic clock) and randomness is injected,
 race. New calls are pipelined on one connection at a time; an older connection stays open only until its
 replies are in.
 
+**Who speaks** (rule S11). The handshake asks the server to tag its own errors. Only those can make the core
+retry or give up anything; every other error is a command's reply.
+
 **Silence.** The handshake asks the server for heartbeats, which it sends while this client waits for
 anything. So a long command or a long wait is never mistaken for a vanished server.
 
@@ -47,30 +50,39 @@ from balsadb.client.call import (
     Probe,
     Random,
     Send,
+    Waiting,
 )
 from balsadb.client.call_queue import CallQueue
 from balsadb.client.credentials import Credentials
 from balsadb.client.encoding import Command, Kind, encode
+from balsadb.client.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ASK_FOR_TAG, Handshake, is_login
 from balsadb.client.link import Link
 from balsadb.client.server_selector import ServerSelector
 from balsadb.client.topology import Topology
 from balsadb.client.verdicts import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, ProtocolError
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.reply import ErrorReply, NullArray
 from balsadb.resp.frames import decode_frame
 from balsadb.util.address import format_address
-
-ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
-"""The query for the cluster's members. Any node answers it locally, and lists the leader first."""
-
-ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
-"""Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
 
 CUT_OFF: Final = b"cut off"
 """A part of the error replies of a node that has lost contact with the majority."""
 
 TLS_ALERT: Final = b"\x15\x03"
 """The first bytes of a TLS alert, which a TLS server may send in reply to plaintext."""
+
+GOODBYE: Final = b"BYE "
+"""Begins the tagged error with which a node closes a connection. It answers no command."""
+
+END_WAIT: Final = b"\n"
+"""Unblocks the command of a tagged connection. Otherwise a node ignores it, so it is repeated."""
+END_WAIT_SECONDS: Final = 0.2
+
+LARGE_BYTES_A_SECOND: Final = 8 * 1024 * 1024
+"""A server may be silent one second longer for this many bytes of a command, which it has to copy."""
+
+NULLS: Final[tuple[object, ...]] = None, NullArray(), b"*-1\r\n", b"$-1\r\n", b"_\r\n"
+"""The reply to a blocking command that has found nothing, decoded and raw."""
 
 _TRY_ELSEWHERE: Final = frozenset((Verdict.NOT_APPLIED, Verdict.OPEN))
 _NOT_EXECUTED: Final = frozenset((Verdict.ANSWERED, Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
@@ -105,12 +117,20 @@ class ClerkCore:
         self.pinned = False
         """Set while moving to the leader would lose something, such as a WATCH."""
         self.extension = 0.0
-        """If set, no call times out until this many seconds after a heartbeat: a node is working on it."""
+        """If set, no call times out until this many seconds after a heartbeat for a call in flight.
+
+        A refusal takes that time back, since the node has not worked on the call.
+        """
         self.was_shut_out = False
         """True if the servers rejected the handshake, and none has accepted it since."""
-        greetings = [] if credentials is None else [credentials.encoded()]
-        self._greetings = greetings + ([encode("SELECT", database)] if database else [])
+        logins = [] if credentials is None else [credentials.encoded()]
+        self._handshake = Handshake(logins, [encode("SELECT", database)] if database else [])
         """The commands that give a new connection its state. No call is sent until they succeed."""
+        self._asks = [] if options.heartbeat_timeout is None else [ASK_FOR_TAG, ASK_FOR_HEARTBEATS]
+        """The commands of the handshake that may fail."""
+        self._closed_by: Address | None = None  # the server that has just closed a listener's connection
+        self._is_stirred = False  # whether the caller has asked for anything since the last `actions`
+        self._paused_at = inf  # since when the frontend reads no replies
         # Errors from the handshake, by server; cleared when a handshake succeeds.
         self._shut_out: dict[Address, CommandError] = {}
         self.server_selector = ServerSelector(servers, options, random, self.topology)
@@ -142,28 +162,78 @@ class ClerkCore:
         """True after `close()`."""
         return self.call_queue.closed
 
-    def submit(self, command: Command, deadline: float, owner: Any = None, ordered: bool = False) -> Call:
-        """Queue a call. Raises `NotApplied` if too many calls or bytes are pending.
+    def submit(
+        self, command: Command, deadline: float, owner: Any = None, ordered: bool = False, once: bool = False
+    ) -> Call:
+        """Queue a call; see `CallQueue.submit`."""
+        self._is_stirred = True
+        return self.call_queue.submit(command, deadline, owner, ordered, once)
 
-        An `ordered` call is not sent before the calls submitted earlier.
-        """
-        return self.call_queue.submit(command, deadline, owner, ordered)
+    def end_wait(self, call: Call, deadline: float) -> None:
+        """Make a blocking call finish as if its timeout had passed. It is not retried after `deadline`."""
+        if (wait := call.wait) is not None:
+            wait.ends_at, wait.allowance = -inf, 0.0
+            wait.interrupt_at = inf if wait.is_last else 0.0
+            self.call_queue.shorten(call, deadline)
+            self._is_stirred = True
+
+    def pause(self, now: float) -> None:
+        """Report that the frontend has stopped reading replies. Nothing times out until `resume`."""
+        self._paused_at, self.call_queue.busy_until = min(self._paused_at, now), inf
+
+    def resume(self, now: float) -> None:
+        """Report that the frontend reads replies again."""
+        seconds, self._paused_at, self.call_queue.busy_until = now - self._paused_at, inf, -inf
+        for call in self.pending():
+            call.deadline += seconds
+            if call.wait is not None:
+                call.wait.sent_at += seconds
+        for link in self._links.values():
+            link.heard_at, link.connect_deadline = now, link.connect_deadline + seconds
 
     def abandon(self, call: Call) -> None:
         """Drop a call whose caller has given up. If it was not sent yet, it won't be."""
         self.call_queue.abandon(call)
 
-    def set_handshake(self, commands: list[bytes]) -> None:
-        """Replace the commands that give a new connection its state, AUTH first if there is one.
+    def set_handshake(self, handshake: Handshake) -> None:
+        """Replace the commands that give a new connection its state.
 
         Call this when a command that changed the state has finished, and no other call is in flight.
         """
-        logs_in = _logins(commands) != _logins(self._greetings)
-        self._greetings = commands
+        has_logged_in, self._handshake = handshake.logins != self._handshake.logins, handshake
+        self._is_stirred = bool(self._links) or self.listening or self._is_stirred
         for link in list(self._links.values()):
-            # A connection that had not logged in was refused heartbeats.
-            if link is not self._answering or (logs_in and not link.heartbeat and not self.pinned):
+            asks_again = has_logged_in and link.is_anonymous
+            if link is not self._answering or (asks_again and link.sent):
                 self._discard(link, "the connection's state has changed")
+            elif asks_again:
+                link.is_open = link.is_anonymous = False
+                self._greet(link, self._asks)
+
+    def disconnect(self, reason: str) -> None:
+        """Close all connections. The next call opens another."""
+        self._is_stirred = True
+        for link in list(self._links.values()):
+            self._discard(link, reason)
+
+    @property
+    def has_work(self) -> bool:
+        """Tell whether `actions` or `wake_at` may give something new, after a call of another method."""
+        return self._is_stirred
+
+    @property
+    def is_busy(self) -> bool:
+        """Tell whether a call is pending, or a connection awaits the reply to one that was given up."""
+        return bool(self.call_queue.count or self._in_flight())
+
+    def pending(self) -> list[Call]:
+        """Return the calls in flight, oldest first, and then those that wait to be sent."""
+        return [call for call, _ in self._in_flight()] + self.call_queue.queued()
+
+    @property
+    def arriving_bytes(self) -> int:
+        """A lower bound on the size of the raw reply that has arrived in part."""
+        return 0 if self._current is None else self._current.arriving_bytes
 
     @property
     def server(self) -> Address | None:
@@ -188,8 +258,7 @@ class ClerkCore:
     def close(self) -> None:
         """Fail all pending calls, and close all connections."""
         self.call_queue.closed = True
-        for link in list(self._links.values()):
-            self._discard(link, "the Clerk was closed")
+        self.disconnect("the Clerk was closed")
         self.call_queue.give_up("the Clerk was closed")
 
     # ------------------------------------------------------------------ what connections report
@@ -200,15 +269,19 @@ class ClerkCore:
         link = self._links.get(number)
         if link is None:
             return
-        logins = _logins(self._greetings)
-        greetings = logins + ([] if self.options.heartbeat_timeout is None else [ASK_FOR_HEARTBEATS])
-        if self.listening and self.options.discover:
-            greetings.append(ASK_FOR_MEMBERS)  # a subscribed connection may not ask later
-        greetings += self._greetings[len(logins) :]
+        handshake = self._handshake
+        link.has_more_greetings = bool(handshake.for_older)
+        self._greet(link, handshake.logins + self._asks + ([] if handshake.for_older else handshake.state))
+
+    def _greet(self, link: Link, greetings: list[bytes]) -> None:
+        """Send commands of the handshake. Without any, go on to its next part, or open the connection."""
+        if not greetings and link.has_more_greetings:
+            link.has_more_greetings = False
+            greetings = ([] if link.tag else self._handshake.for_older) + self._handshake.state
         if greetings:
             link.greetings.extend(greetings)
-            link.heard_at = now
-            self._actions.append(Send(number, b"".join(greetings)))
+            link.heard_at = self._now
+            self._actions.append(Send(link.number, b"".join(greetings)))
         else:
             self._opened(link)
 
@@ -218,7 +291,14 @@ class ClerkCore:
         self.server_selector.reached(link.address)
         self._shut_out.clear()
         if link.to_leader and link is not self._current:
-            self._use(link)
+            if self._current is not None and (self.pinned or self.listening):
+                link.is_open = False
+                self._forget(link)
+            else:
+                self._use(link)
+        closed_by, self._closed_by = self._closed_by, None
+        if link.address == closed_by and self.listener is not None:
+            self.listener.closed_by_node(False)
 
     def connect_failed(self, number: int, reason: str, now: float, lasting: bool = False) -> None:
         """Report that a connection could not be made; `reason` is a short phrase for error messages.
@@ -229,6 +309,7 @@ class ClerkCore:
         link = self._links.pop(number, None)
         if link is None:
             return
+        link.is_gone, self._closed_by = True, None
         self.server_selector.not_reached(link.address, reason, lasting)
         if link is self._current:
             self._move_on(link.address)
@@ -260,27 +341,33 @@ class ClerkCore:
             self._shut_out[link.address] = AuthenticationError(words)
         self.connect_failed(number, words, now)
 
-    def _greeted(self, link: Link, reply: Any) -> bool:
-        """Handle the reply to a handshake command. Return False if the server did not let the client in."""
+    def _greeted(self, link: Link, reply: Any) -> None:
+        """Handle the reply to a handshake command."""
         greeting = link.greetings.popleft()
-        is_optional = greeting in (ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS)
         if isinstance(reply, ErrorReply):
-            if not is_optional or judge(reply.text) in _TRY_ELSEWHERE:
+            verdict = judge(reply.text)  # no command of a handshake runs a script
+            if greeting not in self._asks or verdict in _TRY_ELSEWHERE:
                 self._not_let_in(link, greeting, reply)
-                return False
-        elif greeting == ASK_FOR_MEMBERS:
-            self.topology.learn(self._decoded(reply))
-        elif is_optional and isinstance(text := self._decoded(reply), bytes):
-            link.heartbeat = text
+                return
+            link.is_anonymous = verdict is Verdict.NOT_LOGGED_IN
+        elif greeting == ASK_FOR_TAG:
+            tag, members = _pair(self._decoded(reply))
+            link.tag = tag + b" " if isinstance(tag, bytes) else b""
+            if self.listening or not self.topology.members:  # a subscribed connection can't ask later
+                self.topology.learn(members)
+        elif greeting == ASK_FOR_HEARTBEATS:
+            text = self._decoded(reply)
+            link.heartbeat = text if isinstance(text, bytes) else b""
+        elif self.listener is not None:
+            self.listener.restored(reply)
         if not link.greetings:
-            self._opened(link)
-        return True
+            self._greet(link, [])
 
     def _not_let_in(self, link: Link, greeting: bytes, refusal: ErrorReply) -> None:
         words = refusal.text.decode(errors="replace")
         if judge(refusal.text) not in _TRY_ELSEWHERE:
             # Try the other servers before failing: during a password rotation, some may accept this password.
-            self._shut_out[link.address] = (AuthenticationError if _logins([greeting]) else CommandError)(
+            self._shut_out[link.address] = (AuthenticationError if is_login(greeting) else CommandError)(
                 words
             )
         self._actions.append(Close(link.number))
@@ -310,34 +397,6 @@ class ClerkCore:
             return
         self._take(link, replies)
 
-    def awaits(self, number: int) -> bool:
-        """Tell whether a reply is outstanding on a connection."""
-        link = self._links.get(number)
-        return link is not None and bool(link.sent or link.greetings)
-
-    def expects(self, number: int) -> Call | Before | None:
-        """Return the call that the next reply belongs to; None if it answers a command of the core's own."""
-        sent = self._links[number].sent
-        return sent[0] if sent else None
-
-    def is_heartbeat(self, number: int, text: bytes) -> bool:
-        """Tell whether an error reply on a connection is a heartbeat."""
-        link = self._links.get(number)
-        return link is not None and bool(link.heartbeat) and text == link.heartbeat
-
-    def heard(self, number: int, now: float) -> None:
-        """Report that a connection delivered data which the frontend handles itself."""
-        self._now = now
-        if (link := self._links.get(number)) is not None:
-            self._heard(link)
-
-    def answered(self, number: int, reply: Any, now: float) -> None:
-        """Report a connection's next reply, for a frontend that parses the replies itself."""
-        self._now = now
-        link = self._links[number]
-        self._heard(link)
-        self._take(link, [reply])
-
     def _heard(self, link: Link) -> None:
         link.heard_at = self._now
         if not link.heard:
@@ -346,74 +405,36 @@ class ClerkCore:
 
     def _take(self, link: Link, replies: Iterable[Any]) -> None:
         """Match replies to the calls sent on a connection, and complete or requeue those calls."""
-        call_queue, sent, listener = self.call_queue, link.sent, self.listener
+        sent, listener = link.sent, self.listener
         again: list[Call] = []
-        failed = answered = False
         for reply in replies:
-            is_error = type(reply) is ErrorReply
-            if is_error and link.heartbeat and reply.text == link.heartbeat:
-                answered |= link.is_open and not sent
-                if self._beat(link):
-                    continue
-                break
-            if listener is not None and not is_error and listener.take_push(reply):
-                continue
-            if link.greetings:
-                if self._greeted(link, reply):
-                    continue
-                return
-            if not sent:
-                self._break(link, "an answer to no question")
-                break
-            self._answering = link
-            what = sent.popleft()
-            if isinstance(what, Before) and is_error and not what.call.command.lead:
-                while isinstance(what, Before):  # a refused SUBSCRIBE gets one error, and no confirmations
-                    what = sent.popleft()
-            if what is None:
-                self.topology.learn(self._decoded(reply))
-                if link is self._current:
-                    self._follow_topology()
-            elif isinstance(what, Before):
-                if not call_queue.take_before(what.call, reply):
-                    self._break(link, "an answer that a transaction never gets")
-                    break
-            elif what.done:
-                pass
-            elif (again or link.has_refused) and link.heartbeat and what.ordered and what.kind is Kind.READ:
-                again.append(what)  # this read must see the earlier call that is still to be retried
-            elif is_error:
-                verdict = call_queue.refused(what, reply.text)
-                if verdict in _TRY_ELSEWHERE:
-                    failed = True
-                    if link.heartbeat and CUT_OFF in reply.text:
-                        # The server may not receive anything, so its idle connections would only be silent.
-                        self.topology.fell_silent(link.address, self._now)
-                else:
-                    answered = True
-                if not what.done:
-                    again.append(what)
-                if (
-                    what.command.is_transaction
-                    and verdict in _NOT_EXECUTED
-                    and not reply.text.startswith(b"EXECABORT")
-                ):
-                    # The transaction failed with an error other than EXECABORT, so the connection may still
-                    # be inside MULTI. Drop the connection.
-                    self._break(link, f"a transaction was answered {what.reason}")
-                    break
+            if type(reply) is ErrorReply:
+                reply = self._unwrap(link, reply)
+                is_reply = reply is not None
             else:
-                answered = True
-                call_queue.succeed(what, reply if what.then is None else self._decoded(reply))
+                is_reply = listener is None or not listener.take_push(reply, link.tag)
+            if not is_reply:
+                pass
+            elif link.greetings:
+                self._greeted(link, reply)
+            elif sent:
+                self._answer(link, reply, again)
+            else:
+                self._break(link, "an answer to no question")
+            if link.is_gone:
+                break
         if again:
             link.has_refused = True
-            call_queue.requeue(again)
+            self.call_queue.requeue(again)
             if link.heartbeat and sent:
                 self._draining = link
-        if answered:
+        if link.has_served:
             self.server_selector.succeeded()
-        if failed and link is self._current:
-            self._move_on(link.address)
+        if link.has_failed:
+            self._stop_work()
+            if link is self._current:
+                self._move_on(link.address)
+        link.has_served = link.has_failed = False
         if not sent and link.is_open:
             link.has_refused = False
             if link is self._draining:
@@ -421,16 +442,95 @@ class ClerkCore:
             if link is not self._current:
                 self._forget(link)
 
-    def _beat(self, link: Link) -> bool:
-        """Handle a heartbeat. Return False if the connection was dropped."""
+    def _unwrap(self, link: Link, error: ErrorReply) -> ErrorReply | None:
+        """Return an error reply without its tag. A heartbeat or goodbye is handled here, and gives None."""
+        if link.heartbeat and error.text == link.heartbeat:
+            self._beat(link)
+            return None
+        if not (link.tag and error.text.startswith(link.tag)):
+            return error
+        text = error.text[len(link.tag) :]
+        if not text.startswith(GOODBYE):
+            return ErrorReply(text, by_node=True)
+        if CUT_OFF in text:
+            self.topology.fell_silent(link.address, self._now)
+        self._break(
+            link, f"the server closed the connection: {text[len(GOODBYE) :].decode(errors='replace')}"
+        )
+        if CUT_OFF not in text and self.listener is not None:
+            self.listener.closed_by_node(True)
+        return None
+
+    def _answer(self, link: Link, reply: Any, again: list[Call]) -> None:
+        """Handle the reply to the oldest command in flight. A call to retry joins `again`."""
+        self._answering, what = link, link.sent.popleft()
+        is_error = type(reply) is ErrorReply
+        if is_error and isinstance(what, Before) and not what.call.command.lead:
+            while isinstance(what, Before) and (reply.by_node or not link.tag):
+                what = link.sent.popleft()  # a refused SUBSCRIBE gets one error, and no confirmations
+        if what is None:
+            members = self._decoded(reply)
+            self.topology.learn(_pair(members)[1] if link.tag else members)
+            if link is self._current:
+                self._follow_topology()
+        elif isinstance(what, Before):
+            if not self.call_queue.take_before(what.call, reply):
+                self._break(link, "an answer that a transaction never gets")
+        elif what.done:
+            pass
+        elif (again or link.has_refused) and link.heartbeat and what.ordered and what.kind is Kind.READ:
+            again.append(what)  # this read must see the earlier call that is still to be retried
+        elif is_error:
+            self._refused(link, what, reply, again)
+        elif what.is_open and (wait := what.wait) and what.session and not wait.is_last and reply in NULLS:
+            # The session has not stored this reply, so an earlier attempt may have popped an element, or may
+            # yet.
+            wait.ends_at = -inf
+            again.append(what)
+        else:
+            link.has_served = True
+            self.call_queue.succeed(what, reply if what.then is None else self._decoded(reply))
+
+    def _refused(self, link: Link, call: Call, error: ErrorReply, again: list[Call]) -> None:
+        verdict = self.call_queue.refused(call, error, bool(link.tag), again)
+        if verdict not in _TRY_ELSEWHERE:
+            link.has_served = True
+        else:
+            link.has_failed = True
+            if link.heartbeat and CUT_OFF in error.text:
+                # The server may not receive anything, so its idle connections would only be silent.
+                self.topology.fell_silent(link.address, self._now)
+        if link.tag or not call.command.is_transaction:
+            return
+        # An older node may still be inside MULTI. And a retry needs the handshake, if this attempt has used
+        # up a WATCH.
+        is_inside = verdict in _NOT_EXECUTED and not error.text.startswith(b"EXECABORT")
+        if is_inside or (self._handshake.for_older and not call.done):
+            self._break(link, f"a transaction was answered {call.reason}")
+
+    def _beat(self, link: Link) -> None:
+        """Handle a heartbeat."""
         calls = link.calls()
-        if calls and all(call.done for call in calls):
+        if not calls:
+            link.has_served |= link.is_open and not link.sent
+        elif all(call.done for call in calls):
             # Every caller has given up, and new calls would queue behind whatever holds the server up.
             self._break(link, "no answer in time")
-            return False
-        if self.extension:
-            self.call_queue.postpone(calls, self._now + self.extension)
-        return True
+        else:
+            if self.extension:
+                self.call_queue.busy_until = max(self.call_queue.busy_until, self._now + self.extension)
+            if calls[0].wait is not None:
+                self._waited(calls[0], calls[0].wait)
+
+    def _waited(self, call: Call, wait: Waiting) -> None:
+        """Restart a blocking call's deadline, if a server has kept it for longer than a refusal takes."""
+        if self._now >= wait.sent_at + self.options.first_wait(call.command):
+            call.deadline = max(call.deadline, self._now + wait.allowance)
+
+    def _stop_work(self) -> None:
+        """Let the deadlines count again, because no server works on a call."""
+        if self._paused_at == inf:
+            self.call_queue.busy_until = -inf
 
     def lost(self, number: int, reason: str, now: float) -> None:
         """Report that an established connection has closed."""
@@ -491,6 +591,8 @@ class ClerkCore:
             when = min(when, self.server_selector.paused_until)
         for link in self._links.values():
             when = min(when, self._check_at(link))
+            if self.call_queue.blocked:
+                when = min(when, self._interrupt_at(link))
         return None if when == inf else when
 
     @property
@@ -499,10 +601,40 @@ class ClerkCore:
 
     def _check_at(self, link: Link) -> float:
         """Return when a connection may time out."""
+        if self._paused_at < inf:
+            return inf
         if link.lost or not (link.is_open or link.greetings):
             return link.connect_deadline
         limit = self._silence(link)
         return link.check_at(limit) if link.heartbeat or link.greetings else link.heard_at + limit
+
+    def _interrupt_at(self, link: Link) -> float:
+        """Return when the attempt that is blocked on a connection must be ended."""
+        call = link.first_call()
+        if call is None or call.done or (wait := call.wait) is None or self._paused_at < inf:
+            return inf
+        if link.tag:
+            return wait.interrupt_at
+        # An older node can only be interrupted by closing the connection. It does not renew the session, and
+        # without heartbeats it may have vanished.
+        if call.kind is not Kind.ONCE and call.command.brief is None:
+            return wait.interrupt_at if wait.ends_at == -inf else inf
+        interval = self.options.first_wait(call.command)
+        repeats = interval < call.command.seconds and (call.kind is Kind.ONCE or not link.heartbeat)
+        return min(wait.interrupt_at, wait.sent_at + interval if repeats and not wait.is_last else inf)
+
+    def _interrupt(self, link: Link) -> None:
+        call = link.first_call()
+        if call is None or (wait := call.wait) is None:
+            return
+        if link.tag:
+            wait.interrupt_at = self._now + END_WAIT_SECONDS
+            self._actions.append(Send(link.number, END_WAIT))
+            return
+        self._waited(call, wait)
+        if call.kind is not Kind.ONCE and call.command.brief is None:
+            call.kind = Kind.PLAIN  # it would block again
+        self._discard(link, "a blocked command was interrupted")
 
     @property
     def handshake_timeout(self) -> float:
@@ -522,17 +654,19 @@ class ClerkCore:
             # confirms it.
             is_suspect = self.topology.silent_at(link.address, self._now) > -inf
             return selector.patience() / (2 if is_suspect else 1)
-        if link.heartbeat:
-            return max(options.answer_timeout, selector.patience()) if link.has_plain else selector.patience()
-        first = link.sent[0]
-        call = first.call if isinstance(first, Before) else first
-        return options.answer_timeout + (0 if call is None else call.command.seconds)
+        call = link.first_call()
+        if not link.heartbeat:
+            return options.answer_timeout + (0 if call is None else call.command.seconds)
+        seconds = max(options.answer_timeout, selector.patience()) if link.has_plain else selector.patience()
+        return seconds + (0 if call is None else call.command.size // LARGE_BYTES_A_SECOND)
 
     def tick(self, now: float) -> None:
         """Time out connections and calls, and keep the session alive."""
         self._now = now
         for link in list(self._links.values()):
-            if now < self._check_at(link):
+            if self.call_queue.blocked and now >= self._interrupt_at(link):
+                self._interrupt(link)
+            if link.is_gone or now < self._check_at(link):
                 continue
             if link.lost:
                 self._ended(link, link.lost)
@@ -554,7 +688,7 @@ class ClerkCore:
 
     def actions(self, now: float) -> list[Action]:
         """Return the actions that the frontend must perform now, in order."""
-        self._now = now
+        self._now, self._is_stirred = now, False
         if self._draining is None and self._needs_link:
             self._send_waiting(now)
         if not self._actions:
@@ -582,29 +716,42 @@ class ClerkCore:
                 link.heard_at = now
         calls = self.call_queue.take(now)
         options = self.options
-        wants_members = (options.prefer_leader or options.discover) and not self.listening
+        wants_members = (options.prefer_leader or options.discover) and not (
+            self.listening or link.is_anonymous
+        )
         if calls and wants_members and now >= self.topology.asked_at + options.leader_interval:
             self.topology.asked_at = now
-            parts.append(ASK_FOR_MEMBERS)
+            parts.append(ASK_FOR_TAG if link.tag else ASK_FOR_MEMBERS)
             link.sent.append(None)
-        for call in calls:
-            if call.kind is Kind.ONCE:
-                assert call.session is not None
-                parts.append(call.session.encode(call.command, call.sequence))
-            else:
-                parts.append(call.command.encoded())
-                link.has_plain |= call.kind is Kind.PLAIN
-            if call.first_sent:
-                self.retries += 1
-            else:
-                call.first_sent = now
-            call.early = call.refusal = b""
-            if call.command.led:
-                call.before = []
-                link.sent.extend([Before(call)] * call.command.led)
-            link.sent.append(call)
+        parts += [self._attempt(link, call, now) for call in calls]
         if parts:
             self._actions.append(Send(link.number, b"".join(parts)))
+
+    def _attempt(self, link: Link, call: Call, now: float) -> bytes:
+        """Note that a call is sent on a connection, and return its bytes."""
+        command, wait, is_last = call.command, call.wait, False
+        if wait is not None:
+            wait.sent(call, now)
+            is_last = wait.is_last
+            if is_last and command.brief is not None:
+                command = command.brief
+            elif not (link.heartbeat or call.first_sent or call.session or command.brief):
+                call.deadline += command.seconds  # nothing will extend it
+        if command.older is not None and not link.tag:
+            command = command.older
+        if call.first_sent:
+            self.retries += 1
+        else:
+            call.first_sent = now
+        call.early = call.refusal = b""
+        call.before = [] if command.led else None
+        if command.led:
+            link.sent.extend([Before(call)] * command.led)
+        link.sent.append(call)
+        if call.session is not None:
+            return call.session.encode(command, call.sequence, is_last)
+        link.has_plain |= call.kind is Kind.PLAIN
+        return command.encoded()
 
     def _link_to(self, address: Address, to_leader: bool = False) -> Link:
         """Return the one connection to a server, starting to connect if there is none."""
@@ -626,13 +773,17 @@ class ClerkCore:
         if was_current:
             # If a working connection was closed remotely, try the same server again: a proxy or firewall may
             # have cut it. A dead server will refuse the new connection.
-            # A server that is cut off from its peers closes its listeners, so those never return to it.
-            self._move_on(link.address, again=closed and link is self._answering and not self.listening)
+            # One that accepts it has dropped a listener, which may have missed messages.
+            again = closed and (link is self._answering or (self.listening and link.is_open))
+            self._closed_by = link.address if again and self.listening else None
+            self._move_on(link.address, again)
 
     def _discard(self, link: Link, reason: str, closed: bool = False) -> None:
         sent = link.calls()
         link.sent.clear()
         self.call_queue.unanswered(sent, reason)
+        if sent:
+            self._stop_work()
         self._forget(link, closed)
 
     def _move_on(self, address: Address, again: bool = False) -> None:
@@ -663,6 +814,7 @@ class ClerkCore:
             self._draining = link
 
     def _forget(self, link: Link, closed: bool = False) -> None:
+        link.is_gone = True
         if self._links.pop(link.number, None) is not None:
             if not closed:
                 self._actions.append(Close(link.number))
@@ -696,10 +848,8 @@ class ClerkCore:
         if not self._members or not self.options.prefer_leader or self.pinned or self.listening:
             return None
         leader = self._members[0]
-        is_usable = (
-            leader in self.server_selector.servers and self.topology.silent_at(leader, self._now) == -inf
-        )
-        return leader if is_usable else None
+        is_usable = leader in self.server_selector.servers and leader not in self._shut_out
+        return leader if is_usable and self.topology.silent_at(leader, self._now) == -inf else None
 
     def _is_proven(self, address: Address) -> bool:
         """Tell whether a server can be tried first. A reported address may be out of this client's reach."""
@@ -719,6 +869,6 @@ class ClerkCore:
                     self.server_selector.candidate = leader
 
 
-def _logins(commands: list[bytes]) -> list[bytes]:
-    """Return the AUTH at the start of a handshake, as a list of one or none."""
-    return [one for one in commands[:1] if one.startswith(b"\r\n$4\r\nAUTH\r\n", 2)]
+def _pair(reply: Any) -> list[Any]:
+    """Return the tag and the members from the reply to `ASK_FOR_TAG`, or else two Nones."""
+    return reply if isinstance(reply, list) and len(reply) == 2 else [None, None]

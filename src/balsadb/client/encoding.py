@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from enum import Enum
 from typing import Any
 
+from balsadb.client.command_table import having
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Status
 
@@ -35,19 +36,6 @@ This type is for type checkers only. Functions that mypyc compiles take `object`
 runtime type check would reject a `bytearray`, and preempt the clearer error of `to_bytes`.
 """
 
-READS = frozenset(
-    # Commands without side effects, which are safe to retry after a lost connection.
-    b"BITCOUNT BITFIELD_RO BITPOS CHANGES CLUSTER COMMAND DBSIZE DIGEST DUMP ECHO EVALSHA_RO EVAL_RO "
-    b"EXISTS EXPIRETIME FCALL_RO GEODIST GEOHASH GEOPOS GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GET "
-    b"GETBIT GETRANGE HEXISTS HEXPIRETIME HGET HGETALL HKEYS HLEN HMGET HPEXPIRETIME HPTTL HRANDFIELD HSCAN "
-    b"HSTRLEN HTTL HVALS INFO KEYS LASTSAVE LCS LINDEX LLEN LPOS LRANGE MGET OBJECT PEXPIRETIME PFCOUNT "
-    b"PING PTTL PUBSUB RANDOMKEY ROLE SCAN SCARD SDIFF SENTINEL SINTER SINTERCARD SISMEMBER SMEMBERS "
-    b"SMISMEMBER SORT_RO SRANDMEMBER SSCAN STRLEN SUBSTR SUNION TIME TOUCH TTL TYPE XINFO XLEN XPENDING "
-    b"XRANGE XREAD XREVRANGE ZCARD ZCOUNT ZDIFF ZINTER ZINTERCARD ZLEXCOUNT ZMSCORE ZRANDMEMBER ZRANGE "
-    b"ZRANGEBYLEX ZRANGEBYSCORE ZRANK ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE "
-    b"ZUNION".split()
-)
-
 NODE_COMMANDS = frozenset(
     b"ACL BGREWRITEAOF BGSAVE CONFIG DEBUG FAILOVER LATENCY MEMORY MODULE ONCE RAFT REPLICAOF SAVE SESSION "
     b"SHUTDOWN SLAVEOF SLOWLOG WAIT WAITAOF".split()
@@ -56,6 +44,12 @@ NODE_COMMANDS = frozenset(
 
 All other commands are treated as data writes.
 """
+
+NODE_QUESTIONS = frozenset(b"CLUSTER COMMAND ECHO LASTSAVE PING PUBSUB ROLE SENTINEL TIME".split())
+"""Commands that a node answers without looking at any key."""
+
+READS = (having(b"read") - NODE_COMMANDS) | NODE_QUESTIONS | {b"INFO", b"RANDOMKEY"}
+"""Commands without side effects, which are safe to retry after a lost connection."""
 
 NODE_READS = {
     b"ACL": frozenset(b"CAT DRYRUN GENPASS GETUSER HELP LIST USERS WHOAMI".split()),
@@ -68,9 +62,9 @@ NODE_READS = {
 """The subcommands of `NODE_COMMANDS` that are safe to retry."""
 
 CONNECTION_STATE = frozenset(
-    b"ASKING AUTH CLIENT DISCARD EXEC HEARTBEAT HELLO MONITOR MULTI PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT "
-    b"READONLY READWRITE REPLCONF RESET SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE UNWATCH "
-    b"WATCH".split()
+    b"ASKING AUTH CLERK CLIENT DISCARD EXEC HEARTBEAT HELLO MONITOR MULTI PSUBSCRIBE PSYNC PUNSUBSCRIBE "
+    b"QUIT READONLY READWRITE REPLCONF RESET SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE "
+    b"UNWATCH WATCH".split()
 )
 """Commands that change connection state.
 
@@ -78,13 +72,11 @@ A Clerk shares its connection among callers and may replace it at any time. So s
 callers, or be lost silently.
 """
 
-TIMEOUT_AT = {
-    **dict.fromkeys(b"BLMOVE BLPOP BRPOP BRPOPLPUSH BZPOPMAX BZPOPMIN".split(), -1),
-    **dict.fromkeys(b"BLMPOP BZMPOP".split(), 1),
-}
+TIMEOUT_AT = {name: place for place in (-1, 1) for name in having(b"timeout=%d" % place)}
 """Blocking commands with a timeout in seconds, each with the index of that argument (-1: the last)."""
-BLOCKING_READS = frozenset((b"XREAD", b"XREADGROUP"))
+TIMEOUT_AFTER_BLOCK = having(b"timeout=BLOCK")
 """Blocking commands whose timeout follows BLOCK, in milliseconds."""
+_SCRIPTS = having(b"script")
 
 MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 
@@ -103,7 +95,18 @@ class Kind(Enum):
 class Command:
     """One encoded command, or one transaction."""
 
-    __slots__ = ("body", "count", "is_transaction", "kind", "lead", "led", "seconds", "size")
+    __slots__ = (
+        "body",
+        "brief",
+        "count",
+        "is_transaction",
+        "kind",
+        "lead",
+        "led",
+        "older",
+        "seconds",
+        "size",
+    )
 
     def __init__(self, kind: Kind, count: int, body: bytes, lead: bytes = b"", led: int = 0) -> None:
         self.kind = kind
@@ -120,10 +123,27 @@ class Command:
         """Approximate encoded size in bytes."""
         self.seconds = 0.0
         """How long the command may block on the server."""
+        self.brief: Command | None = None
+        """For a blocking read, the same read with the shortest timeout."""
+        self.older: Command | None = None
+        """What to send instead to a node that does not know CLERK; None if that is this command too."""
+
+    @property
+    def name(self) -> bytes:
+        """The command's name in upper case; only its beginning if it is too long to be one."""
+        return self.body[:48].split(b"\r\n")[1].upper()
+
+    @property
+    def runs_script(self) -> bool:
+        """Tell whether a script may have chosen the text of an error reply to this command."""
+        return self.name in _SCRIPTS
 
     def precede(self, lead: bytes, replies: int) -> None:
         """Add encoded commands, with that many replies, to the start of every attempt."""
         self.lead, self.led, self.size = lead + self.lead, self.led + replies, self.size + len(lead)
+        for variant in self.brief, self.older:
+            if variant is not None:
+                variant.precede(lead, replies)
 
     def encoded(self) -> bytes:
         """Return the command in RESP, without a session's ONCE wrapper."""
@@ -163,6 +183,10 @@ def command(kind: Kind, *words: object) -> Command:
 def unchecked(kind: Kind, argv: list[bytes]) -> Command:
     """Encode one command as a `Command`, leaving it to the server to check its size."""
     return Command(kind, len(argv), b"".join([b"$%d\r\n%b\r\n" % (len(word), word) for word in argv]))
+
+
+NOTHING = unchecked(Kind.READ, [b"HEARTBEAT"])
+"""A command that any user may send. It makes a core connect, and ask for the members."""
 
 
 def transaction(commands: Sequence[Command]) -> Command:

@@ -26,15 +26,21 @@ class Link:
         "address",
         "connect_deadline",
         "greetings",
+        "has_failed",
+        "has_more_greetings",
         "has_plain",
         "has_refused",
+        "has_served",
         "heard",
         "heard_at",
         "heartbeat",
+        "is_anonymous",
+        "is_gone",
         "is_open",
         "lost",
         "number",
         "sent",
+        "tag",
         "to_leader",
     )
 
@@ -52,6 +58,12 @@ class Link:
         """True once calls may be sent: the connection is established, and its handshake has succeeded."""
         self.greetings: deque[bytes] = deque()
         """The handshake commands that await their replies."""
+        self.has_more_greetings = False
+        """True if the rest of the handshake depends on the replies to `greetings`."""
+        self.is_anonymous = False
+        """True if the server wants a login that the handshake does not have."""
+        self.tag = b""
+        """What precedes the server's own errors on this connection; empty if it does not tag them."""
         self.heartbeat = b""
         """The text of the server's heartbeats on this connection; empty if it sends none."""
         self.heard = False
@@ -61,11 +73,15 @@ class Link:
         self.heard_at = 0.0
         """Start of the current silence: the last receipt of data, or the first send after being idle."""
         self.sent: deque[Call | Before | None] = deque()
-        """The calls that await replies, in order. A None entry is the core's own CLUSTER SLOTS query."""
+        """The calls that await replies, in order. A None entry is the core's own query for the members."""
         self.has_plain = False
         """True if a call that can't be retried was sent since the connection was last idle."""
         self.has_refused = False
         """True if a call is to be retried that was sent before those in `sent`."""
+        self.has_served = self.has_failed = False
+        """Whether the replies being handled include a final one, and one that says to try another server."""
+        self.is_gone = False
+        """True once the core has dropped the connection."""
         self._suspected_at = -inf
         self._framer = ReplyFramer() if raw else None
         self._parser = ReplyParser()
@@ -78,6 +94,18 @@ class Link:
     def calls(self) -> list[Call]:
         """Return the calls that await replies."""
         return [call for call in self.sent if isinstance(call, Call)]
+
+    def first_call(self) -> Call | None:
+        """Return the oldest call that awaits a reply, which is the one that the server works on."""
+        for what in self.sent:
+            if what is not None:
+                return what.call if isinstance(what, Before) else what
+        return None
+
+    @property
+    def arriving_bytes(self) -> int:
+        """A lower bound on the size of the raw reply that has arrived in part."""
+        return 0 if self._framer is None else self._framer.arriving_bytes
 
     def check_at(self, limit: float) -> float:
         """Return when `is_silent` must next be called, for a silence of at most `limit` seconds."""

@@ -12,8 +12,8 @@ from math import ceil, inf
 from typing import Any, Generic, TypeVar, cast
 
 from balsadb.client.encoding import (
-    BLOCKING_READS,
     READS,
+    TIMEOUT_AFTER_BLOCK,
     TIMEOUT_AT,
     Command,
     Kind,
@@ -22,6 +22,7 @@ from balsadb.client.encoding import (
     encode,
     to_bytes,
     to_python,
+    unchecked,
 )
 from balsadb.errors import UsageError
 
@@ -30,51 +31,63 @@ T = TypeVar("T")
 _EMPTY_WRITE = encode(b"SESSION", b"CLOSE", b"-")
 """A write that changes nothing. WAIT counts the replicas of its connection's writes, and a new connection has
 none, so this one goes first and stands for all earlier ones."""
+_OPTIONS = {b"BLOCK": 1, b"CLAIM": 1, b"COUNT": 1, b"GROUP": 2, b"NOACK": 0}
+"""The options that may precede BLOCK, each with its number of arguments, which may look like options."""
 
 
 class Wait:
-    """The timeout of a blocking command, and how to reissue the command with a shorter one."""
+    """A blocking command and its timeout."""
 
     __slots__ = ("_kind", "_per_second", "_place", "seconds", "words")
 
-    def __init__(self, kind: Kind, words: list[object], place: int, per_second: int, seconds: float) -> None:
+    def __init__(self, kind: Kind, words: list[bytes], place: int, per_second: int, seconds: float) -> None:
         self._kind = kind
         self.words = words
         self._place = place
         """Position of the timeout among the arguments."""
         self._per_second = per_second
         self.seconds = seconds
-        """The total timeout; infinity to block forever."""
+        """The timeout; infinity to block forever."""
 
-    def copy(self) -> Wait:
-        """Return a copy whose arguments may be changed."""
-        return Wait(self._kind, list(self.words), self._place, self._per_second, self.seconds)
-
-    def command(self, seconds: float) -> Command:
-        """Return the command with a timeout of `seconds`: at least 1 ms, because 0 blocks forever."""
-        words, milliseconds = list(self.words), 0 if seconds == inf else max(1, round(seconds * 1000))
-        words[self._place] = milliseconds if self._per_second == 1000 else b"%.3f" % (milliseconds / 1000)
-        made = command(self._kind, *words)
-        made.seconds = seconds
+    def command(self, words: list[bytes] | None = None) -> Command:
+        """Return the command; `words` may replace its arguments, except for the timeout."""
+        made = unchecked(self._kind, words or self.words)
+        made.seconds = self.seconds
+        if self._kind is Kind.READ:
+            made.brief = self.briefly(words)
         return made
+
+    def briefly(self, words: list[bytes] | None = None) -> Command:
+        """Return the command with a timeout of 1 ms; 0 would block forever."""
+        words = list(words or self.words)
+        words[self._place] = b"1" if self._per_second == 1000 else b"0.001"
+        return unchecked(self._kind, words)
 
 
 def _find_wait(kind: Kind, words: list[object]) -> Wait | None:
     """Return the `Wait` of a blocking command; None if it does not block or its timeout is invalid."""
-    name, place, per_second = to_bytes(words[0]).upper(), 0, 1
-    if name in BLOCKING_READS:
-        upper = [to_bytes(word).upper() for word in words]
-        end = upper.index(b"STREAMS") if b"STREAMS" in upper else 0
-        place, per_second = upper.index(b"BLOCK", 0, end) + 1 if b"BLOCK" in upper[:end] else 0, 1000
-    elif name in TIMEOUT_AT:
-        place = TIMEOUT_AT[name]
-    if not place or len(words) < 3:
+    name = to_bytes(words[0]).upper()
+    if len(words) < 3 or not (name in TIMEOUT_AT or name in TIMEOUT_AFTER_BLOCK):
+        return None
+    argv = [to_bytes(word) for word in words]
+    place, per_second = (TIMEOUT_AT[name], 1) if name in TIMEOUT_AT else (_after_block(argv), 1000)
+    if not place:
         return None
     try:
-        seconds = float(to_bytes(words[place])) / per_second
+        seconds = float(argv[place]) / per_second
     except ValueError:
         return None
-    return Wait(kind, words, place, per_second, seconds or inf) if 0 <= seconds < inf else None
+    return Wait(kind, argv, place, per_second, seconds or inf) if 0 <= seconds < inf else None
+
+
+def _after_block(argv: list[bytes]) -> int:
+    """Return the position of the argument of the option BLOCK; 0 if there is none."""
+    at, found = 1, 0
+    while at + 1 < len(argv) and (option := argv[at][:8].upper()) in _OPTIONS:
+        if option == b"BLOCK":
+            found = at + 1
+        at += 1 + _OPTIONS[option]
+    return found
 
 
 class Operation(Generic[T]):
@@ -89,13 +102,13 @@ class Operation(Generic[T]):
         self.reply_optional = reply_optional
         """True if the reply carries no information, so that `ReplyLost` counts as success."""
         self.wait: Wait | None = None
-        """For a blocking command, its `Wait`, whose `Rounds` the frontend sends instead of `command`."""
+        """For a blocking command, its `Wait`, whose command the frontend sends on a connection of its own."""
         self.patience = inf
         """A timeout in seconds for this operation alone, used if it is shorter than the Clerk's."""
 
     def at_once(self) -> Operation[T]:
         """Return a non-blocking version of this operation."""
-        return self if self.wait is None else Operation(self.wait.command(0), self.read)
+        return self if self.wait is None else Operation(self.wait.briefly(), self.read)
 
 
 def _nothing(_: Any) -> None:

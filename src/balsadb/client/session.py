@@ -120,10 +120,12 @@ class Session:
         self._next += 1
         return number
 
-    def encode(self, command: Command, number: int) -> bytes:
-        """Encode a write wrapped in ONCE, with sequence number `number`."""
+    def encode(self, command: Command, number: int, is_last: bool = False) -> bytes:
+        """Encode a write wrapped in ONCE, with sequence number `number`. The last attempt does not block."""
         self._acknowledged = self._lowest
         sequence, lowest = b"%d" % number, b"%d" % self._lowest
+        if is_last:
+            lowest += b"!"
         return b"%b*%d\r\n%b$%d\r\n%b\r\n$%d\r\n%b\r\n%b" % (
             command.lead,
             command.count + 4,

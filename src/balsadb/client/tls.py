@@ -56,7 +56,7 @@ def client_context(setting: TlsSetting = None) -> SSLContext | None:
     if setting is True:
         setting = Tls()
     if isinstance(setting, Tls):
-        return _make(setting)
+        return _cached(setting)
     if not hasattr(setting, "wrap_bio"):
         raise UsageError(f"tls: {setting!r} is neither Tls(ca=...) nor an SSLContext, True or False")
     return setting
@@ -133,8 +133,8 @@ class TlsClient:
         return self._outgoing.read()
 
 
-@lru_cache(maxsize=8)
-def _make(setting: Tls) -> SSLContext:
+def load_context(setting: Tls) -> SSLContext:
+    """Make a context from the present content of the files. Raises UsageError."""
     from balsadb.util import tls  # imported late, because `ssl` is slow to import
 
     context = tls.calling_context()
@@ -142,3 +142,6 @@ def _make(setting: Tls) -> SSLContext:
     if setting.cert is not None:
         tls.show(context, setting.cert, setting.key or setting.cert, "--tls-cert", "--tls-key")
     return context
+
+
+_cached: Final = lru_cache(maxsize=8)(load_context)

@@ -4,14 +4,18 @@ An error reply describes one *attempt* to send a command. What it means for the 
 earlier attempts (rule S3). If an earlier attempt has an unknown outcome, only the state machine's reply for
 that sequence number reveals the outcome; a rejection by the contacted node does not.
 
-The default is the safe one: an unknown error code counts as a rejection of this attempt, and says nothing
-about earlier ones.
+Only what a node says itself is classified (rule S11). It tags those errors, and any other is the command's
+own reply, whatever its text. An unknown code of a node counts as a rejection of this attempt, and says
+nothing about earlier ones.
 """
 
 from __future__ import annotations
 
+import re
 from enum import Enum
 from typing import Final
+
+from balsadb.kv.protocol.reply import ErrorReply
 
 
 class Verdict(Enum):
@@ -81,8 +85,35 @@ _BY_BEGINNING: Final = (
 _SPECIAL: Final = frozenset(beginning.split(b" ", 1)[0] for beginning, _ in _BY_BEGINNING)
 
 
+_OF_OLDER_NODES: Final = (
+    rb"(CLUSTERDOWN|TRYAGAIN) .*(; nothing was done|certainly not applied|confirms it|to another one)"
+    rb"|UNKNOWN .*; the command may have been applied"
+    rb"|LOADING (BalsaDB is replaying its log|this node.*; use another node)"
+    rb"|SESSIONEXPIRED there is no such session, or no more; this request did nothing"
+    rb"|DONE the command was done exactly once, and .*"
+    rb"|NOAUTH Authentication required\."
+    rb"|(NOPERM|OOM|ERR) .*; this request did nothing"
+    rb"|NOPERM User \S+ has no permissions to run the 'once' command"
+    rb"|ERR unknown command .*"
+)
+"""The errors with which the releases that have no tags may refuse a script."""
+
+
+def judge_tagged(error: ErrorReply) -> Verdict:
+    """Classify an error on a connection whose node tags its own."""
+    if not error.by_node:
+        return Verdict.ANSWERED
+    verdict = judge(error.text)
+    return Verdict.REFUSED if verdict is Verdict.ANSWERED else verdict
+
+
+def may_be_a_refusal(text: bytes) -> bool:
+    """Tell whether the error reply to a script has the wording of a node that has no tags."""
+    return re.fullmatch(_OF_OLDER_NODES, text) is not None
+
+
 def judge(text: bytes) -> Verdict:
-    """Return what an error reply (without its leading minus) says about the attempt that it answers."""
+    """Return what a node's own error (without its leading minus) says about the attempt that it answers."""
     code = text.split(b" ", 1)[0]
     if code in _SPECIAL:
         for beginning, verdict in _BY_BEGINNING:

@@ -21,7 +21,9 @@ async def _serve(config: ProxyConfig) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, lambda: task.cancelling() or task.cancel())
     with contextlib.suppress(asyncio.CancelledError):
-        async with Proxy(config) as proxy, contextlib.AsyncExitStack() as stack:
+        proxy = Proxy(config)
+        loop.add_signal_handler(signal.SIGHUP, proxy.reload)
+        async with proxy, contextlib.AsyncExitStack() as stack:
             if config.http_listen is not None:
                 from balsadb.proxy.http import serving  # aiohttp takes a while to import
 

@@ -11,32 +11,42 @@ import resource
 import socket
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
+from ssl import SSLContext
 from typing import Final, cast
 
 from balsadb.client.aio_sockets import AsyncSockets
 from balsadb.client.call import Address, Call
 from balsadb.client.core import ClerkCore
 from balsadb.client.encoding import Kind, unchecked
-from balsadb.client.tls import TlsSetting, client_context
+from balsadb.client.failover.state import ANONYMOUS
+from balsadb.client.tls import Tls, TlsSetting, client_context, load_context
 from balsadb.errors import AuthenticationError, ClientError, NoServer, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
-from balsadb.proxy.upstreams import ANONYMOUS, Upstreams
+from balsadb.proxy.upstreams import Upstreams
 from balsadb.server import sockets
 from balsadb.server.runtime import descriptors
 from balsadb.server.telemetry.event_log import event_log
+from balsadb.server.tls.reloading import Reloaded
 from balsadb.util.address import format_address, format_addresses, is_loopback, parse_address
 
-QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The proxy stops reading from a client whose waiting commands take this much memory."""
+INPUT_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The proxy stops reading from a client that has this much input waiting."""
+UNSENT_BYTES_HIGH: Final = 24 * 1024 * 1024
+"""With this many unread bytes a client is congested, and its further commands wait."""
+PUSHED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""A congested client that gets this many more bytes of messages is closed, since messages can't wait."""
 UNSENT_BYTES_MAX: Final = 32 * 1024 * 1024
-"""With this many unread bytes, a client's commands wait, and a subscriber is closed."""
+"""With this many unread bytes, the replies to a client's commands in flight stay with the node."""
 TOTAL_BYTES_MAX: Final = 1024 * 1024 * 1024
 """Limit on the buffers of all clients, besides the largest. Beyond it the largest clients are closed."""
 STUCK_SECONDS: Final = 30.0
-"""A client that has reached `UNSENT_BYTES_MAX`, or is being closed, must read something within this time."""
+"""A client must read something within this time if it is being closed, or can't finish writing otherwise."""
 SWEEP_SECONDS: Final = 0.5
 STOP_SECONDS: Final = 5.0
-"""How long a stopping proxy waits for the commands that it has received."""
+"""How long a stopping proxy starts the commands that it has received."""
+LAST_SECONDS: Final = 3.0
+"""How long it then waits for those in flight."""
 PROBE_SECONDS: Final = 2.0
 SPARE_FILES: Final = 128
 """File descriptors reserved for shared connections, HTTP and the event loop."""
@@ -70,6 +80,9 @@ class _Probe:
     def advance(self) -> None:
         self.finished.set_result(None)
 
+    def stop_sharing(self) -> None:
+        self.advance()  # a node that sends a large reply serves reads
+
 
 class Proxy:
     """A running proxy; an asynchronous context manager."""
@@ -77,7 +90,7 @@ class Proxy:
     def __init__(self, config: ProxyConfig) -> None:
         self.config = config
         self.loop = asyncio.get_running_loop()
-        self._tls = client_context(config.tls)
+        self._tls = _watch_files(config.tls)
         self.upstreams = Upstreams(
             config.servers,
             config.timeout,
@@ -97,7 +110,15 @@ class Proxy:
         self._stack = contextlib.AsyncExitStack()
 
     def _drive(self, core: ClerkCore, deliver: Callable[[list[Call]], None]) -> AsyncSockets:
-        return AsyncSockets(core, self._tls, self.loop, deliver)
+        tls = self._tls
+        return AsyncSockets(core, None if tls is None else lambda: tls.now, self.loop, deliver)
+
+    def reload(self) -> None:
+        """Read the TLS files again. A new connection does that anyway if they have changed."""
+        if self._tls is None:
+            event_log.say("reloaded", message="the proxy has no files to read")
+        else:
+            self._tls.reload()
 
     async def __aenter__(self) -> Proxy:
         async with contextlib.AsyncExitStack() as stack:
@@ -166,19 +187,28 @@ class Proxy:
     async def _drain(self) -> None:
         """Answer the commands received so far, and close all connections."""
         for connection in list(self.connections):
-            connection.client.end()
-        end = self.loop.time() + STOP_SECONDS
-        while self.connections and self.loop.time() < end:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+            connection.client.stop()
+        await self._until_no_clients(STOP_SECONDS)
+        for connection in list(self.connections):
+            connection.client.connection.drop_queued()
+            connection.client.advance()
+        await self._until_no_clients(LAST_SECONDS)
         for connection in list(self.connections):
             connection.abort()
         self.upstreams.close()
         while self.upstreams.all:  # noqa: ASYNC110  # each ends within the timeout of SESSION CLOSE
             await asyncio.sleep(0.01)
 
+    async def _until_no_clients(self, seconds: float) -> None:
+        end = self.loop.time() + seconds
+        while self.connections and self.loop.time() < end:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
     async def _sweep(self) -> None:
         while True:
             self.upstreams.sweep()
+            for connection in [one for one in self.connections if one.client.connection.has_ended]:
+                connection.client.advance()  # another client may have ended it
             self._limit_buffers()
             members = self.upstreams.topology.members
             if members and members[0] != self._leader:
@@ -202,6 +232,15 @@ class Proxy:
                 connection.drop("the buffers of all clients are full")
 
 
+def _watch_files(setting: TlsSetting) -> Reloaded[SSLContext] | None:
+    """Return the context for connections to the cluster, which follows its files. Raises UsageError."""
+    if isinstance(setting, Tls):
+        files = [name for name in (setting.ca, setting.cert, setting.key) if name is not None]
+        return Reloaded(files, partial(load_context, setting), lambda _: "the TLS files")
+    context = client_context(setting)
+    return None if context is None else Reloaded((), lambda: context, lambda _: "the system's CAs")
+
+
 def _remove(path: str) -> None:
     with contextlib.suppress(OSError):
         os.unlink(path)
@@ -217,6 +256,9 @@ class ClientSocket(asyncio.Protocol):
         self.client = ProxyClient(proxy.clients, self)
         self._is_reading = True
         self._is_lost = False
+        self._is_congested = False
+        self._pushed_bytes = 0
+        """The connection's `pushed_bytes` when the client became congested."""
         self._unsent = 0
         self._read_at = 0.0
         """The last sweep at which the client had read something, or had no need to."""
@@ -228,7 +270,7 @@ class ClientSocket(asyncio.Protocol):
 
     def is_stuck(self, now: float) -> bool:
         """Tell whether the client has read nothing for `STUCK_SECONDS`, although the proxy waits for that."""
-        if self._is_lost or not (self.client.is_congested or self.client.is_closed):
+        if self._is_lost or not (self.client.is_closed or (self._is_congested and not self._is_reading)):
             self._read_at = now
         elif (unsent := self._transport.get_write_buffer_size()) != self._unsent:
             self._unsent, self._read_at = unsent, now
@@ -249,7 +291,7 @@ class ClientSocket(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Admit the client, unless there are too many."""
         self._transport, proxy = cast(asyncio.Transport, transport), self._proxy
-        self._transport.set_write_buffer_limits(UNSENT_BYTES_MAX, UNSENT_BYTES_MAX // 2)
+        self._transport.set_write_buffer_limits(UNSENT_BYTES_HIGH, UNSENT_BYTES_HIGH // 2)
         self._read_at = proxy.loop.time()
         if len(proxy.connections) < proxy.clients_max:
             proxy.connections[self] = None
@@ -269,28 +311,39 @@ class ClientSocket(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         """Let the commands that were received run to their end."""
-        self._is_lost, self.client.is_congested = True, False
+        self._is_lost = True
+        self._congest(False)
         if self.client.is_closed:
             self.close()
         self.client.end()
 
     def pause_writing(self) -> None:
         """Stop running the commands of a client that does not read."""
-        self.client.is_congested = True
+        self._pushed_bytes = self.client.connection.pushed_bytes
+        self._congest(True)
 
     def resume_writing(self) -> None:
         """Run the client's commands again."""
-        self.client.is_congested = False
+        self._congest(False)
         self._proxy.loop.call_soon(self.client.advance)
+
+    def _congest(self, is_congested: bool) -> None:
+        self._is_congested = is_congested
+        self.client.hold(is_congested)
+        if not is_congested:
+            self.client.pause(False)
 
     def write(self, data: bytes) -> None:
         """Send replies. Messages can't wait for a slow subscriber, so it is closed instead."""
         if self._is_lost or self._transport.is_closing():
             return
-        if self.client.is_congested and self.client.state.listens:
+        self._transport.write(data)
+        if not self._is_congested:
+            return
+        if self.client.connection.pushed_bytes > self._pushed_bytes + PUSHED_BYTES_MAX:
             self.drop("it does not read its messages")
-        else:
-            self._transport.write(data)
+        elif self._transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
+            self.client.pause(True)
 
     def close(self) -> None:
         """Close the socket once everything has been sent."""
@@ -300,8 +353,8 @@ class ClientSocket(asyncio.Protocol):
             self._transport.close()
 
     def progressed(self) -> None:
-        """Pause or resume reading, by the memory of the commands that wait."""
-        reads = self.client.queued_bytes < QUEUED_BYTES_MAX
+        """Pause or resume reading, by the size of the input that waits."""
+        reads = self.client.input_bytes < INPUT_BYTES_MAX
         if reads != self._is_reading and not (self._is_lost or self._transport.is_closing()):
             self._is_reading = reads
             (self._transport.resume_reading if reads else self._transport.pause_reading)()

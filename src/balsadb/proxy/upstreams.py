@@ -1,41 +1,39 @@
 """The proxy's connections to the cluster. Each is a `ClerkCore` with its own session.
 
-Clients with the same login, RESP version and database share a connection, so a node gets their commands
-pipelined. A client that blocks, or whose connection has more state, gets a dedicated one.
+Every client has a dedicated connection, which is opened when it is first needed. Clients that send one quick
+command at a time also use shared ones, so that a node gets their commands pipelined. Reads and writes don't
+share one, since a node may hold writes back.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from math import inf
-from typing import Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from balsadb.client.call import Address, Call, ClerkOptions, Random
-from balsadb.client.connection_state import ConnectionState
 from balsadb.client.core import ClerkCore
-from balsadb.client.encoding import Command, Kind, unchecked
+from balsadb.client.encoding import NOTHING, Command, Kind
+from balsadb.client.failover.connection import LARGE_REPLY_BYTES
+from balsadb.client.failover.state import ANONYMOUS, Identity
+from balsadb.client.handshake import Handshake
 from balsadb.client.topology import Topology
 
-SHARED_MAX: Final = 4
-"""The most connections for one `Identity`. One is used unless a slow command holds it up."""
-STALLED_SECONDS: Final = 0.1
-"""A shared connection that has not answered for this long takes no further clients' commands."""
 IDLE_SECONDS: Final = 30.0
 """A shared connection that was not used for this long is closed."""
 OPTIONS: Final = ClerkOptions(fail_fast=False, calls_max=2**62, bytes_max=2**62, backoff_max=0.25)
 """The proxy bounds the calls of each client itself."""
 
-Identity: TypeAlias = tuple[tuple[bytes, ...], bool, int]
-"""What clients must have in common to share a connection: AUTH's arguments, RESP3 or not, and the
-database."""
-ANONYMOUS: Final[Identity] = (), False, 0
-
 
 class Driver(Protocol):
-    """Does the I/O of one core: `AsyncSockets`, or a model of the network in tests."""
+    """Does the I/O of one core: `AsyncSockets`, or the simulator."""
 
     def wake(self) -> None:
         """Perform the core's actions soon."""
+        ...
+
+    def pause(self, pauses: bool) -> None:
+        """Stop reading from the core's connections, or go on."""
         ...
 
     def stop(self) -> object:
@@ -50,6 +48,10 @@ class Owner(Protocol):
         """Pass on the replies that have arrived, and run further commands."""
         ...
 
+    def stop_sharing(self) -> None:
+        """Send the read in flight on the client's own connection, after a shared one has given it up."""
+        ...
+
 
 Drive: TypeAlias = Callable[[ClerkCore, Callable[[list[Call]], None]], Driver]
 """Makes the `Driver` of a core, which passes the finished calls to the given function after every event."""
@@ -62,32 +64,35 @@ class Upstream:
         self.core = core
         self.client = client
         """The client that this connection is dedicated to; None if it is shared."""
-        self.progress_at = pool.clock()
-        """When a call last finished, or was submitted with none pending."""
+        self.used_at = pool.clock()
+        """When a command was last submitted."""
+        self.is_held_up = False
+        """True while a large reply arrives on a shared connection."""
         self._pool = pool
         self._is_retired = False
         self._driver = pool.drive(core, self._deliver)
 
     def submit(self, command: Command, owner: Owner | None) -> Call:
-        """Queue a command behind those submitted earlier."""
-        now = self._pool.clock()
-        if not self.core.call_queue.count:
-            self.progress_at = now
+        """Queue a command on a shared connection."""
+        now = self.used_at = self._pool.clock()
         self._driver.wake()
-        return self.core.submit(command, now + self._pool.timeout + command.seconds, owner, True)
+        return self.core.submit(command, now + self._pool.timeout, owner)
 
-    def follow(self, state: ConnectionState, pinned: bool) -> None:
-        """Make the core restore `state` whenever it moves."""
-        core = self.core
-        core.listening, core.pinned = state.listens, pinned or state.watched is not None
-        core.set_handshake(state.handshake())
-        self._driver.wake()
+    def wake(self) -> None:
+        """Let the core act, if it has been given anything to do."""
+        if self.core.has_work:
+            self._driver.wake()
+
+    def pause(self, pauses: bool) -> None:
+        """Leave further replies with the node, or take them again."""
+        self._driver.pause(pauses)
 
     def retire(self) -> None:
         """Close the session and then the connection. Pending calls are given up."""
         core, self.client, self._is_retired = self.core, None, True
-        core.listening, core.listener = False, None
-        if core.call_queue.count or core.end_session(self._pool.clock()) is None:
+        core.extension = 0.0
+        self._driver.pause(False)
+        if core.is_busy or core.end_session(self._pool.clock()) is None:
             self._stop()
         else:
             self._driver.wake()
@@ -98,19 +103,26 @@ class Upstream:
         self._driver.stop()
 
     def _deliver(self, finished: list[Call]) -> None:
-        if finished:
-            self.progress_at = self._pool.clock()
         if self._is_retired and finished:
             self._stop()
         elif self.client is not None:
             self.client.advance()
         else:
-            previous: Owner | None = None
             for call in finished:
                 owner: Owner | None = call.owner
-                if owner is not None and owner is not previous:
-                    previous = owner
+                if owner is not None:
                     owner.advance()
+            was_held_up, self.is_held_up = self.is_held_up, self.core.arriving_bytes >= LARGE_REPLY_BYTES
+            if self.is_held_up and not was_held_up:
+                self._send_reads_elsewhere()
+
+    def _send_reads_elsewhere(self) -> None:
+        """Keep a large reply from delaying the reads behind it."""
+        for call in self.core.pending()[1:]:
+            owner: Owner | None = call.owner
+            if owner is not None and call.kind is Kind.READ and not call.done:
+                self.core.abandon(call)
+                owner.stop_sharing()
 
 
 class Upstreams:
@@ -124,6 +136,7 @@ class Upstreams:
         random: Random,
         clock: Callable[[], float],
         drive: Drive,
+        options: ClerkOptions = OPTIONS,
     ) -> None:
         self.timeout = timeout
         """How long a command is retried while no node works on it, in seconds."""
@@ -131,13 +144,15 @@ class Upstreams:
         self.drive = drive
         self.topology = Topology()
         self.all: dict[Upstream, None] = {}
-        self._shared: dict[Identity, list[Upstream]] = {}
+        self._reading: dict[Identity, Upstream] = {}
+        self._writing: dict[Identity, Upstream] = {}
         self._servers = servers
         self._secure = secure
         self._random = random
+        self._options = options
         self._past_moves = self._past_retries = 0
         self._asks_as = ANONYMOUS
-        """An identity that may ask for the members while no client is active."""
+        """The latest identity, which asks for the members while no client is active."""
         self._asked_at = -inf
 
     @property
@@ -150,37 +165,39 @@ class Upstreams:
         """Number of times that a command was sent again."""
         return self._past_retries + sum([upstream.core.retries for upstream in self.all])
 
-    def shared(self, identity: Identity) -> Upstream:
-        """Return a shared connection, if possible one that no slow command holds up."""
-        lanes = self._shared.get(identity)
-        if lanes is None:
-            lanes = self._shared[identity] = []
-        for upstream in lanes:
-            if not upstream.core.call_queue.count or self.clock() < upstream.progress_at + STALLED_SECONDS:
-                return upstream
-        if len(lanes) == SHARED_MAX:
-            return max(lanes, key=lambda upstream: upstream.progress_at)
-        state = ConnectionState()
-        state.login, state.resp3, state.database = identity
-        lanes.append(self._make(state, None))
-        return lanes[-1]
+    def share(self, identity: Identity, command: Command, owner: Any, has_own: bool) -> Call | None:
+        """Submit a command to a shared connection, unless the client's own serves it better."""
+        upstream = self.shared(identity, command.kind is not Kind.READ)
+        core = upstream.core
+        if upstream.is_held_up:
+            return None
+        if has_own and core.server is None:
+            # The client is logged in, but its password may be stale, so it never waits for another login.
+            if not (core.call_queue.count or core.was_shut_out):
+                upstream.submit(NOTHING, None)
+            return None
+        return upstream.submit(command, owner)
 
-    def dedicated(self, state: ConnectionState, client: Owner) -> Upstream:
-        """Return a new connection for one client."""
-        return self._make(state, client)
+    def shared(self, identity: Identity, writes: bool = False) -> Upstream:
+        """Return the shared connection for the reads or the writes of an identity."""
+        lanes = self._writing if writes else self._reading
+        upstream = lanes.get(identity)
+        if upstream is None:
+            upstream = lanes[identity] = self._make(None)
+            upstream.core.set_handshake(Handshake(list(identity[0]), list(identity[1])))
+            if identity[0]:
+                self._asks_as = identity
+        return upstream
 
-    def _make(self, state: ConnectionState, client: Owner | None) -> Upstream:
+    def dedicated(self, client: Owner) -> Upstream:
+        """Return a connection for one client."""
+        return self._make(client)
+
+    def _make(self, client: Owner | None) -> Upstream:
         core = ClerkCore(
-            self._servers,
-            OPTIONS,
-            self._random,
-            secure=self._secure,
-            topology=self.topology,
-            single=client is not None,
-            raw=True,
+            self._servers, self._options, self._random, secure=self._secure, topology=self.topology, raw=True
         )
         core.extension = self.timeout
-        core.set_handshake(state.handshake())
         upstream = Upstream(self, core, client)
         self.all[upstream] = None
         return upstream
@@ -191,32 +208,24 @@ class Upstreams:
         self._past_moves += upstream.core.moves
         self._past_retries += upstream.core.retries
 
-    def logged_in(self, login: tuple[bytes, ...]) -> None:
-        """Note a login that the cluster has accepted."""
-        self._asks_as = login, False, 0
-
     def sweep(self) -> None:
         """Close unused shared connections, and keep the member list current. Call this periodically."""
         now = self.clock()
-        for identity, lanes in list(self._shared.items()):
-            for upstream in list(lanes):
-                core = upstream.core
-                if core.call_queue.count:
-                    continue
-                if core.was_shut_out and identity == self._asks_as:
+        for lanes in self._reading, self._writing:
+            for identity, upstream in list(lanes.items()):
+                if upstream.core.was_shut_out and identity == self._asks_as:
                     self._asks_as = ANONYMOUS
-                if core.was_shut_out or now >= upstream.progress_at + IDLE_SECONDS:
-                    lanes.remove(upstream)
+                if now >= upstream.used_at + IDLE_SECONDS and not upstream.core.call_queue.count:
+                    del lanes[identity]
                     upstream.retire()
-            if not lanes:
-                del self._shared[identity]
-        if now >= max(self._asked_at, self.topology.asked_at) + 2 * OPTIONS.leader_interval:
+        if now >= self._asked_at + 2 * self._options.leader_interval:
             self._asked_at = now
-            # The core asks for the members along with any command.
-            self.shared(self._asks_as).submit(unchecked(Kind.READ, [b"PING"]), None)
+            # This also keeps a connection open for the first command of the next client.
+            self.shared(self._asks_as).submit(NOTHING, None)
 
     def close(self) -> None:
         """Close all connections."""
-        self._shared.clear()
+        self._reading.clear()
+        self._writing.clear()
         for upstream in list(self.all):
             upstream.retire()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from time import monotonic
 from typing import Any
 
 import redis.asyncio as plain
@@ -15,6 +14,7 @@ from redis.backoff import NoBackoff
 
 from balsadb.redis.failover import FailOver, Packed
 from balsadb.redis.making import Client, Pool
+from balsadb.redis.sockets import READ_BYTES
 
 __all__ = [
     "BlockingConnectionPool",
@@ -49,9 +49,9 @@ class AsyncFailOver(FailOver):
 
     async def disconnect(self, *args: Any, **named: Any) -> None:
         """Close the connection, abandoning any commands in flight."""
-        was_open = self._is_open
+        was_open = self._is_open  # if it is not, redis-py only cleans up after a call that has failed
         if not self._is_busy:
-            self._closed_by_program(was_open)
+            self._forget("the connection was closed by this program", keeps_state=not was_open)
         await super().disconnect(*args, **named)
 
     async def check_health(self) -> None:
@@ -109,14 +109,6 @@ class AsyncFailOver(FailOver):
     async def _dial(self, seconds: float) -> None:
         with self._dialing(seconds):
             await super().connect()
-        feed = self._reader.feed_data
-
-        def heard(data: bytes) -> None:
-            self._heard = True
-            self._core.heard(self._number, monotonic())  # a large reply may take many reads
-            feed(data)
-
-        self._reader.feed_data = heard
 
     async def _hang_up(self) -> None:
         self._shut_down()  # closing would first wait for the unsent bytes
@@ -130,18 +122,10 @@ class AsyncFailOver(FailOver):
             self._writer.write(data)
         return len(data)
 
-    async def _read(self, seconds: float, pushes: bool = False) -> Any:
-        while True:
-            self._heard = False
-            try:
-                async with asyncio.timeout(seconds):
-                    return await self._parser.read_raw(pushes)
-            except TimeoutError:
-                # Like a socket timeout, the timeout only expires if no bytes arrived at all.
-                if not self._heard:
-                    raise
-
-    _poll = _read
+    async def _read(self, seconds: float) -> bytes:
+        async with asyncio.timeout(seconds):
+            data: bytes = await self._reader.read(READ_BYTES)
+            return data
 
     async def _pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import ssl
 import time
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final, TypeVar
@@ -13,6 +14,7 @@ from redis.retry import Retry
 
 from balsadb.redis.failover import FailOver, Packed
 from balsadb.redis.making import Pool
+from balsadb.redis.sockets import READ_BYTES
 
 T = TypeVar("T")
 
@@ -52,9 +54,9 @@ class Blocking(FailOver):
 
     def disconnect(self, *args: Any, **named: Any) -> None:
         """Close the connection, abandoning any commands in flight."""
-        was_open = self._is_open
+        was_open = self._is_open  # if it is not, redis-py only cleans up after a call that has failed
         if not self._is_busy:
-            self._closed_by_program(was_open)
+            self._forget("the connection was closed by this program", keeps_state=not was_open)
         super().disconnect(*args, **named)
 
     def check_health(self) -> None:
@@ -88,20 +90,12 @@ class Blocking(FailOver):
             return bool(super().can_read(timeout))
         if not (self.is_awaited or self.is_listening) and (timeout == 0 or not self._is_open):
             # A pool checks a connection before it lends it. A subscriber connects, and so subscribes again.
-            while self._core.awaits(self._number) and run(self._receive(0, polls=True)):
-                pass  # the reply to a session's renewal may follow that to the program's last command
-            if self._is_open and self._is_stale():
-                run(self._leave("the server has closed an idle connection"))
+            while run(self._receive(0)):
+                pass  # the reply to a session's renewal, or the end of the connection
             self.connect()
             if timeout == 0 and not self.is_listening:
                 return False
         return run(self._await_reply(timeout, subscriber=True))
-
-    def _is_stale(self) -> bool:
-        try:
-            return bool(self._parser.can_read(0))
-        except (OSError, redis.RedisError):
-            return True
 
     def read_response(self, disable_decoding: bool = False, **options: Any) -> Any:
         """Return the next reply, or raise it if it is an error."""
@@ -128,7 +122,6 @@ class Blocking(FailOver):
     async def _dial(self, seconds: float) -> None:
         with self._dialing(seconds):
             super().connect()
-        self._parser.on_connect(self)  # refresh the parser's own copy of `socket_timeout`
 
     async def _hang_up(self) -> None:
         self.disconnect()
@@ -140,14 +133,12 @@ class Blocking(FailOver):
         self._socket.settimeout(seconds)
         return self._socket.send(data[:WRITE_BYTES_MAX])
 
-    async def _read(self, seconds: float, pushes: bool = False) -> Any:
-        self._socket.settimeout(seconds)
-        return self._parser.read_raw(pushes)
-
-    async def _poll(self, seconds: float, pushes: bool) -> Any:
-        if not self._parser.can_read(seconds):
-            raise TimeoutError
-        return await self._read(self._core.handshake_timeout, pushes)
+    async def _read(self, seconds: float) -> bytes:
+        try:
+            self._socket.settimeout(seconds)
+            return self._socket.recv(READ_BYTES)
+        except (BlockingIOError, ssl.SSLWantReadError):
+            raise TimeoutError from None
 
     async def _pause(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251

@@ -39,6 +39,8 @@ def translate(error: errors.ClientError, watched: bool = False) -> redis.RedisEr
         kind = TransactionUnknown if watched else OutcomeUnknown
     elif isinstance(error, errors.NotApplied):
         kind = NotApplied
+    elif isinstance(error, errors.AuthenticationError):
+        kind = redis.AuthenticationError
     else:
         kind = redis.ResponseError
     return kind(str(error))

@@ -11,6 +11,7 @@ from mmap import mmap
 from typing import Final
 
 from balsadb.client.call import Address
+from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.topology import Topology
 
 _SILENCE: Final = struct.Struct("dH255p")
@@ -25,6 +26,8 @@ class SharedTopology(Topology):
     def __init__(self) -> None:
         super().__init__()
         self._seen = _latest[:]
+        self.by_id: dict[bytes, FailoverConnection] = {}
+        """This process's connections that know their CLIENT ID."""
 
     def fell_silent(self, address: Address, now: float) -> None:
         """Record that a server did not answer in time, for the other processes too."""

@@ -1,4 +1,4 @@
-"""Drives a `ClerkCore` with the socket, the login and the parser of a redis-py connection.
+"""Drives a `ClerkCore` with the socket and the login of a redis-py connection.
 
 Synchronous and asyncio connections share this module. With asyncio the event loop drives the `async` methods;
 with a blocking socket they run to completion without suspending (`connection.py`).
@@ -6,18 +6,21 @@ with a blocking socket they run to completion without suspending (`connection.py
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
+from collections import deque
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from dataclasses import replace
 from math import inf
+from threading import RLock
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 
 import redis
 
-from balsadb.client.call import Address, ClerkOptions, Close, Connect, Send
+from balsadb.client.call import Action, Address, ClerkOptions, Close, Connect, Send
 from balsadb.client.core import ClerkCore
 from balsadb.client.servers import describe_failure, is_lasting
 from balsadb.redis.parsers import adapted
@@ -30,6 +33,7 @@ CONNECT_TIMEOUT: Final = 1.0
 """Seconds to wait for a connection before trying the next server."""
 WAKE_SECONDS: Final = 60.0
 """Longest single sleep or socket read, in seconds, before the calls' deadlines are checked again."""
+READ_BYTES: Final = 64 * 1024
 WRITE_SECONDS: Final = 0.05
 """How long a write may block before heartbeats are read. They tell a busy server from a vanished one."""
 
@@ -51,15 +55,12 @@ class Driver(Base):
         async def _dial(self, seconds: float) -> None: ...
         async def _hang_up(self) -> None: ...
         def _write(self, data: memoryview, seconds: float) -> int: ...
-        async def _read(self, seconds: float, pushes: bool = False) -> Any: ...
-        async def _poll(self, seconds: float, pushes: bool) -> Any: ...
+        def _shut_down(self) -> None: ...
+        async def _read(self, seconds: float) -> bytes: ...
         async def _pause(self, seconds: float) -> None: ...
 
         # What the replies mean, which `FailOver` implements.
-        async def _restore(self) -> None: ...
-        def _take(self, reply: Any) -> None: ...
-        def _proceed(self, now: float) -> float: ...
-        def _disconnected(self) -> None: ...
+        def _advance(self, now: float) -> float: ...
 
     def __init__(self, host: str = "", port: int | None = None, **settings: Any) -> None:
         self._servers = read_servers(host, port)
@@ -82,11 +83,18 @@ class Driver(Base):
         options = replace(self._options, fail_fast=False if topology.members else None)
         # `secure=True` keeps `ClerkCore` from probing whether a server needs TLS: redis-py handles TLS.
         self._core = ClerkCore(
-            self._servers, options, random.SystemRandom(), secure=True, topology=topology, single=True
+            self._servers,
+            options,
+            random.SystemRandom(),
+            secure=True,
+            topology=topology,
+            single=True,
+            raw=True,
         )
         self._number = 0  # `ClerkCore`'s id for the current socket; 0 if there is no socket
         self._unsent = memoryview(b"")
-        self._takes_pushes = False
+        self._actions: deque[Action] = deque()  # what the core has asked for, and is not done yet
+        self._lock = RLock()  # guards all of the above; never held while waiting for a reply
         self._turned_away: Exception | None = None  # why a server rejected the login
 
     @property
@@ -95,45 +103,55 @@ class Driver(Base):
         return _unmanaged.get() is self
 
     def set_parser(self, parser_class: Any) -> None:
-        """Set the reply parser, adapted to keep raw error replies."""
+        """Set the parser of redis-py's own login, adapted to keep the text of errors."""
         super().set_parser(adapted(parser_class))
 
     async def _run(self, is_so: Callable[[], bool], seconds: float = inf) -> None:
         """Do the core's I/O until `is_so()` is true, or until nothing more arrives within `seconds`."""
         core, end = self._core, monotonic() + seconds
         while not is_so():
-            now = monotonic()
-            self._topology.refresh()
-            wake_at = self._proceed(now)
-            core.tick(now)
-            if await self._perform(now) or is_so():  # `core.tick` may have timed out a call
-                continue
-            wake_at = min(wake_at, core.wake_at() or inf, now + WAKE_SECONDS)
-            if self._unsent:
-                await self._send(b"")
-                await self._receive(0, polls=True)
-            elif not (core.awaits(self._number) or (self._takes_pushes and self._number)):
-                await self._pause(max(0, min(wake_at, end) - now))
-            elif end == inf:
-                await self._receive(max(0.001, wake_at - now))
-            elif await self._receive(max(0, min(wake_at, end) - now), polls=True):
-                continue
-            if monotonic() >= end and not self._unsent:
+            with self._lock:
+                now = monotonic()
+                self._topology.refresh()
+                core.tick(now)
+                wake_at, due = min(self._step(now), now + WAKE_SECONDS, end), core.wake_at()
+            if self._actions:
+                await self._perform()
+            elif is_so():  # `core.tick` may have timed out a call
                 break
-        core.finished()
+            elif self._unsent:
+                await self._receive(0)
+            else:
+                left = max(0, (wake_at if due is None else min(wake_at, due)) - now)
+                if not self._number:
+                    await self._pause(left)
+                elif await self._receive(left):
+                    continue
+                if monotonic() >= end:
+                    break
 
-    async def _perform(self, now: float) -> bool:
-        """Perform the core's actions, and tell whether there were any."""
-        actions = self._core.actions(now)
-        for action in actions:
-            match action:
-                case Connect(number, address):
-                    await self._connect_to(number, address)
-                case Send(number, data) if number == self._number:
-                    await self._send(data)
-                case Close(number) if number == self._number:
-                    await self._cut()
-        return bool(actions)
+    def _step(self, now: float) -> float:
+        """Go on with what needs no waiting, and return when to call this again at the latest."""
+        wake_at, actions = self._advance(now), self._actions
+        self._core.finished()
+        actions += self._core.actions(now)
+        while actions and isinstance(first := actions[0], Send):
+            actions.popleft()
+            if first.number == self._number:
+                self._unsent = memoryview(bytes(self._unsent) + first.data if self._unsent else first.data)
+        if self._unsent:
+            self._send()
+        return wake_at
+
+    async def _perform(self) -> None:
+        """Perform the next action, which opens or closes a socket."""
+        with self._lock:
+            action = self._actions.popleft() if self._actions else None
+        match action:
+            case Connect(number, address):
+                await self._connect_to(number, address)
+            case Close(number) if number == self._number:
+                await self._cut()
 
     async def _connect_to(self, number: int, address: Address) -> None:
         core = self._core
@@ -142,7 +160,6 @@ class Driver(Base):
         try:
             # Limit the login with a timeout, because a hung server still accepts TCP connections.
             await self._run_unmanaged(self._dial(core.handshake_timeout))
-            await self._restore()
         except (redis.RedisError, OSError) as error:
             await self._cut()
             if said := getattr(error, "said", ""):
@@ -158,33 +175,17 @@ class Driver(Base):
             core.left(number, "a call was interrupted", monotonic())
             raise
         else:
-            self._number, self._turned_away = number, None
-            core.connected(number, monotonic())
-
-    async def _ask(self, commands: list[bytes]) -> list[Any]:
-        """Run encoded commands on a socket that the core does not use yet, and return their replies."""
-        seconds = self._core.handshake_timeout
-        self._write_all(b"".join(commands), seconds)
-        return [await self._read(seconds) for _ in commands]
-
-    def _write_all(self, data: bytes, seconds: float) -> None:
-        left = memoryview(data)
-        while left:
-            left = left[self._write(left, seconds) :]
+            with self._lock:
+                self._number, self._turned_away = number, None
+                core.connected(number, monotonic())
 
     async def _leave(self, reason: str) -> None:
         if self._number:
             self._core.left(self._number, reason, monotonic())
         await self._cut()
 
-    async def _lose(self, reason: str) -> None:
-        number = self._number
-        await self._cut()
-        self._core.lost(number, reason, monotonic())
-
     async def _cut(self) -> None:
         self._number, self._unsent = 0, memoryview(b"")
-        self._disconnected()
         if self._is_open:
             await self._run_unmanaged(self._hang_up())
 
@@ -195,36 +196,37 @@ class Driver(Base):
         finally:
             _unmanaged.reset(token)
 
-    async def _send(self, data: bytes) -> None:
-        """Write as much of the unsent bytes and of `data` as the socket takes."""
-        if data:
-            self._unsent = memoryview(bytes(self._unsent) + data if self._unsent else data)
+    def _send(self) -> None:
+        """Write as much of the unsent bytes as the socket takes."""
         try:
             self._unsent = self._unsent[self._write(self._unsent, WRITE_SECONDS) :]
         except TimeoutError:
             pass
-        except OSError as error:
-            await self._lose(describe_failure(error))
+        except (OSError, redis.ConnectionError):
+            self._unsent = memoryview(b"")
+            with contextlib.suppress(OSError, redis.ConnectionError):
+                self._shut_down()  # the next read reports the loss
 
-    async def _receive(self, seconds: float, polls: bool = False) -> bool:
-        """Take the next reply if it arrives within `seconds`, and tell whether it did.
-
-        With `polls`, a reply that has begun to arrive gets more time.
-        """
-        if not self._number:
+    async def _receive(self, seconds: float) -> bool:
+        """Take what arrives within `seconds`, and tell whether anything did."""
+        number, reason = self._number, "the server closed the connection"
+        if not number:
             return False
         try:
-            reply = await (self._poll if polls else self._read)(seconds, self._takes_pushes)
-        except (TimeoutError, redis.TimeoutError):
+            data = await self._read(seconds)
+        except TimeoutError:
             return False  # `ClerkCore` handles timeouts
         except OSError as error:
-            await self._lose(describe_failure(error))
+            data, reason = b"", describe_failure(error)
+        if number != self._number:  # another thread has closed the connection
             return False
-        except redis.RedisError as error:
-            if not hasattr(error, "said"):
-                await self._lose(str(error))
-                return False
-            reply = error
-        if self._number:  # another thread may have closed the connection
-            self._take(reply)
+        if not data:
+            await self._cut()
+        with self._lock:
+            now = monotonic()
+            if data:
+                self._core.received(number, data, now)
+                self._step(now)
+            else:
+                self._core.lost(number, reason, now)
         return True

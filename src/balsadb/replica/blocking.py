@@ -21,6 +21,9 @@ from balsadb.replica.waiters import FOREVER, Waiter, Waiters
 _READ: Final = RequestKind.READ
 _WRITE: Final = RequestKind.WRITE
 
+SESSIONS_MS: Final = 500
+"""Interval between two looks at the sessions of blocked commands."""
+
 
 class BlockedCommands:
     """Decides which commands block and when they are retried. `Waiters` indexes them by key."""
@@ -43,6 +46,7 @@ class BlockedCommands:
         the entry that woke them is committed."""
         self._passed: dict[bytes, None] = {}
         """Storage keys whose woken command was refused, so that the next one in line must be woken."""
+        self._kept_ms = 0
 
     def answer(self, request: Request, replies: list[Reply], now_ms: int) -> None:
         """Handle the replies of a blocking request: finish it, or block it if it found nothing."""
@@ -124,6 +128,28 @@ class BlockedCommands:
         for request in self._waiters.wake_timed(now_ms):
             request.deadline_ms = FOREVER
             self._proposals.add(request)
+
+    def keep_sessions(self, now_ms: int) -> None:
+        """Renew the sessions of blocked commands, whose clients can't while they wait for a reply.
+
+        A command is retried at once if its session has ended, or if another attempt has run it meanwhile.
+        """
+        if now_ms < self._kept_ms + SESSIONS_MS:
+            return
+        self._kept_ms = now_ms
+        for waiter in self._waiters.in_sessions():
+            request = waiter.request
+            id, sequence = request.commands[0][1:3]
+            session = self._machine.sessions.awaits(id, int(sequence))
+            if session is None:
+                waiter.retrying, request.deadline_ms = True, FOREVER
+                self._proposals.add(request)
+            elif now_ms >= waiter.renewed_ms + session.ttl_ms // 3 and (
+                waiter.renewal is None or waiter.renewal.replies is not None
+            ):
+                renewal = self._requests.own([b"SESSION", b"KEEPALIVE", id], len(id))
+                waiter.renewed_ms, waiter.renewal, renewal.asker = now_ms, renewal, request.asker
+                self._proposals.add(renewal)
 
     def _skip_others(self, request: Request, reply: Blocked, index: int) -> None:
         """Advance the start revision of a blocked CHANGES to `index`; no change up to there matched it.

@@ -39,8 +39,12 @@ ACCEPTED: Final = Status(
     b"ACCEPTED the change has begun and goes on by itself; RAFT MEMBERS shows how far it is"
 )
 GIVEN_UP: Final = ErrorReply(b"ERR another change has taken the place of this one")
-OPEN: Final = ErrorReply(b"UNKNOWN the deadline passed with the outcome open; look at RAFT MEMBERS")
-NO_LEADER: Final = ErrorReply(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
+OPEN: Final = ErrorReply(
+    b"UNKNOWN the deadline passed with the outcome open; look at RAFT MEMBERS", by_node=True
+)
+NO_LEADER: Final = ErrorReply(
+    b"CLUSTERDOWN no leader was found within the deadline; nothing was done", by_node=True
+)
 
 
 @dataclass
@@ -227,5 +231,5 @@ def _timeout_reply(pending: _Pending) -> Reply:
     if pending.open:
         return OPEN
     if pending.reason:
-        return ErrorReply(f"TRYAGAIN {pending.reason}; nothing was done".encode())
+        return ErrorReply(f"TRYAGAIN {pending.reason}; nothing was done".encode(), by_node=True)
     return NO_LEADER

@@ -63,7 +63,7 @@ class OpenRequests:
         order = request.order
         if order.gapless:
             for reply in request.replies:
-                if type(reply) is _REFUSAL and is_retryable(reply, request.scripts):
+                if type(reply) is _REFUSAL and is_retryable(reply):
                     self._stop_after(request)
                     break
         order.in_flight -= 1

@@ -4,63 +4,71 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import NO_ROOM_IN_SESSIONS, OVER_BUDGET, TOO_MUCH, too_large
+from balsadb.kv.protocol.errors import too_large
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
 
-LOADING: Final = ErrorReply(b"LOADING BalsaDB is replaying its log")
-NO_LEADER: Final = ErrorReply(b"CLUSTERDOWN no leader was found within the deadline; nothing was done")
-NOT_CONFIRMED: Final = ErrorReply(
-    b"TRYAGAIN the leader could not be confirmed within the deadline; nothing was done"
+LOADING: Final = ErrorReply(b"LOADING BalsaDB is replaying its log", by_node=True)
+NO_LEADER: Final = ErrorReply(
+    b"CLUSTERDOWN no leader was found within the deadline; nothing was done", by_node=True
 )
-NOT_APPLIED: Final = ErrorReply(b"TRYAGAIN the deadline passed and the command was certainly not applied")
-BUSY: Final = ErrorReply(b"TRYAGAIN this node holds too many requests; nothing was done")
+NOT_CONFIRMED: Final = ErrorReply(
+    b"TRYAGAIN the leader could not be confirmed within the deadline; nothing was done", by_node=True
+)
+NOT_APPLIED: Final = ErrorReply(
+    b"TRYAGAIN the deadline passed and the command was certainly not applied", by_node=True
+)
+BUSY: Final = ErrorReply(b"TRYAGAIN this node holds too many requests; nothing was done", by_node=True)
 BLOCKING_TOO_LARGE: Final = too_large(b"a blocking command", ENTRY_REQUEST_BYTES_MAX, b"bytes")
 TOO_OLD: Final = ErrorReply(
-    b"CLUSTERDOWN this node's data may be too old for READONLY reads: no leader confirms it"
+    b"CLUSTERDOWN this node's data may be too old for READONLY reads: no leader confirms it", by_node=True
 )
-NOT_YET: Final = ErrorReply(b"CLUSTERDOWN this node is not a member of the cluster yet; nothing was done")
+NOT_YET: Final = ErrorReply(
+    b"CLUSTERDOWN this node is not a member of the cluster yet; nothing was done", by_node=True
+)
 UNKNOWN: Final = ErrorReply(
-    b"UNKNOWN the deadline passed with the outcome open; the command may have been applied"
+    b"UNKNOWN the deadline passed with the outcome open; the command may have been applied", by_node=True
 )
 CUT_OFF: Final = ErrorReply(
-    b"CLUSTERDOWN this node is cut off from the majority or far behind it; nothing was done"
+    b"CLUSTERDOWN this node is cut off from the majority or far behind it; nothing was done", by_node=True
 )
 CUT_OFF_OPEN: Final = ErrorReply(
-    b"UNKNOWN this node is cut off from the majority or far behind it; the command may have been applied"
+    b"UNKNOWN this node is cut off from the majority or far behind it; the command may have been applied",
+    by_node=True,
 )
 BEHIND_REFUSAL: Final = ErrorReply(
-    b"TRYAGAIN an earlier command of this connection was refused; nothing was done"
+    b"TRYAGAIN an earlier command of this connection was refused; nothing was done", by_node=True
 )
 BEHIND_OPEN: Final = ErrorReply(
-    b"UNKNOWN an earlier command of this connection was refused; the command may have been applied"
+    b"UNKNOWN an earlier command of this connection was refused; the command may have been applied",
+    by_node=True,
 )
 DIVERGED: Final = ErrorReply(
-    b"LOADING this node's data has diverged from the majority's and is being replaced; use another node"
+    b"LOADING this node's data has diverged from the majority's and is being replaced; use another node",
+    by_node=True,
 )
-REPAIRING: Final = ErrorReply(b"LOADING this node takes a snapshot from another one; use another node")
+REPAIRING: Final = ErrorReply(
+    b"LOADING this node takes a snapshot from another one; use another node", by_node=True
+)
 NO_ROOM_FOR_COMMAND: Final = ErrorReply(
-    b"OOM the cluster's disks have no room for a request of this size; this request did nothing"
+    b"OOM the cluster's disks have no room for a request of this size; this request did nothing", by_node=True
 )
 
 _RETRYABLE: Final = (b"CLUSTERDOWN ", b"TRYAGAIN ", b"LOADING ", b"UNKNOWN ")
-_OF_MACHINE: Final = (TOO_MUCH, OVER_BUDGET, *NO_ROOM_IN_SESSIONS)
-"""The retryable refusals that the state machine may give in place of running a script."""
 
 
-def is_retryable(refusal: ErrorReply, by_script: bool = False) -> bool:
-    """Tell whether an error asks the client to send its command again; an error of a script never does."""
-    if by_script:
-        return any(refusal is known for known in _OF_MACHINE)
-    return refusal.text.startswith(_RETRYABLE)
+def is_retryable(refusal: ErrorReply) -> bool:
+    """Tell whether an error asks the client to send its command again; a command's own reply never does."""
+    return refusal.by_node and refusal.text.startswith(_RETRYABLE)
 
 
 def unresolved(index: Index) -> ErrorReply:
     """Return the error reply for a failed entry that only an operator can decide to skip."""
     return ErrorReply(
         b"CLUSTERDOWN log entry %d has failed on this node, and no node can go on; run balsadb doctor; "
-        b"nothing was done" % index
+        b"nothing was done" % index,
+        by_node=True,
     )
 
 
@@ -70,13 +78,18 @@ def too_new(holder: NodeId | None) -> ErrorReply:
     `holder` is a member that may not support the command; None if all do and the level is about to rise.
     """
     if holder is None:
-        return ErrorReply(b"TRYAGAIN the nodes are about to agree on newer commands; nothing was done")
+        return ErrorReply(
+            b"TRYAGAIN the nodes are about to agree on newer commands; nothing was done", by_node=True
+        )
     return ErrorReply(
         b"TRYAGAIN node %d runs an older version, or was not heard from since this node's start, and may not "
-        b"know the command; upgrade all nodes first; nothing was done" % holder
+        b"know the command; upgrade all nodes first; nothing was done" % holder,
+        by_node=True,
     )
 
 
 def removed_refusal(node: NodeId) -> ErrorReply:
     """Return the error reply for clients of a removed node (rule P5)."""
-    return ErrorReply(b"CLUSTERDOWN node %d was removed from this cluster; connect to another one" % node)
+    return ErrorReply(
+        b"CLUSTERDOWN node %d was removed from this cluster; connect to another one" % node, by_node=True
+    )

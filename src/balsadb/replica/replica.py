@@ -564,6 +564,7 @@ class Replica:
                 self._own_entries.say_full(self._room.is_exhausted())
             self._executor.blocked.wake_passed()
             self._executor.blocked.wake_timed(now_ms)
+            self._executor.blocked.keep_sessions(now_ms)
         elif not is_busy:
             told = self.repair.refusal
             for request in self._executor.overdue_reads(late_ms if told is None else FOREVER):

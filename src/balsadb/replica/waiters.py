@@ -31,7 +31,18 @@ plus this."""
 class Waiter:
     """One blocked command."""
 
-    __slots__ = ("awaited", "gone", "names", "number", "reply", "request", "retrying", "until_ms")
+    __slots__ = (
+        "awaited",
+        "gone",
+        "names",
+        "number",
+        "renewal",
+        "renewed_ms",
+        "reply",
+        "request",
+        "retrying",
+        "until_ms",
+    )
 
     def __init__(
         self, number: int, request: Request, awaited: BlockedOn, reply: Blocked, until_ms: int
@@ -49,6 +60,9 @@ class Waiter:
         """True while the command is being retried."""
         self.gone = False
         """True once the command was answered or its client disconnected."""
+        self.renewed_ms = 0
+        self.renewal: Request | None = None
+        """For a command in a session: when this node last renewed the session, and by which request."""
 
 
 def _arrival(waiter: Waiter) -> int:
@@ -100,6 +114,7 @@ class Waiters:
         self._number += 1
         until_ms = now_ms + reply.timeout_ms if reply.timeout_ms else FOREVER
         waiter = self._by_request[request] = Waiter(self._number, request, awaited, reply, until_ms)
+        waiter.renewed_ms = now_ms
         self._needing += awaited.needed
         if awaited.prefix is not None:
             counts = self._prefixes.setdefault(len(awaited.prefix), {})
@@ -207,6 +222,10 @@ class Waiters:
             if not others:
                 del self.by_name[name]
         return None if waiter.retrying else waiter.reply
+
+    def in_sessions(self) -> list[Waiter]:
+        """Return the blocked commands that are wrapped in ONCE and not being retried."""
+        return [one for one in self._by_request.values() if one.awaited.once and not one.retrying]
 
     def everything(self) -> list[Request]:
         """Return all blocked commands that are not being retried."""

@@ -86,6 +86,11 @@ class ReplyFramer:
             raise ProtocolError("a reply or one of its lines is too long")
         return replies
 
+    @property
+    def arriving_bytes(self) -> int:
+        """A lower bound on the size of the unfinished reply."""
+        return self.buffered_bytes + self._bulk_left
+
     def _finish(self, frame: bytes) -> Reply:
         if self._pieces:
             self._pieces.append(frame)

@@ -142,7 +142,7 @@ def _run_for(
                 if account is not None and type(replies[-1]) is not Status:
                     replies[-1] = _repeated(account, commands[start:position], replies[-1])
             else:
-                replies.append(refusal)
+                replies.append(ErrorReply(refusal.text, by_node=True))
                 position += 1
         space.caller, space.sessions.caller = None, b""
         if space.database:

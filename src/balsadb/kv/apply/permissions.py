@@ -172,7 +172,7 @@ class Permissions:
         if command is not None:
             if not command.check_arity(len(argv)) or b"no_auth" in command.flags:
                 return None
-            if command.name == b"HEARTBEAT":  # it reveals nothing, and our clients send it for every user
+            if command.name in (b"HEARTBEAT", b"CLERK"):  # our clients send these for every user
                 return None
             if command.name in SESSION_COMMANDS and level >= TRANSPARENT:
                 # The state machine checks the command inside a ONCE, but never an EXEC.

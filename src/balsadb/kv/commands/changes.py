@@ -15,7 +15,7 @@ from balsadb.kv.state.keyspace import Keyspace
 
 _changes = Family("generic", level=UNSHARED)
 
-NOT_KEPT: Final = ErrorReply(b"TRYAGAIN changes are kept from now on")
+NOT_KEPT: Final = ErrorReply(b"TRYAGAIN changes are kept from now on", by_node=True)
 """The reply to CHANGES while the change feed is off. The node that sends this reply also enables the feed."""
 
 

@@ -50,6 +50,13 @@ CLIENT: Final = (
     sub("UNPAUSE", 2, _ADMIN, "Resume clients after CLIENT PAUSE", _OTHERS, level=UNSHARED),
 )
 
+CLERK: Final = (
+    sub("DISCARD", 2, _MUTE, "End a transaction that was only sent to be checked", _OWN, level=UNSHARED),
+    sub("HELLO", 2, _MUTE, "Return the tag of the node's own errors, and the members", _OWN, level=UNSHARED),
+    sub("HELP", 2, _HELP, "Print the subcommands", _OWN, level=UNSHARED),
+    sub("WATCH", -4, _MUTE, "Make a transaction depend on revisions of keys", _OWN, level=UNSHARED),
+)
+
 _connection.command("PING", -1, "1.0.0", "fast", "", "[message]", "Return PONG, or the message if given")
 _connection.command("ECHO", 2, "1.0.0", "loading stale fast", "", "message", "Return the given message")
 _connection.command(
@@ -103,6 +110,15 @@ _connection.command(
 )
 _connection.command(
     "CLIENT", -2, "2.4.0", "", summary="Inspect and manage client connections", subcommands=CLIENT
+)
+_connection.command(
+    "CLERK",
+    -2,
+    "0.5.0",
+    "",
+    summary="The protocol between a node and BalsaDB's own clients",
+    subcommands=CLERK,
+    level=UNSHARED,
 )
 
 COMMANDS: Final = _connection.commands

@@ -20,7 +20,9 @@ from balsadb.kv.state.keyspace import Keyspace
 
 _raft = Family("raft", level=PLAIN)
 
-DIGEST_PENDING: Final = ErrorReply(b"TRYAGAIN the digest is still being computed; nothing was done")
+DIGEST_PENDING: Final = ErrorReply(
+    b"TRYAGAIN the digest is still being computed; nothing was done", by_node=True
+)
 DIGEST_ABORTED: Final = ErrorReply(b"ERR the digest was aborted by a snapshot, a shutdown or newer digests")
 
 _ADMIN: Final = "admin noscript loading stale"
@@ -122,7 +124,9 @@ def say_full(space: Keyspace, argv: list[bytes]) -> Reply:
     return OK
 
 
-_PART_MISSING: Final = ErrorReply(b"TRYAGAIN a part of the large command was lost; nothing was done")
+_PART_MISSING: Final = ErrorReply(
+    b"TRYAGAIN a part of the large command was lost; nothing was done", by_node=True
+)
 
 
 def add_part(space: Keyspace, argv: list[bytes]) -> Reply:

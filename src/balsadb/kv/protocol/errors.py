@@ -41,9 +41,11 @@ OVERFLOW: Final = ErrorReply(b"ERR increment or decrement would overflow")
 DECREMENT_OVERFLOW: Final = ErrorReply(b"ERR decrement would overflow")
 VALUE_TOO_LONG: Final = ErrorReply(b"ERR string exceeds maximum allowed size (proto-max-bulk-len)")
 KEY_TOO_LONG: Final = ErrorReply(b"ERR key exceeds maximum allowed size of %d bytes" % KEY_BYTES_MAX)
-TOO_MUCH: Final = ErrorReply(b"TRYAGAIN what was asked before it fills this node's memory; nothing was done")
+TOO_MUCH: Final = ErrorReply(
+    b"TRYAGAIN what was asked before it fills this node's memory; nothing was done", by_node=True
+)
 OVER_BUDGET: Final = ErrorReply(
-    b"TRYAGAIN one log entry can change no more, and others came first; nothing was done"
+    b"TRYAGAIN one log entry can change no more, and others came first; nothing was done", by_node=True
 )
 """A handler's result if its command exceeds the write budget (rule S5). Clients get it only below feature
 level 4, where all commands of an entry share that budget."""
@@ -66,34 +68,38 @@ PATTERN_TOO_LONG: Final = ErrorReply(
 NOT_A_FLOAT: Final = ErrorReply(b"ERR value is not a valid float")
 NO_SUCH_KEY: Final = ErrorReply(b"ERR no such key")
 SESSION_EXPIRED: Final = ErrorReply(
-    b"SESSIONEXPIRED there is no such session, or no more; this request did nothing"
+    b"SESSIONEXPIRED there is no such session, or no more; this request did nothing", by_node=True
 )
 SEQUENCE_BELOW: Final = ErrorReply(
-    b"ERR the sequence number is below what the session has acknowledged; this request did nothing"
+    b"ERR the sequence number is below what the session has acknowledged; this request did nothing",
+    by_node=True,
 )
 SEQUENCE_BEYOND: Final = ErrorReply(
-    b"ERR the sequence number is %d or more above the session's lowest; nothing was done" % SESSION_WINDOW
+    b"ERR the sequence number is %d or more above the session's lowest; nothing was done" % SESSION_WINDOW,
+    by_node=True,
 )
 SEQUENCE_REUSED: Final = ErrorReply(
-    b"ERR the sequence number was used for another command; this request did nothing"
+    b"ERR the sequence number was used for another command; this request did nothing", by_node=True
 )
 REPLY_NOT_KEPT: Final = ErrorReply(
-    b"DONE the command was done exactly once, and its reply was too large to be kept"
+    b"DONE the command was done exactly once, and its reply was too large to be kept", by_node=True
 )
 REPLY_WITHHELD: Final = ErrorReply(
-    b"DONE the command was done exactly once, and its user has no right to the reply any more"
+    b"DONE the command was done exactly once, and its user has no right to the reply any more", by_node=True
 )
 """The reply to a retried ONCE whose user has lost the ACL permission for the command. Like `REPLY_NOT_KEPT`,
 it means that an earlier attempt has executed the command."""
 SESSION_OF_ANOTHER: Final = ErrorReply(b"ERR the session with this nonce belongs to another user")
 SESSION_LIVES: Final = ErrorReply(b"ERR the session belongs to another user, and lives on")
-SESSION_TABLE_FULL: Final = ErrorReply(b"TRYAGAIN there are too many sessions; none was opened")
+SESSION_TABLE_FULL: Final = ErrorReply(b"TRYAGAIN there are too many sessions; none was opened", by_node=True)
 SESSIONS_TOO_LARGE: Final = ErrorReply(
-    b"TRYAGAIN the sessions hold too many unacknowledged commands; nothing was done"
+    b"TRYAGAIN the sessions hold too many unacknowledged commands; nothing was done", by_node=True
 )
-USER_SESSIONS_FULL: Final = ErrorReply(b"TRYAGAIN this user has too many sessions; none was opened")
+USER_SESSIONS_FULL: Final = ErrorReply(
+    b"TRYAGAIN this user has too many sessions; none was opened", by_node=True
+)
 USER_SESSIONS_TOO_LARGE: Final = ErrorReply(
-    b"TRYAGAIN this user's sessions hold too many unacknowledged commands; nothing was done"
+    b"TRYAGAIN this user's sessions hold too many unacknowledged commands; nothing was done", by_node=True
 )
 NO_ROOM_IN_SESSIONS: Final[tuple[ErrorReply, ...]] = (SESSIONS_TOO_LARGE, USER_SESSIONS_TOO_LARGE)
 """From feature level 4 on, these refusals end their log entry, so that no later command overtakes the refused
@@ -102,13 +108,17 @@ BAD_NONCE: Final = ErrorReply(b"ERR a session's nonce has 1 to %d bytes" % SESSI
 BAD_TTL: Final = ErrorReply(
     b"ERR a session's ttl is %d to %d milliseconds" % (SESSION_TTL_MS_MIN, SESSION_TTL_MS_MAX)
 )
-BAD_SEQUENCE: Final = ErrorReply(b"ERR sequence numbers and acknowledgements are integers from 1 on")
+BAD_SEQUENCE: Final = ErrorReply(
+    b"ERR sequence numbers and acknowledgements are integers from 1 on", by_node=True
+)
 NOT_ONCE: Final = ErrorReply(b"ERR Command not allowed inside ONCE")
 EXEC_WITHOUT_MULTI: Final = ErrorReply(b"ERR EXEC without MULTI")
 
 NO_KEY_PERMISSION: Final = ErrorReply(b"NOPERM No permissions to access a key")
 NO_CHANNEL_PERMISSION: Final = ErrorReply(b"NOPERM No permissions to access a channel")
-USER_GONE: Final = ErrorReply(b"NOPERM the user was deleted or switched off; this request did nothing")
+USER_GONE: Final = ErrorReply(
+    b"NOPERM the user was deleted or switched off; this request did nothing", by_node=True
+)
 DEFAULT_USER: Final = ErrorReply(
     b"ERR The 'default' user may do everything and can't be changed; its password is that of --password-file"
 )
@@ -123,7 +133,9 @@ TOO_MANY_USERS: Final = ErrorReply(b"ERR there are %d users, and no more are pos
 USERS_TOO_LARGE: Final = ErrorReply(
     b"ERR all users together would take more than %d bytes; nothing was changed" % USERS_BYTES_MAX
 )
-OTHER_SALT: Final = ErrorReply(b"TRYAGAIN the users were changed at the same time; nothing was done")
+OTHER_SALT: Final = ErrorReply(
+    b"TRYAGAIN the users were changed at the same time; nothing was done", by_node=True
+)
 
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 

@@ -37,10 +37,13 @@ class Status(msgspec.Struct, frozen=True, gc=False):
 
 
 class ErrorReply(msgspec.Struct, frozen=True, gc=False):
-    """A deterministic error reply: the command changed nothing."""
+    """An error: a command's reply, or the node's statement about an attempt to run it."""
 
     text: bytes
-    """One line whose first word is the error's code, such as `ERR syntax error`."""
+    """One line whose first word is the error's code, such as `ERR syntax error`. A script can choose it."""
+    by_node: bool = False
+    """True if this is no command's reply, but says what became of the attempt. Only such an error may make a
+    node or a client retry, refuse or give up anything (rule S11)."""
 
 
 class NullArray(msgspec.Struct, frozen=True, gc=False):

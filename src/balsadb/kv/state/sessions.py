@@ -316,6 +316,11 @@ class Sessions:
             ]
         )
 
+    def awaits(self, id: bytes, sequence: int) -> Session | None:
+        """Return a session, without renewing it, if this sequence number may still run in it."""
+        session = self._by_id.get(id)
+        return None if session is None or sequence < session.floor or sequence in session.done else session
+
     def attempt(
         self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision, keeps_all: bool
     ) -> tuple[Session | None, Reply]:

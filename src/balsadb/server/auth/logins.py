@@ -62,12 +62,18 @@ ID_POLLS_MAX: Final = 50
 """How many times, `ID_SECONDS` apart, an ACL change polls for the cluster id, from which salts are derived. A
 new cluster gets its id right after its first election."""
 
-_TOO_MANY: Final = ErrorReply(b"TRYAGAIN too many passwords are being checked; nothing was done")
-_TOO_OFTEN: Final = ErrorReply(b"TRYAGAIN too many wrong passwords came from this address; nothing was done")
-_NOT_CHECKED: Final = ErrorReply(b"TRYAGAIN the password could not be checked; nothing was done")
+_TOO_MANY: Final = ErrorReply(
+    b"TRYAGAIN too many passwords are being checked; nothing was done", by_node=True
+)
+_TOO_OFTEN: Final = ErrorReply(
+    b"TRYAGAIN too many wrong passwords came from this address; nothing was done", by_node=True
+)
+_NOT_CHECKED: Final = ErrorReply(
+    b"TRYAGAIN the password could not be checked; nothing was done", by_node=True
+)
 
 _NO_CLUSTER: Final = ErrorReply(
-    b"TRYAGAIN this cluster has only just begun and has no id yet; nothing was done"
+    b"TRYAGAIN this cluster has only just begun and has no id yet; nothing was done", by_node=True
 )
 
 Done: TypeAlias = Callable[[ErrorReply | None], None]
@@ -206,7 +212,8 @@ class Logins:
         if older is not None:
             done(
                 ErrorReply(
-                    b"TRYAGAIN node %d runs an older BalsaDB, which knows no users; nothing was done" % older
+                    b"TRYAGAIN node %d runs an older BalsaDB, which knows no users; nothing was done" % older,
+                    by_node=True,
                 )
             )
         elif not salt and polls:

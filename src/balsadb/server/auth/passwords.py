@@ -20,7 +20,9 @@ from typing import Final
 
 from balsadb.kv.protocol.reply import ErrorReply
 
-WRONG_PASSWORD: Final = ErrorReply(b"WRONGPASS invalid username-password pair or user is disabled.")
+WRONG_PASSWORD: Final = ErrorReply(
+    b"WRONGPASS invalid username-password pair or user is disabled.", by_node=True
+)
 DEFAULT: Final = b"default"
 """The user that AUTH without a user name logs in as. Also the user of new connections if the node has no
 password."""

@@ -47,6 +47,9 @@ class ClientPort(asyncio.Protocol):
             if argv[0] == b"CLUSTER":
                 self._due.append(self._members())
                 continue
+            if argv[0] == b"CLERK":
+                self._due.append(encode_reply(unknown_command(argv), False))
+                continue
             if argv[0] == b"HEARTBEAT":
                 self._due.append(
                     encode_reply(unknown_command(argv) if self._is_old else self._begin(), False)

@@ -20,6 +20,7 @@ from balsadb.kv.protocol.errors import unknown_command
 from balsadb.kv.protocol.reply import Reply
 from balsadb.server.clients.commands import connection, refused
 from balsadb.server.clients.commands.acl import ACL
+from balsadb.server.clients.commands.clerk import CLERK
 from balsadb.server.clients.commands.client import CLIENT, monitor
 from balsadb.server.clients.commands.cluster import cluster
 from balsadb.server.clients.commands.command import COMMAND
@@ -50,6 +51,7 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
     b"WAIT": connection.wait,
     b"WAITAOF": connection.wait,
     b"ACL": ACL.run,
+    b"CLERK": CLERK.run,
     b"CLIENT": CLIENT.run,
     b"CLUSTER": cluster,
     b"COMMAND": COMMAND.run,

@@ -35,7 +35,8 @@ def cluster(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return CLUSTER.run(client, view, argv)
 
 
-def _slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+def slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    """CLUSTER SLOTS: one range with all members, the leader first."""
     nodes: list[Reply] = [
         [site.host, site.port, site.redis_id, MapReply([])] for site in ranked(view.status())
     ]
@@ -183,6 +184,6 @@ CLUSTER: Final = Container(
         b"REPLICAS": _replicas,
         b"SHARDS": _shards,
         b"SLAVES": _replicas,
-        b"SLOTS": _slots,
+        b"SLOTS": slots,
     },
 )

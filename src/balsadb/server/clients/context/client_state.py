@@ -87,6 +87,7 @@ class ClientState:
         "subcommand",
         "subscribed",
         "subscribed_bytes",
+        "tag",
         "tracking",
         "user",
     )
@@ -138,6 +139,8 @@ class ClientState:
         """True after MONITOR."""
         self.heartbeat = b""
         """The reply to HEARTBEAT, which is also the text of each heartbeat; empty while they are off."""
+        self.tag = b""
+        """A random word and a space, which precede the node's own errors; empty before CLERK HELLO."""
         self.held_bytes = 0
         """Memory of the client's unfinished command, open MULTI and unread replies."""
         self.readonly = False
@@ -153,6 +156,11 @@ class ClientState:
         """Whether the client relies on messages from the node: Pub/Sub messages or invalidations."""
         return self.tracking is not None or (bool(self.subscribed) and any(self.subscribed.values()))
 
+    @property
+    def only_listens(self) -> bool:
+        """Whether the client has subscribed in RESP2, where it can't tell other replies from messages."""
+        return not self.resp3 and any(self.subscribed.values())
+
     def reset(self) -> None:
         """Restore the default options, for RESET. The ID, counters and logged-in user are not changed."""
         self.name = b""
@@ -163,3 +171,4 @@ class ClientState:
         self.no_evict = False
         self.no_touch = False
         self.queued = -1
+        self.tag = b""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol import errors as refusals
-from balsadb.kv.protocol.reply import ErrorReply, Status
+from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply, Status
 from balsadb.resp import parser
 
 PONG: Final = Status(b"PONG")
@@ -35,7 +35,7 @@ _TOO_LARGE: Final = {
     parser.ARGUMENT_TOO_LONG: refusals.too_large(b"an argument", parser.BULK_BYTES_MAX, b"bytes"),
     parser.COMMAND_TOO_LONG: refusals.too_large(b"a command", parser.COMMAND_BYTES_MAX, b"bytes"),
     parser.NO_MEMORY: ErrorReply(
-        b"TRYAGAIN too many large commands are arriving at this node; nothing was done"
+        b"TRYAGAIN too many large commands are arriving at this node; nothing was done", by_node=True
     ),
 }
 """The error replies for commands that the parser discarded because they exceeded a size or memory limit."""
@@ -48,6 +48,18 @@ def unknown_command(argv: list[bytes]) -> ErrorReply:
     text = refusals.unknown_command(argv).text
     instead = _INSTEAD.get(word(argv[0]) if argv else b"", b"COMMAND LIST names those that it has")
     return ErrorReply(text + b"(BalsaDB has no such command; %b)" % instead)
+
+
+def tagged(reply: Reply, tag: bytes) -> Reply:
+    """Put a connection's tag before a reply that the node gives itself, if that is an error (rule S11)."""
+    if isinstance(reply, MultiReply):  # an error about one channel is among a command's replies
+        return MultiReply(
+            [
+                tagged(one, tag) if isinstance(one, ErrorReply) and one.by_node else one
+                for one in reply.replies
+            ]
+        )
+    return ErrorReply(tag + reply.text) if isinstance(reply, ErrorReply) else reply
 
 
 def word(argument: bytes) -> bytes:

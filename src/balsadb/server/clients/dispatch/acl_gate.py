@@ -15,11 +15,13 @@ from typing import Final, TypeAlias
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
 from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.login import Login
+from balsadb.server.clients.context.replies import word
 from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.services.acl_log import AclLog
@@ -80,15 +82,26 @@ class AclGate:
             return group
         allowed: list[list[bytes]] = []
         for argv in islice(commands, CHECKED_COMMANDS_MAX):
-            refusal = account.refuse(argv)
-            if refusal is not None:
-                if not allowed:
-                    group = self._dispatcher.refuse(argv, refusal)
-                    self._log.add_command(self._state, account.permissions, argv, refusal)
-                    return group
+            meant = self._meant(argv)
+            refusal = account.refuse(meant)
+            if refusal is None:
+                allowed.append(argv)
+                continue
+            if allowed:
                 break  # the next call of `dispatch` rejects the forbidden command
+            self._log.add_command(self._state, account.permissions, meant, refusal)
+            if meant is argv or word(meant[0]) in (b"EXEC", b"WATCH"):
+                return self._dispatcher.refuse(argv, refusal)
+            # The state machine rejects the command inside a ONCE, since this may be a retry of one that ran.
             allowed.append(argv)
+            break
         return self._dispatcher.dispatch(allowed, self._user, self._born)
+
+    def _meant(self, argv: list[bytes]) -> list[bytes]:
+        """Return the command whose permission `argv` needs."""
+        if len(argv) > 2 and word(argv[0]) == b"CLERK" and word(argv[1]) == b"WATCH":
+            return [b"WATCH", *argv[2::2]]
+        return unwrap_once(argv) if self._state.tag else argv
 
 
 class AuthGate:

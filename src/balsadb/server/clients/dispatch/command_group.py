@@ -15,6 +15,7 @@ from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, TrackingState
 from balsadb.server.clients.context.login import Login
+from balsadb.server.clients.context.replies import tagged
 from balsadb.server.telemetry.counters import CommandCounts
 
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
@@ -217,7 +218,7 @@ class CommandGroup:
             counts.refused(lookup(state.last_command), reply)
         if self.silent and type(reply) is not MultiReply:  # SUBSCRIBE's confirmations are never suppressed
             return
-        self.local_replies().add(self.answers, reply, state.resp3)
+        self.local_replies().add(self.answers, tagged(reply, state.tag) if state.tag else reply, state.resp3)
 
     def stands_alone(self) -> bool:
         """End the group, and return whether the latest command is its only command.

@@ -110,7 +110,7 @@ class Dispatcher:
 
         `user` and `born` are the caller's name and the log index at which that user was created.
         """
-        if self._state.subscribed and not self._state.resp3 and any(self._state.subscribed.values()):
+        if self._state.subscribed and self._state.only_listens:
             return self._dispatch_subscribed(commands[0])
         group = CommandGroup(self._state)
         if self._state.replies is not _ALL:

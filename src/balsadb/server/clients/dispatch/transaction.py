@@ -50,6 +50,7 @@ _SUBCOMMANDS_IN_MULTI: Final = {
 proxy and `balsadb.redis` could not follow inside a transaction."""
 _NO_VERSION: Final = b"-"
 """A WATCH revision that matches no key, so that the EXEC fails."""
+_VERSION_BYTES_MAX: Final = 64
 WATCHED_KEYS_MAX: Final = 65_536
 """Limit on the keys that one connection watches at a time."""
 WATCHED_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -138,11 +139,15 @@ class Transactions:
 
     def refuse(self, group: CommandGroup, refusal: ErrorReply, argv: list[bytes]) -> None:
         """Reply with an error, and mark any open transaction as failed. A rejected EXEC also ends it."""
+        state = self._state
+        if state.tag and self.current is None and _is_multi(argv) and not state.only_listens:
+            # Our clients send a transaction whole. Its commands must not run one by one, outside the session.
+            self.current = Transaction()
         if _is_exec(unwrap_once(argv)):
             # A rejected EXEC must end the transaction. Otherwise a client that ignores errors would keep
             # queueing commands that it expects to run.
             self.end()
-            if not is_once(argv[0]):  # a plain EXEC gets the same error text as in Redis
+            if state.tag or not is_once(argv[0]):  # the same error text as in Redis
                 why = refusal.text.removeprefix(b"ERR ")
                 refusal = ErrorReply(b"EXECABORT Transaction discarded because of: %b" % why)
         elif self.current is not None:
@@ -217,6 +222,24 @@ class Transactions:
         else:
             self.end()
             group.say(self._state, self._counts, OK)
+
+    def _clerk(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Handle CLERK inside MULTI: WATCH replaces the watched revisions, and DISCARD keeps them."""
+        subcommand, words = word(argv[1]), argv[2:]
+        if subcommand == b"DISCARD" and not words:
+            self.current, self._state.queued = None, -1
+        elif subcommand != b"WATCH" or not words or len(words) % 2:
+            self.refuse(group, _NOT_IN_MULTI, argv)
+            return
+        elif (
+            len(words) > 2 * WATCHED_KEYS_MAX
+            or (size := sum(map(len, words[::2]))) > WATCHED_BYTES_MAX
+            or max(map(len, words[1::2])) > _VERSION_BYTES_MAX
+        ):
+            self._changed = True
+        else:
+            self._watched, self._watched_bytes = dict(zip(words[::2], words[1::2], strict=True)), size
+        group.say(self._state, self._counts, OK)
 
     def _once(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         """End a MULTI with `ONCE id sequence ack EXEC`, the only ONCE allowed inside one (rule S2)."""
@@ -305,7 +328,7 @@ class Transactions:
         group.ended = True
 
     def _take_versions(self, keys: list[bytes], versions: Reply) -> Reply:
-        """Record the revisions that a WATCH has read, and return the reply to that WATCH."""
+        """Record the revisions that a WATCH has read, and return its reply: after CLERK HELLO, those."""
         if not isinstance(versions, list):
             self._changed = True
             return versions
@@ -313,7 +336,7 @@ class Transactions:
             assert isinstance(version, bytes)
             if self._watched.setdefault(key, version) != version:
                 self._changed = True
-        return OK
+        return versions if self._state.tag else OK
 
     def _unwatch(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         if self.current is not None:
@@ -327,6 +350,10 @@ def _same(reply: Reply) -> Reply:
     return reply
 
 
+def _is_multi(argv: list[bytes]) -> bool:
+    return len(argv) == 1 and word(argv[0]) == b"MULTI"
+
+
 def _is_exec(argv: list[bytes]) -> bool:
     return bool(argv) and len(argv[0]) == len(EXEC) and argv[0].upper() == EXEC
 
@@ -335,6 +362,7 @@ _AROUND_MULTI: Final[dict[bytes, Callable[[Transactions, CommandGroup, Command, 
     b"MULTI": Transactions._multi,
     b"EXEC": Transactions._exec,
     b"DISCARD": Transactions._discard,
+    b"CLERK": Transactions._clerk,
     b"ONCE": Transactions._once,
     b"WATCH": Transactions._watch,
     b"UNWATCH": Transactions._unwatch,

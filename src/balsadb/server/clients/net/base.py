@@ -123,6 +123,10 @@ class Client:
         """Discard the commands that were parsed but not dispatched, and close after the pending replies."""
         raise NotImplementedError
 
+    def say_goodbye(self, reason: bytes) -> bool:
+        """Close now, telling one of our own clients why. Return False, doing nothing, if it can't be told."""
+        return False
+
     def drop(self) -> None:
         """Close immediately and free the client's buffers."""
         raise NotImplementedError

@@ -103,6 +103,16 @@ class ClientConnection(Client):
             self.transport.abort()
         self._release()
 
+    def say_goodbye(self, reason: bytes) -> bool:
+        """Close now, telling one of our own clients why. Return False, doing nothing, if it can't be told."""
+        transport, tag = self.transport, self.state.tag
+        if not tag or transport is None or transport.get_write_buffer_size() or self._replies.is_partly_sent:
+            return False
+        transport.write(b"-%bBYE %b\r\n" % (tag, reason))
+        transport.close()
+        self._release()
+        return True
+
     def fail(self, error: Exception) -> None:
         """Log an unexpected exception and close this connection only."""
         event_log.unexpected("a client's connection failed and is closed", error)
@@ -168,6 +178,8 @@ class ClientConnection(Client):
             )
         ):
             incoming.deferred.add(data)
+            if self.state.tag and self._replies.blocking and not data.strip(b"\n"):
+                self._end_wait()  # our clients end a wait with a blank line, since TLS has no half-close
             if not flow.reading_paused:
                 self._take_deferred()
                 if incoming.deferred.length:

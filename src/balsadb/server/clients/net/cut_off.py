@@ -36,7 +36,7 @@ class CutOffClients:
             self._sweeps, self._told = 0, False
             return
         for connection in self._heartbeats.connections():
-            if connection.state.listens:
+            if connection.state.listens and not connection.say_goodbye(b"cut off"):
                 connection.discard_and_close()
         if not replica.contact.cut_off_for_long:
             return

@@ -327,7 +327,7 @@ class ClientRegistry:
             connection = self._connections.get(client.id)
             if connection is not None and client is asker:
                 connection.close_after_replies()
-            elif connection is not None:
+            elif connection is not None and not connection.say_goodbye(b"killed"):
                 connection.drop()
 
     def unblock(self, request: Request, refusal: ErrorReply | None) -> bool:

@@ -9,6 +9,7 @@ from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
 from balsadb.replica.request import Request
 from balsadb.resp.encode import encode_pieces, encode_short
+from balsadb.server.clients.context.replies import tagged
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.telemetry.counters import CommandCounts
 
@@ -143,11 +144,12 @@ class ReplyQueue:
         replies, literals, resp3 = request.replies, request.literals, request.context
         assert replies is not None
         if len(replies) == 1 and not literals and self._pieces is None:
-            if type(replies[0]) is _REFUSAL:
-                self._counts.refused(lookup(names_of(request)[0]), replies[0])
+            reply = replies[0]
+            if type(reply) is _REFUSAL:
+                reply = self._refused(request, names_of(request)[0], reply)
             if resp3 is None:
                 return 0
-            short = encode_short(replies[0], resp3)
+            short = encode_short(reply, resp3)
             if short is not None:
                 parts.append(short)
                 return len(short)
@@ -158,7 +160,7 @@ class ReplyQueue:
             reply = replies[cursor]
             if type(reply) is _REFUSAL:
                 names = names or names_of(request)
-                self._counts.refused(lookup(names[cursor]), reply)
+                reply = self._refused(request, names[cursor], reply)
             encoded = b"" if resp3 is None else encode_short(reply, resp3) if self._pieces is None else None
             if encoded is not None:
                 parts.append(encoded)
@@ -181,6 +183,11 @@ class ReplyQueue:
                 return size
         self._cursor = 0
         return size
+
+    def _refused(self, request: Request, name: bytes, error: ErrorReply) -> Reply:
+        """Count an error, and return it as it is sent."""
+        self._counts.refused(lookup(name), error)
+        return tagged(error, request.order.owner.state.tag) if error.by_node else error
 
     def _encode_long(self, reply: Reply, resp3: bool, parts: list[bytes]) -> int:
         """Encode the next pieces of a long reply; return their size. At its end `_pieces` is None."""

@@ -31,6 +31,8 @@ _ESCAPED: Final = {bytes([byte]): b"\\x%02x" % byte for byte in range(256)} | {
     b"\b": b"\\b",
 }
 
+_OF_OUR_CLIENTS: Final = b"CLERK", b"HEARTBEAT"
+
 
 class Monitors:
     """The monitoring clients of one node."""
@@ -59,18 +61,19 @@ class Monitors:
     def tell(self, sender: ClientState, database: int, commands: Sequence[list[bytes]]) -> None:
         """Send the monitoring clients a line for each command that `sender` has sent."""
         seconds, micros = divmod(self._wall_us(), 1_000_000)
-        begin = b"+%d.%06d [%d %b]" % (seconds, micros, database, sender.address.encode())
+        begin = b"%d.%06d [%d %b]" % (seconds, micros, database, sender.address.encode())
         lines: list[tuple[list[bytes], bytes]] = []
         for argv in commands:
             words = disclose(argv)
-            if words is not None and not is_for_operators(words) and words[0].upper() != b"HEARTBEAT":
+            if words is not None and not is_for_operators(words) and words[0].upper() not in _OF_OUR_CLIENTS:
                 shown = map(quote, shorten(words, WORDS_MAX, WORD_BYTES_MAX))
                 lines.append((argv, b" ".join([begin, *shown]) + b"\r\n"))
         for client in [*self.clients] if lines else ():
             if self._may_hear(client, [b"MONITOR"]):
                 free = client.user == DEFAULT
-                text = b"".join([line for argv, line in lines if free or self._may_run(client, argv)])
-                self._deliver(client, text)
+                start = b"+" + client.tag  # the tag tells these lines from a script's status reply
+                seen = [start + line for argv, line in lines if free or self._may_run(client, argv)]
+                self._deliver(client, b"".join(seen))
 
 
 def quote(word: bytes) -> bytes:

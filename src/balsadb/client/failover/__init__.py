@@ -1,0 +1,8 @@
+"""A Redis connection that survives the loss of its node, without I/O, for the proxy and `balsadb.redis`.
+
+connection.py   `FailoverConnection`: runs a client's commands in order
+routes.py       how each command is run
+state.py        the login, database, subscriptions and so on, as the handshake that restores them
+transaction.py  the commands between MULTI and EXEC, which are sent as a whole
+replies.py      the replies, in the order of their commands
+"""

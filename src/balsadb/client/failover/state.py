@@ -1,0 +1,194 @@
+"""The state that a client has given its connection, as commands that give it to another connection."""
+
+from __future__ import annotations
+
+from typing import Final, TypeAlias
+
+from balsadb.client.handshake import Handshake
+from balsadb.resp.decode import encode_command
+
+SUBSCRIBING: Final = {
+    b"SUBSCRIBE": (b"SUBSCRIBE", True),
+    b"UNSUBSCRIBE": (b"SUBSCRIBE", False),
+    b"PSUBSCRIBE": (b"PSUBSCRIBE", True),
+    b"PUNSUBSCRIBE": (b"PSUBSCRIBE", False),
+    b"SSUBSCRIBE": (b"SSUBSCRIBE", True),
+    b"SUNSUBSCRIBE": (b"SSUBSCRIBE", False),
+}
+"""The commands that change subscriptions, each with the kind that it changes and whether it adds."""
+
+NO_REVISION: Final = b"-"
+"""The revision of a watched key that must count as changed."""
+
+Login: TypeAlias = tuple[bytes, ...]
+"""The arguments of an AUTH; empty for the user that a connection has at first."""
+Identity: TypeAlias = tuple[tuple[bytes, ...], tuple[bytes, ...]]
+"""What clients must have in common to share a connection: the two parts of its `Handshake`."""
+ANONYMOUS: Final[Identity] = (), ()
+
+_INVISIBLE: Final = b"LIB-NAME", b"LIB-VER"
+"""The settings that have no effect on other commands."""
+
+
+class ConnectionState:
+    """Follows the commands that change a connection. The server has checked them, so it bounds their size."""
+
+    def __init__(self, database: int = 0, resp3: bool = False, is_preset: bool = False) -> None:
+        """With `is_preset` the frontend itself gives each connection a login, `database` and protocol."""
+        self.login: Login = ()
+        self.resp3 = resp3
+        self.database = database
+        self.watched: dict[bytes, bytes] = {}
+        """The watched keys, each with its revision at the first WATCH."""
+        self.monitors = False
+        self.tracking: list[list[bytes]] = []
+        """The CLIENT TRACKING ON commands in effect. There may be several, since prefixes add up."""
+        self.subscriptions: dict[bytes, dict[bytes, None]] = {}
+        """Channels and patterns, by the command that subscribes to them. No entry is empty."""
+        self._settings: dict[bytes, tuple[Login, list[bytes]]] = {}
+        """The last command that set each other setting, with the login that had the permission for it."""
+        self._is_preset = is_preset
+        self._has_protocol = False
+        self._is_reset = False
+
+    @property
+    def hears(self) -> bool:
+        """Tell whether the client gets messages that no later command can make up for."""
+        return bool(self.subscriptions) or self.monitors
+
+    @property
+    def listens(self) -> bool:
+        """Tell whether the server sends data that no command asked for."""
+        return self.hears or bool(self.tracking)
+
+    def confirmations(self, argv: list[bytes]) -> int:
+        """Return the number of replies to a command of `SUBSCRIBING` that succeeds."""
+        kind, adds = SUBSCRIBING[argv[0].upper()]
+        return max(1, len(argv) - 1 if adds or len(argv) > 1 else len(self.subscriptions.get(kind, ())))
+
+    def apply(self, argv: list[bytes]) -> None:
+        """Follow a command that has succeeded, other than WATCH."""
+        name = argv[0].upper()
+        if name in SUBSCRIBING:
+            self._subscribe(name, argv[1:])
+        elif name == b"AUTH":
+            self.login = tuple(argv[1:])
+        elif name == b"HELLO":
+            self._hello(argv[1:])
+        elif name == b"SELECT":
+            if int(argv[1]) != self.database:
+                self.watched = dict.fromkeys(self.watched, NO_REVISION)
+            self.database, self._settings[name] = int(argv[1]), (self.login, argv)
+        elif name == b"UNWATCH":
+            self.watched = {}
+        elif name == b"MONITOR":
+            self.monitors = True
+        elif name == b"READONLY":
+            self._settings[name] = self.login, argv
+        elif name == b"READWRITE":
+            self._settings.pop(b"READONLY", None)
+        elif name == b"CLIENT":
+            self._client(argv[1].upper(), argv)
+        elif name == b"RESET":
+            self.drop_pending()
+            self.login, self.resp3, self.database, self._has_protocol = (), False, 0, False
+            self._settings, self._is_reset = {}, self._is_preset
+
+    def watch(self, keys: list[bytes], revisions: list[bytes]) -> None:
+        """Follow a WATCH."""
+        for key, revision in zip(keys, revisions, strict=True):
+            if self.watched.setdefault(key, revision) != revision:
+                self.watched[key] = NO_REVISION
+
+    def drop_pending(self) -> None:
+        """End all watches, subscriptions and tracking, and keep the settings."""
+        self.watched, self.monitors, self.tracking, self.subscriptions = {}, False, [], {}
+
+    def _subscribe(self, name: bytes, channels: list[bytes]) -> None:
+        kind, adds = SUBSCRIBING[name]
+        held = self.subscriptions.setdefault(kind, {})
+        for channel in channels or list(held):
+            if adds:
+                held[channel] = None
+            else:
+                held.pop(channel, None)
+        if not held:
+            del self.subscriptions[kind]
+
+    def _hello(self, words: list[bytes]) -> None:
+        if words:
+            self.resp3 = words[0] == b"3"
+            self._has_protocol = self.resp3 or self._is_preset or b"SETNAME" in self._settings
+        at = 1
+        while at + 1 < len(words):
+            if words[at].upper() == b"AUTH":
+                self.login, at = tuple(words[at + 1 : at + 3]), at + 3
+            else:
+                # Unlike CLIENT SETNAME, HELLO needs no permission.
+                self._settings[b"SETNAME"] = _ANY_USER, [b"HELLO", words[0], b"SETNAME", words[at + 1]]
+                at, self._has_protocol = at + 2, True
+
+    def _client(self, subcommand: bytes, argv: list[bytes]) -> None:
+        if subcommand in (b"SETNAME", b"NO-EVICT", b"NO-TOUCH"):
+            self._settings[subcommand] = self.login, argv
+        elif subcommand == b"SETINFO":
+            self._settings[argv[2].upper()] = self.login, argv
+        elif subcommand == b"TRACKING" and argv[2].upper() == b"OFF":
+            self.tracking = []
+        elif subcommand == b"TRACKING":
+            adding = [one for one in self.tracking if one != argv and b"PREFIX" in map(bytes.upper, one)]
+            self.tracking = [*adding, argv]
+
+    def handshake(self) -> Handshake:
+        """Return the commands that restore this state on a new connection, except for the watches."""
+        logins, state = self._restoring(list(self._settings.values()))
+        state += self.tracking
+        state += [[b"MONITOR"]] * self.monitors
+        state += [[kind, channel] for kind, held in self.subscriptions.items() for channel in held]
+        for_older: list[list[bytes]] = []
+        if self.watched:
+            # An older node can't take over a watch, so its EXEC must abort. It does if a SELECT has left the
+            # database of a WATCH. A retry of an EXEC that has run still gets the reply from its session.
+            for_older = [[b"WATCH", next(iter(self.watched))]]
+            for_older += [[b"SELECT", b"%d" % number] for number in (0, 1, self.database)]
+        return Handshake(_encoded(logins), _encoded(state), _encoded(for_older))
+
+    def identity(self) -> Identity | None:
+        """Return what a shared connection needs to stand for this one; None if it can't."""
+        settings = {slot: one for slot, one in self._settings.items() if slot not in _INVISIBLE}
+        if self.listens or self.watched or any(slot != b"SELECT" for slot in settings):
+            return None
+        logins, state = self._restoring(list(settings.values()) if self.database else [])
+        return tuple(_encoded(logins)), tuple(_encoded(state))
+
+    def _restoring(
+        self, settings: list[tuple[Login, list[bytes]]]
+    ) -> tuple[list[list[bytes]], list[list[bytes]]]:
+        """Return the commands up to the last AUTH, and the settings after it.
+
+        What another user has set is set by that user again, since this one may lack the permission.
+        """
+        logins: list[list[bytes]] = [[b"RESET"]] * self._is_reset
+        state: list[list[bytes]] = []
+        for login, argv in sorted(settings, key=lambda setting: len(setting[0])):
+            if login == _ANY_USER or _user(login) == _user(self.login):
+                state.append(argv)
+            else:
+                logins += [[b"AUTH", *login], argv] if login else [argv]
+        if self.login:
+            logins.append([b"AUTH", *self.login])
+        if self._has_protocol:
+            state.append([b"HELLO", b"3" if self.resp3 else b"2"])
+        return logins, state
+
+
+_ANY_USER: Final[Login] = b"", b"", b""
+"""Stands for the login of a setting that needs no permission."""
+
+
+def _user(login: Login) -> bytes:
+    return login[0] if len(login) == 2 else b"default" if login else b""
+
+
+def _encoded(commands: list[list[bytes]]) -> list[bytes]:
+    return [encode_command(argv) for argv in commands]

@@ -1,0 +1,30 @@
+"""CLERK: what BalsaDB's own clients need of a node besides sessions (docs/architecture/protocols.md).
+
+No user needs a permission for it. `dispatch/transaction.py` handles the subcommands inside MULTI.
+"""
+
+from __future__ import annotations
+
+from os import urandom
+from typing import Final
+
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.server.clients.commands.cluster import slots
+from balsadb.server.clients.commands.subcommands import Container
+from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
+
+TAG_BYTES: Final = 8
+
+_WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
+
+
+def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    if not client.tag:
+        client.tag = urandom(TAG_BYTES).hex().encode() + b" "  # random, so that no script can imitate it
+    return [client.tag[:-1], slots(client, view, argv)]
+
+
+CLERK: Final = Container(
+    b"CLERK", {b"DISCARD": lambda *_: OK, b"HELLO": _hello, b"WATCH": lambda *_: _WITHOUT_MULTI}
+)
