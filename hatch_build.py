@@ -39,6 +39,7 @@ HOT = (
     "client/server_selector.py",
     "client/session.py",
     "client/verdicts.py",
+    "client/waiting.py",
     "kv/apply/*.py",
     "kv/commands/*.py",
     "kv/protocol/*.py",

@@ -23,18 +23,18 @@ _RAW = re.compile(rb"-([A-Z]+ [^\r\n]+)\r\n")
 
 
 @cache
-def sent_errors() -> dict[str, set[str]]:
-    """Return the text of every error, each with the files that make it."""
+def sent_errors(marked: bool = False) -> dict[str, set[str]]:
+    """Return the text of every error, or of those `marked` as a node's own, with the files that make it."""
     found: dict[str, set[str]] = {}
     for path in sorted(SOURCE.rglob("*.py")):
         name = path.relative_to(SOURCE).as_posix()
         if not name.startswith(NOT_SENT):
-            for text in texts_of(path.read_text()):
+            for text in texts_of(path.read_text(), marked):
                 found.setdefault(text, set()).add(name)
     return found
 
 
-def texts_of(source: str) -> list[str]:
+def texts_of(source: str, marked: bool = False) -> list[str]:
     """Return the texts of the errors that a piece of source makes."""
     scopes: list[list[ast.AST]] = [[]]
     waiting: list[tuple[ast.AST, list[ast.AST]]] = [(ast.parse(source), scopes[0])]
@@ -45,10 +45,10 @@ def texts_of(source: str) -> list[str]:
         for child in ast.iter_child_nodes(node):
             scope.append(child)
             waiting.append((child, scope))
-    return [text for scope in scopes for text in _texts_in(scope)]
+    return [text for scope in scopes for text in _texts_in(scope, marked)]
 
 
-def _texts_in(nodes: list[ast.AST]) -> list[str]:
+def _texts_in(nodes: list[ast.AST], marked: bool) -> list[str]:
     assigned = {
         target.id: node.value
         for node in nodes
@@ -58,6 +58,10 @@ def _texts_in(nodes: list[ast.AST]) -> list[str]:
     }
     texts = []
     for node in nodes:
+        if marked and not (
+            isinstance(node, ast.Call) and any(word.arg == "by_node" for word in node.keywords)
+        ):
+            continue
         if isinstance(node, ast.Call) and _name(node.func) == "ErrorReply":
             (argument, *_) = [*node.args, *(word.value for word in node.keywords)]
             texts.append(_text(argument, assigned))

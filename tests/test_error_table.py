@@ -86,6 +86,19 @@ def test_only_the_state_machine_settles_what_an_earlier_attempt_left_open():
             assert all(name.startswith("kv/") for name in sent_errors()[text]), text
 
 
+def test_every_error_that_steers_a_client_is_marked_as_the_nodes_own():
+    """Rule S11. The errors that a connection makes itself are all tagged."""
+    steering = (Verdict.NOT_APPLIED, Verdict.OPEN, Verdict.EXPIRED, Verdict.DONE)
+    unmarked = [
+        (text, name)
+        for text, names in sent_errors().items()
+        for name in names
+        if judge(filled(text)) in steering and name.startswith(("kv/", "replica/", "server/auth/"))
+        if text not in sent_errors(marked=True)
+    ]
+    assert unmarked == []
+
+
 @pytest.mark.parametrize("after_an_open_one", [False, True])
 def test_what_the_clerk_does_is_what_the_class_says(after_an_open_one):
     done = {text: what_is_done_after(text, after_an_open_one) for text in ERRORS if not is_local(text)}

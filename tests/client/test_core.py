@@ -9,8 +9,8 @@ import pytest
 
 from balsadb.client.call import SPEAKS_TLS, ClerkOptions, Close, Connect, Probe, Send
 from balsadb.client.core import ClerkCore
-from balsadb.client.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ASK_FOR_TAG
 from balsadb.client.encoding import Kind, command
+from balsadb.client.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ASK_FOR_TAG
 from balsadb.errors import AuthenticationError, CommandError, NoServer, NotApplied, OutcomeUnknown, UsageError
 
 SERVERS = [("a", 1), ("b", 2), ("c", 3)]

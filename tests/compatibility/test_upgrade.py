@@ -20,12 +20,10 @@ import pytest
 
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
+from compatibility.releases import RELEASES, serve_of, sources
 from e2e.load import Appender, Connection, expected, wait_until
-from installed import leave_out, require, unpack
+from installed import unpack
 
-ROOT = Path(__file__).parents[2]
-RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18", "level-4": "5e8db8bb"}
-"""The commit of each."""
 CALLS_ITSELF = {"level-4": "0.3.0"}
 FIRST = "0.1.0"
 SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0"))
@@ -52,17 +50,7 @@ def version(request) -> str:
 @pytest.fixture(scope="module")
 def release(version, tmp_path_factory) -> Path:
     """Return the sources of the release."""
-    target = tmp_path_factory.mktemp("release")
-    line = [require("git"), "-C", ROOT, "archive", "-o", target / "src.tar", RELEASES[version], "src"]
-    if subprocess.run(line, capture_output=True, check=False).returncode:
-        leave_out(f"the commit {RELEASES[version]} (git fetch --unshallow)")
-    unpack(target / "src.tar", target)
-    return target / "src"
-
-
-def serve_of(release: Path) -> list[str]:
-    start = "runpy.run_module('balsadb.cli.serve', run_name='__main__')"
-    return [sys.executable, "-P", "-c", f"import runpy, sys; sys.path.insert(0, {str(release)!r}); {start}"]
+    return sources(version, tmp_path_factory.mktemp("release"))
 
 
 def ask(cluster: LocalCluster, node: int, command: str):

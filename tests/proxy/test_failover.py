@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+import re
 import socket
 import threading
 import time
@@ -131,6 +132,18 @@ def test_a_watch_survives_a_move(place, changes, reply):
     direct.ask("SET k theirs")
     relay.cut()
     assert wire.ask_all("MULTI", "GET k", "SET k mine", "EXEC")[-1] == b"*2\r\n$6\r\ntheirs\r\n+OK\r\n"
+
+
+@pytest.mark.parametrize(("changes", "reply"), [(True, b"*-1\r\n"), (False, b"*1\r\n+OK\r\n")])
+def test_an_exec_that_is_sent_again_in_a_new_session_keeps_its_watch(place, changes, reply):
+    relay, wire, direct = place
+    seen = []
+    relay.loses = seen.append
+    wire.ask_all("INCR n", "INCR n", "WATCH k")
+    id = re.search(rb"[0-9a-f]{32}-\d+-\d+", b"".join(seen))[0]
+    direct.ask_all([b"SESSION", b"CLOSE", id], "SET k theirs" if changes else "PING")
+    assert wire.ask_all("MULTI", "SET k mine", "EXEC")[-1] == reply
+    assert b"SESSIONEXPIRED" in b"".join(seen)
 
 
 def test_a_watched_transaction_that_has_run_is_not_reported_as_aborted(place):

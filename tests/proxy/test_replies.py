@@ -7,9 +7,9 @@ import time
 import pytest
 
 from balsadb.client.encoding import NODE_READS, READS
+from balsadb.client.failover import routes
 from balsadb.kv.apply.runners import INSIDE
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.client.failover import routes
 from proxy.wire import Wire, encoded, eventually
 
 pytestmark = pytest.mark.slow

@@ -195,9 +195,9 @@ def test_a_multi_sent_by_hand_survives_a_move(url):
 
 
 def test_a_blocking_command_holds_up_the_rest_of_its_pipeline(url):
-    with Redis.from_url(url) as client, client.pipeline(transaction=False) as pipe:
-        with later(0.5, client.rpush, "queue", "job"):
-            assert pipe.blmove("queue", "taken", 20).llen("taken").incr("n").execute() == [b"job", 1, 1]
+    client = Redis.from_url(url)
+    with client, client.pipeline(transaction=False) as pipe, later(0.5, client.rpush, "queue", "job"):
+        assert pipe.blmove("queue", "taken", 20).llen("taken").incr("n").execute() == [b"job", 1, 1]
 
 
 def test_a_read_from_the_end_of_a_stream_misses_nothing(cluster, url):

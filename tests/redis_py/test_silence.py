@@ -2,7 +2,6 @@
 
 import multiprocessing
 
-
 from balsadb.redis.shared_topology import SharedTopology
 
 

@@ -152,7 +152,8 @@ def test_at_the_deadline_the_answer_says_what_is_certain():
         rig.sent.clear()
         rig.tick()
         rig.follow()
-    assert refused.replies == [ErrorReply(b"TRYAGAIN leadership is being handed over; nothing was done")]
+    later = ErrorReply(b"TRYAGAIN leadership is being handed over; nothing was done", by_node=True)
+    assert refused.replies == [later]
 
     rig = Rig(2, (1, 2, 3))
     alone = ask(rig, "RAFT REMOVE 3")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from math import inf
 from typing import Any, Final, Protocol, TypeAlias
 
 from balsadb.client.encoding import Command, Kind
 from balsadb.client.session import RENEWALS, Session
+from balsadb.client.waiting import Waiting
 from balsadb.errors import ClientError
 
 Address: TypeAlias = tuple[str, int]
@@ -153,39 +153,6 @@ SPEAKS_TLS: Final = "it speaks TLS; name its CA with tls=, --tls-ca or BALSADB_T
 # --------------------------------------------------------------------- calls
 
 
-class Waiting:
-    """The progress of a blocking command, whose timeout counts from its first attempt.
-
-    A retry must have the same arguments to be the same command to its session. So the node would wait for the
-    whole timeout again, and the core ends such an attempt itself.
-    """
-
-    __slots__ = ("allowance", "ends_at", "interrupt_at", "is_last", "sent_at")
-
-    def __init__(self) -> None:
-        self.allowance = 0.0
-        """The time from the first attempt to the deadline, which restarts while a server waits."""
-        self.ends_at = inf
-        """When the command's timeout passes."""
-        self.sent_at = 0.0
-        """When the latest attempt was sent."""
-        self.interrupt_at = inf
-        """When the core must end the latest attempt."""
-        self.is_last = False
-        """True once attempts are sent in a form that does not block."""
-
-    def sent(self, call: Call, now: float) -> None:
-        """Note that an attempt is sent. `call.first_sent` is not set yet for the first."""
-        is_timed_by_node = not call.first_sent and self.ends_at == inf
-        if is_timed_by_node:
-            self.allowance, self.ends_at = call.deadline - now, now + call.command.seconds
-        self.is_last = now >= self.ends_at and (call.kind is Kind.ONCE or call.command.brief is not None)
-        self.sent_at, self.interrupt_at = (
-            now,
-            inf if is_timed_by_node or self.is_last else max(now, self.ends_at),
-        )
-
-
 class Call:
     """One operation from its submission to its result."""
 
@@ -250,7 +217,7 @@ class Call:
         """True if an attempt ended with an unknown outcome (rule S3)."""
         self.losses = 0
         """Number of attempts whose connection was lost."""
-        self.wait = Waiting() if command.seconds else None
+        self.wait = Waiting(command, kind) if command.seconds else None
         """The progress of a command that may block."""
         self.done = False
         """True once `reply` or `error` is final, or the caller has given up."""

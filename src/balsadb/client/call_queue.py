@@ -35,7 +35,7 @@ _QUEUEING: Final[tuple[object, ...]] = OK, QUEUED, b"+OK\r\n", b"+QUEUED\r\n"
 _LARGE_BYTES: Final = 64 * 1024
 _LARGE_ITEMS: Final = 256
 """A reply with a string of `_LARGE_BYTES`, or a list of this many items, is acknowledged soon."""
-_REJECTED_UNRUN: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
+_REJECTED_UNRUN: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN, Verdict.EXPIRED))
 _NO_EFFECT: Final = command(Kind.ONCE, b"EXISTS", b"")
 """Uses up a sequence number. It does so even if its user may not run it."""
 _CREDITED_LOSSES: Final = 2

@@ -50,7 +50,6 @@ from balsadb.client.call import (
     Probe,
     Random,
     Send,
-    Waiting,
 )
 from balsadb.client.call_queue import CallQueue
 from balsadb.client.credentials import Credentials
@@ -60,8 +59,9 @@ from balsadb.client.link import Link
 from balsadb.client.server_selector import ServerSelector
 from balsadb.client.topology import Topology
 from balsadb.client.verdicts import Verdict, judge
+from balsadb.client.waiting import INTERRUPT, NULLS
 from balsadb.errors import AuthenticationError, CommandError, ProtocolError
-from balsadb.kv.protocol.reply import ErrorReply, NullArray
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.resp.frames import decode_frame
 from balsadb.util.address import format_address
 
@@ -74,15 +74,8 @@ TLS_ALERT: Final = b"\x15\x03"
 GOODBYE: Final = b"BYE "
 """Begins the tagged error with which a node closes a connection. It answers no command."""
 
-END_WAIT: Final = b"\n"
-"""Unblocks the command of a tagged connection. Otherwise a node ignores it, so it is repeated."""
-END_WAIT_SECONDS: Final = 0.2
-
 LARGE_BYTES_A_SECOND: Final = 8 * 1024 * 1024
 """A server may be silent one second longer for this many bytes of a command, which it has to copy."""
-
-NULLS: Final[tuple[object, ...]] = None, NullArray(), b"*-1\r\n", b"$-1\r\n", b"_\r\n"
-"""The reply to a blocking command that has found nothing, decoded and raw."""
 
 _TRY_ELSEWHERE: Final = frozenset((Verdict.NOT_APPLIED, Verdict.OPEN))
 _NOT_EXECUTED: Final = frozenset((Verdict.ANSWERED, Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
@@ -172,8 +165,7 @@ class ClerkCore:
     def end_wait(self, call: Call, deadline: float) -> None:
         """Make a blocking call finish as if its timeout had passed. It is not retried after `deadline`."""
         if (wait := call.wait) is not None:
-            wait.ends_at, wait.allowance = -inf, 0.0
-            wait.interrupt_at = inf if wait.is_last else 0.0
+            wait.end()
             self.call_queue.shorten(call, deadline)
             self._is_stirred = True
 
@@ -463,8 +455,11 @@ class ClerkCore:
 
     def _answer(self, link: Link, reply: Any, again: list[Call]) -> None:
         """Handle the reply to the oldest command in flight. A call to retry joins `again`."""
-        self._answering, what = link, link.sent.popleft()
         is_error = type(reply) is ErrorReply
+        if is_error and reply.by_node and reply.text.startswith(b"NOAUTH "):
+            self._logged_out(link, reply)
+            return
+        self._answering, what = link, link.sent.popleft()
         if is_error and isinstance(what, Before) and not what.call.command.lead:
             while isinstance(what, Before) and (reply.by_node or not link.tag):
                 what = link.sent.popleft()  # a refused SUBSCRIBE gets one error, and no confirmations
@@ -485,7 +480,7 @@ class ClerkCore:
         elif what.is_open and (wait := what.wait) and what.session and not wait.is_last and reply in NULLS:
             # The session has not stored this reply, so an earlier attempt may have popped an element, or may
             # yet.
-            wait.ends_at = -inf
+            wait.end()
             again.append(what)
         else:
             link.has_served = True
@@ -508,6 +503,14 @@ class ClerkCore:
         if is_inside or (self._handshake.for_older and not call.done):
             self._break(link, f"a transaction was answered {call.reason}")
 
+    def _logged_out(self, link: Link, error: ErrorReply) -> None:
+        """Refuse all calls in flight, since the node runs nothing more for a user that is deleted or off."""
+        calls = [call for call in link.calls() if not call.done]
+        link.sent.clear()
+        self._forget(link)
+        for call in calls:
+            self.call_queue.refused(call, error, True, [])
+
     def _beat(self, link: Link) -> None:
         """Handle a heartbeat."""
         calls = link.calls()
@@ -519,13 +522,7 @@ class ClerkCore:
         else:
             if self.extension:
                 self.call_queue.busy_until = max(self.call_queue.busy_until, self._now + self.extension)
-            if calls[0].wait is not None:
-                self._waited(calls[0], calls[0].wait)
-
-    def _waited(self, call: Call, wait: Waiting) -> None:
-        """Restart a blocking call's deadline, if a server has kept it for longer than a refusal takes."""
-        if self._now >= wait.sent_at + self.options.first_wait(call.command):
-            call.deadline = max(call.deadline, self._now + wait.allowance)
+            self._waited(calls[0])
 
     def _stop_work(self) -> None:
         """Let the deadlines count again, because no server works on a call."""
@@ -611,30 +608,30 @@ class ClerkCore:
     def _interrupt_at(self, link: Link) -> float:
         """Return when the attempt that is blocked on a connection must be ended."""
         call = link.first_call()
-        if call is None or call.done or (wait := call.wait) is None or self._paused_at < inf:
+        if call is None or call.done or call.wait is None or self._paused_at < inf:
             return inf
-        if link.tag:
-            return wait.interrupt_at
-        # An older node can only be interrupted by closing the connection. It does not renew the session, and
-        # without heartbeats it may have vanished.
-        if call.kind is not Kind.ONCE and call.command.brief is None:
-            return wait.interrupt_at if wait.ends_at == -inf else inf
-        interval = self.options.first_wait(call.command)
-        repeats = interval < call.command.seconds and (call.kind is Kind.ONCE or not link.heartbeat)
-        return min(wait.interrupt_at, wait.sent_at + interval if repeats and not wait.is_last else inf)
+        return call.wait.interrupt_at(
+            bool(link.tag), bool(link.heartbeat), self.options.first_wait(call.command)
+        )
 
     def _interrupt(self, link: Link) -> None:
         call = link.first_call()
         if call is None or (wait := call.wait) is None:
             return
         if link.tag:
-            wait.interrupt_at = self._now + END_WAIT_SECONDS
-            self._actions.append(Send(link.number, END_WAIT))
+            wait.interrupted(self._now)
+            self._actions.append(Send(link.number, INTERRUPT))
             return
-        self._waited(call, wait)
-        if call.kind is not Kind.ONCE and call.command.brief is None:
-            call.kind = Kind.PLAIN  # it would block again
+        self._waited(call)
+        if not wait.has_last:
+            call.kind = Kind.PLAIN  # a retry would block again
         self._discard(link, "a blocked command was interrupted")
+
+    def _waited(self, call: Call) -> None:
+        if call.wait is not None:
+            call.deadline = max(
+                call.deadline, call.wait.earned(self._now, self.options.first_wait(call.command))
+            )
 
     @property
     def handshake_timeout(self) -> float:
@@ -723,35 +720,11 @@ class ClerkCore:
             self.topology.asked_at = now
             parts.append(ASK_FOR_TAG if link.tag else ASK_FOR_MEMBERS)
             link.sent.append(None)
-        parts += [self._attempt(link, call, now) for call in calls]
+        for call in calls:
+            self.retries += call.first_sent != 0
+            parts.append(link.send(call, now))
         if parts:
             self._actions.append(Send(link.number, b"".join(parts)))
-
-    def _attempt(self, link: Link, call: Call, now: float) -> bytes:
-        """Note that a call is sent on a connection, and return its bytes."""
-        command, wait, is_last = call.command, call.wait, False
-        if wait is not None:
-            wait.sent(call, now)
-            is_last = wait.is_last
-            if is_last and command.brief is not None:
-                command = command.brief
-            elif not (link.heartbeat or call.first_sent or call.session or command.brief):
-                call.deadline += command.seconds  # nothing will extend it
-        if command.older is not None and not link.tag:
-            command = command.older
-        if call.first_sent:
-            self.retries += 1
-        else:
-            call.first_sent = now
-        call.early = call.refusal = b""
-        call.before = [] if command.led else None
-        if command.led:
-            link.sent.extend([Before(call)] * command.led)
-        link.sent.append(call)
-        if call.session is not None:
-            return call.session.encode(command, call.sequence, is_last)
-        link.has_plain |= call.kind is Kind.PLAIN
-        return command.encoded()
 
     def _link_to(self, address: Address, to_leader: bool = False) -> Link:
         """Return the one connection to a server, starting to connect if there is none."""

@@ -90,6 +90,8 @@ class Kind(Enum):
     """A write in a session, which is retried with the same sequence number and runs once."""
     PLAIN = 3
     """A write outside a session, which is never retried once its outcome is unknown."""
+    WRAPPED = 4
+    """A write that the program has wrapped in ONCE itself, which is retried as it is."""
 
 
 class Command:

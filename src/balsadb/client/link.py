@@ -7,6 +7,7 @@ from math import inf
 from typing import Final
 
 from balsadb.client.call import Address, Before, Call
+from balsadb.client.encoding import Kind
 from balsadb.kv.protocol.reply import Reply
 from balsadb.resp.decode import ReplyParser
 from balsadb.resp.frames import ReplyFramer
@@ -90,6 +91,29 @@ class Link:
         """Return the replies that `data` completes. Raises ProtocolError."""
         framer = self._framer
         return self._parser.feed(data) if framer is None else framer.feed(data)
+
+    def send(self, call: Call, now: float) -> bytes:
+        """Note that an attempt of a call is sent, and return its bytes."""
+        command, wait, is_last = call.command, call.wait, False
+        if wait is not None:
+            wait.sent(now, call.deadline, not call.first_sent)
+            is_last = wait.is_last
+            if is_last and command.brief is not None:
+                command = command.brief
+            elif not (self.heartbeat or call.first_sent or wait.has_last):
+                call.deadline += command.seconds  # nothing will extend it
+        if command.older is not None and not self.tag:
+            command = command.older
+        call.first_sent = call.first_sent or now
+        call.early = call.refusal = b""
+        call.before = [] if command.led else None
+        if command.led:
+            self.sent.extend([Before(call)] * command.led)
+        self.sent.append(call)
+        if call.session is not None:
+            return call.session.encode(command, call.sequence, is_last)
+        self.has_plain |= call.kind is Kind.PLAIN
+        return command.encoded()
 
     def calls(self) -> list[Call]:
         """Return the calls that await replies."""

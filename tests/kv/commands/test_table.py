@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.client.command_table import places_of_keys
+from balsadb.client.encoding import TIMEOUT_AFTER_BLOCK, TIMEOUT_AT
 from balsadb.kv.commands.describe import describe
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup, unknown_command, wrong_arity
+from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import SetReply
-from command_tables import DOCUMENTATION, written
+from command_tables import DOCUMENTATION, OF_CLIENTS, for_clients, written
 
 
 @pytest.mark.parametrize("name", [b"get", b"GET", b"Get", b"gEt"])
@@ -74,6 +77,21 @@ def test_refusals_repeat_a_clients_words_shortened_and_on_one_line():
     assert len(unknown_command([b"x"] + [b""] * 65_536).text) < 400
     assert unknown_command([]).text.startswith(b"ERR unknown command ''")
     assert wrong_arity(b"GET").text == b"ERR wrong number of arguments for 'get' command"
+
+
+def test_the_clients_table_is_made_from_this_one():
+    text = OF_CLIENTS.read_text()
+    assert for_clients(text) == text, "run `make docs`"
+
+
+@pytest.mark.parametrize(
+    "command", [one for one in COMMANDS.values() if one.handler], ids=lambda one: one.name
+)
+def test_a_client_finds_the_same_keys_and_knows_what_blocks(command):
+    if b"." not in command.name:
+        argv = [command.name, *b"2 2 a b STORE c STREAMS d e f g".split()]
+        assert places_of_keys(argv) == key_places(command.specs, argv)
+        assert (command.name in {*TIMEOUT_AT, *TIMEOUT_AFTER_BLOCK}) == command.waits
 
 
 def test_the_documentation_lists_every_command_with_its_help():

@@ -10,7 +10,17 @@ CLERK = (
         "a rejection after an unknown outcome is reported as not applied",
         "S3",
         "client/test_exactly_once.py::test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth",
-        ("client.call_queue:CallQueue.refused", "call.is_open and call.kind is not Kind.READ", "False"),
+        (
+            "client.call_queue:CallQueue._act_on",
+            "call.is_open and call.command.kind is not Kind.READ",
+            "False",
+        ),
+    ),
+    scripted(
+        "a script's error is taken for the node's own",
+        "S11",
+        "client/test_tags.py::test_a_commands_error_is_its_reply_whatever_it_says",
+        ("client.verdicts:judge_tagged", "if not error.by_node:", "if False:"),
     ),
     mutant(
         "an ordered pipeline is resent in reverse order",
@@ -67,10 +77,10 @@ CLERK = (
         "P6",
         60,
         (
-            "client.core:ClerkCore._take",
-            "self._answering = link\n        what = sent.popleft()",
-            "self._answering, what = link, sent.popleft()\n"
-            "        while sent and getattr(what, 'done', False): what = sent.popleft()",
+            "client.core:ClerkCore._answer",
+            "self._answering, what = link, link.sent.popleft()",
+            "self._answering, what = link, link.sent.popleft()\n"
+            "    while link.sent and getattr(what, 'done', False): what = link.sent.popleft()",
         ),
         focus=LOST_REPLIES,
     ),

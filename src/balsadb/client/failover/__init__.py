@@ -5,4 +5,5 @@ routes.py       how each command is run
 state.py        the login, database, subscriptions and so on, as the handshake that restores them
 transaction.py  the commands between MULTI and EXEC, which are sent as a whole
 replies.py      the replies, in the order of their commands
+pushes.py       which replies answer no command
 """

@@ -15,8 +15,9 @@ from typing import Any, Final, Protocol
 
 from balsadb.client import operations
 from balsadb.client.call import Call
-from balsadb.client.core import NULLS, ClerkCore
+from balsadb.client.core import ClerkCore
 from balsadb.client.encoding import CONNECTION_STATE, Command, Kind, unchecked
+from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import Pending, Replies, has_failed, last_reply, leading_replies
 from balsadb.client.failover.routes import (
     ASK,
@@ -33,6 +34,7 @@ from balsadb.client.failover.routes import (
 from balsadb.client.failover.state import NO_REVISION, SUBSCRIBING, ConnectionState, Identity
 from balsadb.client.failover.transaction import OK, TOO_LARGE, Transaction, is_discard
 from balsadb.client.stream_ends import ask_for_ends, from_ends
+from balsadb.client.waiting import NULLS
 from balsadb.errors import AuthenticationError, UsageError
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import decode_frame
@@ -43,19 +45,12 @@ wait for the read's reply, which costs a pipeline of alternating reads and write
 pair."""
 SHARED_BYTES_MAX: Final = 16 * 1024
 """A larger command never goes to a shared connection."""
+WRONG_PASSWORDS_MAX: Final = 3
 LARGE_REPLY_BYTES: Final = 256 * 1024
 """A client that has got a reply of this size shares no connection from then on."""
 
 _READ: Final = Kind.READ
 _ONCE: Final = Kind.ONCE
-_FLUSH: Final = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
-"""Tells a client to empty its cache."""
-_MESSAGES: Final[tuple[bytes, ...]] = (
-    b"*3\r\n$7\r\nmessage\r\n",
-    b"*4\r\n$8\r\npmessage\r\n",
-    b"*3\r\n$8\r\nsmessage\r\n",
-)
-"""The beginnings of Pub/Sub messages in RESP2."""
 _OF_NODES: Final = b"CLERK", b"HEARTBEAT"
 """The commands between this class and a node, which a client may not send through it."""
 
@@ -110,6 +105,7 @@ class FailoverConnection:
         self._replies = Replies()
         self._now = 0.0
         self._transaction: Transaction | None = None
+        self._wrong_passwords = 0
         self._may_begin = False
         """True once a node has accepted a MULTI of the current user."""
         self._alone: Pending | None = None
@@ -124,7 +120,8 @@ class FailoverConnection:
         """False if it suppresses the replies after that."""
         self._caching = b""
         """An encoded CLIENT CACHING. It applies to the next command, so it is repeated in every attempt."""
-        self._expects_messages = False
+        self._only_listens = False
+        """True from a SUBSCRIBE in RESP2 on: the node then refuses all commands but those of Pub/Sub."""
         self._expects_commands = False
         self._id = b""
         """The reply to CLIENT ID, which holds until the next move; empty if the client has not asked."""
@@ -161,6 +158,8 @@ class FailoverConnection:
     def advance(self, now: float, has_more: bool = False) -> None:
         """Take the replies that have arrived, and run further commands. With `has_more` others follow."""
         self._now, replies = now, self._replies
+        if self._is_sharing and replies.due and isinstance(replies.due[0].call.error, AuthenticationError):
+            self.stop_sharing()  # the shared connection's login is stale, which this client's may not be
         while (pending := replies.take_finished()) is not None:
             self._finish(pending)
         if self.queued:
@@ -199,7 +198,7 @@ class FailoverConnection:
         self.core.listening, self.core.listener = False, None
 
     def stop_sharing(self) -> None:
-        """Send a read on the own connection, after a shared one has given it up."""
+        """Send a command on the own connection, after a shared one has given it up without any effect."""
         if self._is_sharing and self._replies.due:
             pending, self._is_sharing = self._replies.due[0], False
             pending.call = self._submit(pending.call.command)
@@ -208,34 +207,25 @@ class FailoverConnection:
 
     def take_push(self, reply: Any, tag: bytes) -> bool:
         """Take a reply if it is a message."""
-        frame: bytes = reply
-        if frame.startswith(b">"):
-            is_push = not _is_confirmation(frame)
-        elif not frame.startswith(b"+"):
-            is_push = self._expects_messages and frame.startswith(_MESSAGES)
-        elif tag:
-            is_push = self._expects_commands and frame.startswith(tag, 1)
-            frame = b"+" + frame[1 + len(tag) :] if is_push else frame
-        else:
-            is_push = self._expects_commands and frame[1:2].isdigit()
-        if is_push:
-            self.pushed_bytes += len(frame)
-            self._replies.push(frame)
-        return is_push
+        message = as_push(reply, tag, self._only_listens, self._expects_commands)
+        if message:
+            self.pushed_bytes += len(message)
+            self._replies.push(message)
+        return bool(message)
 
     def restored(self, reply: Any) -> None:
         """Pass on the confirmation of a subscription."""
-        if self.is_in_process and reply[:2] in (b"*3", b">3") and _is_confirmation(reply):
+        if self.is_in_process and is_confirmation(reply):
             self._replies.push(reply)
 
     def disconnected(self) -> None:
         """Make the client's cache safe, since invalidations may be lost."""
         self._forget_id()
-        self.has_gap = self.has_gap or self.state.hears or self._expects_messages
+        self.has_gap = self.has_gap or self.state.hears or self._only_listens
         if self._redirects:
             self.drop_queued()
         elif self.state.tracking and self.state.resp3:
-            self._replies.push(_FLUSH)
+            self._replies.push(FLUSH)
 
     def closed_by_node(self, killed: bool) -> None:
         """End a client that was killed, or that would miss messages without a sign."""
@@ -278,10 +268,17 @@ class FailoverConnection:
                 self._alone, self.core.pinned = None, self._is_pinned
             self.failures += has_failed(call)
             ready += pending.reply() if pending.then is None else pending.then(pending)
-            if isinstance(call.error, AuthenticationError) and self.state.login and not _logs_in(call):
-                self.drop_queued()  # the user is gone, and a node would close the connection
+            if isinstance(call.error, AuthenticationError):
+                self._not_logged_in(call)
         if pending.after is not None:
             ready += pending.after
+
+    def _not_logged_in(self, call: Call) -> None:
+        """End a client whose connection a node closes: its user is gone, or it guesses passwords."""
+        logs_in = call.command.name in (b"AUTH", b"HELLO")
+        self._wrong_passwords += logs_in and call.refusal.startswith(b"WRONGPASS")
+        if self._wrong_passwords >= WRONG_PASSWORDS_MAX or (self.state.login and not logs_in):
+            self.close()
 
     def _run_queued(self, has_more: bool) -> None:
         queued, replies = self.queued, self._replies
@@ -300,7 +297,7 @@ class FailoverConnection:
 
     def _run(self, argv: list[bytes], route: int, is_lone: bool = False) -> bool:
         """Send a command that neither blocks nor changes the connection. Return False if it has to wait."""
-        writes = route <= WRITE and not self._expects_messages
+        writes = route <= WRITE and not self._only_listens
         if writes and self._replies.reads:
             return False
         command, once, call = unchecked(_ONCE if writes else _READ, argv), False, None
@@ -345,7 +342,7 @@ class FailoverConnection:
     def _next_shows(self) -> bool:
         """Tell whether the client gets the reply to the command that is being started."""
         shows, self._shows = self._shows, self._shows_later
-        return shows or self._expects_messages
+        return shows or self._only_listens
 
     def _pending(self, call: Call) -> Pending:
         return Pending(call, self._next_shows())
@@ -364,7 +361,7 @@ class FailoverConnection:
 
     def _run_other(self, name: bytes, argv: list[bytes]) -> bool:
         """Run a command of the route `OTHER`. Return False if it has to wait."""
-        if name == b"MULTI" and len(argv) == 1 and not self._expects_messages:
+        if name == b"MULTI" and len(argv) == 1 and not self._only_listens:
             self._transaction, self._caching = Transaction(self._next_shows(), self._caching), b""
             return True
         if self._replies.due:
@@ -378,7 +375,7 @@ class FailoverConnection:
             self._say(b"-ERR unknown command '%b': it is for connections straight to a node\r\n" % name)
         elif name in SUBSCRIBING:
             self._subscribe(argv)
-        elif self._expects_messages or name in (b"EXEC", b"DISCARD", b"MULTI"):
+        elif self._only_listens or name in (b"EXEC", b"DISCARD", b"MULTI"):
             self._run(argv, ASK)  # it fails
             if name == b"EXEC" and len(argv) > 1:
                 self.state.watched = {}  # a rejected EXEC ends the watches
@@ -407,7 +404,7 @@ class FailoverConnection:
             self.core.end_session(self._now)  # it could not be renewed
         self._caching = b""
         self._run_alone(self._pending(self._submit(command)), partial(self._subscribed, argv))
-        self._expects_messages = not self.state.resp3
+        self._only_listens = not self.state.resp3
 
     def _subscribed(self, argv: list[bytes], pending: Pending) -> list[bytes]:
         call = pending.call
@@ -496,7 +493,7 @@ class FailoverConnection:
         """Make the core restore the present state whenever it moves."""
         state, core = self.state, self.core
         self._identity = None if self._id else state.identity()
-        self._expects_messages = bool(state.subscriptions) and not state.resp3
+        self._only_listens = bool(state.subscriptions) and not state.resp3
         self._expects_commands = state.monitors
         core.listening, core.pinned = state.listens and not self.has_ended, self._is_pinned
         core.set_handshake(state.handshake())
@@ -511,8 +508,8 @@ class FailoverConnection:
             self._run(argv, ASK)  # the node says which limit it exceeds
             return
         command, wait = operation.command, operation.wait
-        if name == b"ONCE":  # the client's own, which may block and is safe to retry
-            command.kind, command.seconds = _READ, inf
+        if name == b"ONCE":  # the client's own, which may block
+            command.kind, command.seconds = Kind.WRAPPED, inf
         if wait is not None and (asking := ask_for_ends(wait)) is not None:
             # A shared connection is open already, so no later write of another client overtakes this read.
             call = self._share(asking) or self._submit(asking)
@@ -633,12 +630,3 @@ class FailoverConnection:
             selecting = Pending(self._submit(unchecked(_READ, transaction.select)), False)
             self._run_alone(selecting, partial(self._changed, transaction.select))
         return transaction.take_replies(call) + pending.reply()
-
-
-def _is_confirmation(frame: bytes) -> bool:
-    """Tell whether a push is the reply to SUBSCRIBE or one of its relatives. Its first element says that."""
-    return frame[:64].split(b"\r\n", 3)[2].endswith(b"subscribe")
-
-
-def _logs_in(call: Call) -> bool:
-    return call.command.name in (b"AUTH", b"HELLO")

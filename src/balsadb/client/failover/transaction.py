@@ -104,7 +104,7 @@ class Transaction:
     def whole(self, argv: list[bytes], watched: dict[bytes, bytes]) -> Command:
         """Return the transaction as one command; `argv` is its EXEC."""
         if len(argv) > 1:  # the client's own ONCE, or an EXEC with arguments, which fails
-            kind = Kind.READ if routes.name_of(argv[0]) == b"EXEC" else Kind.PLAIN
+            kind = Kind.READ if routes.name_of(argv[0]) == b"EXEC" else Kind.WRAPPED
         else:
             kind = Kind.ONCE if self._writes and not self._has_failed else Kind.READ
         start = [self._caching, MULTI] if self._caching else [MULTI]

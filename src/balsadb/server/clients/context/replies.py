@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from balsadb.kv.protocol import errors as refusals
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply, Status
 from balsadb.resp import parser
@@ -59,7 +61,7 @@ def tagged(reply: Reply, tag: bytes) -> Reply:
                 for one in reply.replies
             ]
         )
-    return ErrorReply(tag + reply.text) if isinstance(reply, ErrorReply) else reply
+    return replace(reply, text=tag + reply.text) if isinstance(reply, ErrorReply) else reply
 
 
 def word(argument: bytes) -> bytes:

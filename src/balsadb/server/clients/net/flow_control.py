@@ -154,6 +154,8 @@ class FlowControl:
             return
         if self.stall is not None:
             ready = not self._input.eof and self._registry.buffers.may_hold(client)
+        elif self._replies.blocking:  # or the node would not notice a disconnect
+            ready = not self._input.eof and self._input.deferred.length <= WAITING_INPUT_BYTES
         else:
             ready = (
                 not (self._input.pending or self.logged_out(client))
