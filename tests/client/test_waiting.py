@@ -110,6 +110,18 @@ def test_a_task_that_is_cancelled_leaves_its_element_to_others(servers):
     until(lambda: not waiting(servers))
 
 
+def test_a_wait_for_replicas_holds_up_no_other_call(servers):
+    async def run():
+        async with Clerk(servers) as clerk:
+            stuck = asyncio.create_task(clerk.execute("WAIT", 5, 0))
+            await asyncio.to_thread(until, lambda: waiting(servers))
+            assert await clerk.increment("n") == 1
+            stuck.cancel()
+
+    asyncio.run(run())
+    until(lambda: not waiting(servers))
+
+
 def test_closing_ends_waits(servers):
     async def run():
         clerk = Clerk(servers)

@@ -23,7 +23,7 @@ from balsadb.client.commands import Commands
 from balsadb.client.encoding import Command, Word
 from balsadb.client.fork import tell_when_forked
 from balsadb.client.front import Front, Servers, Settings, Text
-from balsadb.client.operations import Operation, Wait, as_it_is
+from balsadb.client.operations import Operation, as_it_is
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
 from balsadb.client.stream_ends import ask_for_ends, from_ends
@@ -250,8 +250,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         return scan
 
     async def _run(self, operation: Operation[T]) -> T:
-        if operation.wait is not None:
-            return self._read(operation, await self._wait(operation.wait))
+        if operation.wait is not None or operation.command.seconds:
+            return self._read(operation, await self._wait(operation))
         call = self._submit(operation.command, self._here(), patience=operation.patience)
         try:
             reply = await call.owner
@@ -264,7 +264,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             raise
         return self._read(operation, reply)
 
-    async def _wait(self, wait: Wait) -> Any:
+    async def _wait(self, operation: Operation[Any]) -> Any:
         """Run a blocking command on a secondary client, so that other calls can continue.
 
         The command needs its own connection, because later replies would queue behind its reply. It needs its
@@ -275,11 +275,12 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         other = self._idle.pop() if self._idle else self._another()
         other._patience = self._patience
         try:
-            command = wait.command()
-            if (asking := ask_for_ends(wait)) is not None:
+            wait = operation.wait
+            command = operation.command if wait is None else wait.command()
+            if wait is not None and (asking := ask_for_ends(wait)) is not None:
                 with suppress(CommandError):  # the command itself fails in the same way
                     command = from_ends(wait, await self._run(Operation(asking, as_it_is)))
-            reply = await other._run(Operation(command, as_it_is))
+            reply = await other._submit(command, other._here()).owner
         except ClientError:
             self._idle.append(other)
             raise

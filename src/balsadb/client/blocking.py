@@ -22,7 +22,7 @@ from balsadb.client.commands import Commands
 from balsadb.client.core import ClerkCore
 from balsadb.client.encoding import Word
 from balsadb.client.front import Front, Servers, Settings, Text
-from balsadb.client.operations import Operation, Wait, as_it_is
+from balsadb.client.operations import Operation, as_it_is
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.threads import BlockingSteps
 from balsadb.client.sockets import Sockets
@@ -228,14 +228,14 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         return scan
 
     def _run(self, operation: Operation[T]) -> T:
-        if operation.wait is not None:
-            return self._read(operation, self._wait(operation.wait))
+        if operation.wait is not None or operation.command.seconds:
+            return self._read(operation, self._wait(operation))
         (call,) = self._call([operation], operation.patience)
         if call.error is None or (operation.reply_optional and isinstance(call.error, ReplyLost)):
             return self._read(operation, call.reply)
         raise call.error
 
-    def _wait(self, wait: Wait) -> Any:
+    def _wait(self, operation: Operation[Any]) -> Any:
         """Run a blocking command on a secondary client, so that other threads can continue.
 
         The command needs its own connection, because later replies would queue behind its reply. It needs its
@@ -245,8 +245,9 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         self._check_open()
         other = self._take_idle()
         try:
-            command = wait.command()
-            if (asking := ask_for_ends(wait)) is not None:
+            wait = operation.wait
+            command = operation.command if wait is None else wait.command()
+            if wait is not None and (asking := ask_for_ends(wait)) is not None:
                 with contextlib.suppress(CommandError):  # the command itself fails in the same way
                     command = from_ends(wait, _reply(self._call([Operation(asking, as_it_is)])))
             deadline = time.monotonic() + self._patience + self._options.first_wait(command)

@@ -112,7 +112,10 @@ class FailOver(Driver):
         self._catch_up()
         with self._lock:
             connection, last = self._commands, commands[-1][0].upper() if commands else b""
-            self.is_listening = last in _LISTENING or (self.is_listening and last != b"RESET")
+            goes_on = last != b"RESET" and (
+                connection.state.hears or not connection.is_idle or last == b"PING"
+            )
+            self.is_listening = last in _LISTENING or (self.is_listening and goes_on)
             if not connection.has_ended:
                 connection.queued += commands
             self._step(monotonic())
