@@ -99,9 +99,9 @@ check: $(CHECK)
 docs: $(TEST)
 	$(BIN)/python tests/command_tables.py
 
-# Random simulated clusters. SEED=n sets the first seed, to repeat a run.
+# Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy.
 sim: $(READY)
-	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED))
+	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy)
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)

@@ -514,6 +514,9 @@ def sim(
             metavar="N", envvar="BALSADB_JOBS", min=1, help="Processes to use.  [default: one per CPU]"
         ),
     ] = None,
+    proxy: Annotated[
+        bool, typer.Option("--proxy", envvar="BALSADB_PROXY", help="Run only the proxy and its clients.")
+    ] = False,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -529,4 +532,4 @@ def sim(
     """
     from balsadb.cli import sim as simulator
 
-    simulator.sim(seed, runs, minutes, trace, jobs)
+    simulator.sim(seed, runs, minutes, trace, jobs, proxy)

@@ -11,6 +11,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from balsadb.errors import UsageError
+from balsadb.sim.faults import draw_for_proxy
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Kind, Outcome, describe, run_many, run_seed
 
@@ -21,23 +22,25 @@ REPORTED_MAX = 5
 """Number of failures that are reported in full; the others are only listed."""
 
 
-def sim(seed: int | None, runs: int | None, minutes: float | None, trace: bool, jobs: int | None) -> None:
+def sim(
+    seed: int | None, runs: int | None, minutes: float | None, trace: bool, jobs: int | None, proxy: bool
+) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
     if runs is None and minutes is None:
         if seed is None:
             raise UsageError("say what to run: --seed N for one seed, --runs M or --minutes T for many")
-        _one(seed, trace)
+        _one(seed, trace, proxy)
     elif trace:
         raise UsageError("--trace shows one run; give --seed N and neither --runs nor --minutes")
     else:
         first = random.SystemRandom().randrange(2**40) if seed is None else seed
-        _many(first, runs, minutes, jobs or os.cpu_count() or 1)
+        _many(first, runs, minutes, jobs or os.cpu_count() or 1, proxy)
 
 
-def _one(seed: int, trace: bool) -> None:
-    outcome, world = run_seed(seed)
+def _one(seed: int, trace: bool, proxy: bool) -> None:
+    outcome, world = run_seed(seed, draw_for_proxy(seed) if proxy else None)
     if trace:
         for event in world.events:
             print(event)
@@ -52,7 +55,7 @@ def _one(seed: int, trace: bool) -> None:
     raise SystemExit(STATUS[outcome.kind])
 
 
-def _many(first: int, runs: int | None, minutes: float | None, jobs: int) -> None:
+def _many(first: int, runs: int | None, minutes: float | None, jobs: int, proxy: bool) -> None:
     began = time.monotonic()
     print(f"seeds from {first} on, {jobs} at a time")
     failed: list[Outcome] = []
@@ -67,7 +70,7 @@ def _many(first: int, runs: int | None, minutes: float | None, jobs: int) -> Non
     )
     with Progress(*columns, console=Console(stderr=True), disable=not sys.stderr.isatty()) as progress:
         task = progress.add_task("simulating", total=runs)
-        for outcome in run_many(first, runs, None if minutes is None else minutes * 60, jobs):
+        for outcome in run_many(first, runs, None if minutes is None else minutes * 60, jobs, proxy):
             count += 1
             simulated_us += outcome.simulated_us
             operations += outcome.operations

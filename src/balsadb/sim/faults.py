@@ -92,7 +92,19 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     clerks: bool = False
     """Adds the workload of applications that use a Clerk, `workloads.clerks`."""
     old_ports: tuple[int, ...] = ()
-    """The nodes whose client port does not know HEARTBEAT."""
+    """The nodes whose client port knows neither HEARTBEAT nor CLERK."""
+    untagged_ports: tuple[int, ...] = ()
+    """The nodes whose client port does not know CLERK."""
+    proxy: bool = False
+    """Adds the workload of a proxy and its clients, `workloads.proxy`."""
+    proxy_only: bool = False
+    """Leaves out the clients that every other run has, and shortens the safety phase."""
+    proxy_cuts: float = 0.0
+    """Probability that a connection from the proxy to a node is cut after a send."""
+    proxy_pauses: float = 0.0
+    """Pauses of the proxy's process per minute."""
+    flawless: bool = False
+    """No command through the proxy may fail. Only for a plan whose one fault is `proxy_cuts`."""
     gapless: bool = False
     """Adds the workload of pipelined writes on HEARTBEAT connections, `workloads.gapless`."""
     feeds: bool = False
@@ -124,6 +136,10 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     slow_commands = aside.choice((0.0005, 0.003, 0.02)) if aside.random() < 0.5 else 0.0
     old_ports = tuple(aside.sample(range(1, 6), 3)) if aside.random() < 0.25 else ()
     gapless = aside.random() < 0.2
+    untagged_ports = tuple(aside.sample(range(1, 6), 3)) if aside.random() < 0.25 else ()
+    proxy = aside.random() < 0.1
+    proxy_cuts = aside.choice((0.0, 0.02, 0.1))
+    proxy_pauses = aside.choice((0.0, 0.0, 10.0, 30.0))
     slow = rng.random() < 0.3
     return FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
@@ -159,6 +175,10 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         types=types,
         clerks=clerks,
         old_ports=old_ports,
+        untagged_ports=untagged_ports,
+        proxy=proxy,
+        proxy_cuts=proxy_cuts,
+        proxy_pauses=proxy_pauses,
         gapless=gapless,
         feeds=feeds,
         bulk=bulk,
@@ -167,4 +187,23 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         drifts=drifts,
         slow_commands=slow_commands,
         scaled_limits=True,
+    )
+
+
+def draw_for_proxy(seed: int) -> FaultPlan:
+    """Return a plan whose only workload is the proxy. One in five has a healthy cluster."""
+    plan, rng = draw(random.Random(seed)), random.Random(f"proxy plan of {seed}")
+    if rng.random() < 0.2:
+        plan = FaultPlan(flawless=True, proxy_cuts=0.05)
+    others = ("users", "types", "any_command", "clerks", "gapless", "feeds", "bulk")
+    return msgspec.structs.replace(
+        plan,
+        nodes=min(plan.nodes, 3) if rng.random() < 0.9 else plan.nodes,
+        election_ticks=max(20, plan.election_ticks),  # heartbeats would take most of the time
+        proxy=True,
+        proxy_only=True,
+        padding_bytes=0,
+        raises=0.0,
+        drifts=0.0,
+        **dict.fromkeys(others, False),
     )

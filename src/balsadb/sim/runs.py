@@ -16,7 +16,7 @@ import msgspec
 from balsadb.sim.checkers.reduction import explain
 from balsadb.sim.env.hangs import Hang, ending_hangs
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
-from balsadb.sim.faults import FaultPlan
+from balsadb.sim.faults import FaultPlan, draw_for_proxy
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.trace import explaining
@@ -105,15 +105,20 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
     return outcome, world
 
 
-def _run_seeds(seeds: list[int]) -> list[Outcome]:
+def _run_seeds(seeds: list[int], proxy: bool) -> list[Outcome]:
     # Runs create much garbage but few cycles. With the default threshold, the collector took a tenth of the
     # time.
     gc.set_threshold(GARBAGE_OBJECTS)
-    return [run_seed(seed)[0] for seed in seeds]
+    return [run_seed(seed, draw_for_proxy(seed) if proxy else None)[0] for seed in seeds]
 
 
-def run_many(first: int, runs: int | None, seconds: float | None, jobs: int) -> Iterator[Outcome]:
-    """Run `runs` seeds from `first` on, or as many as begin within `seconds`, on `jobs` processes."""
+def run_many(
+    first: int, runs: int | None, seconds: float | None, jobs: int, proxy: bool = False
+) -> Iterator[Outcome]:
+    """Run `runs` seeds from `first` on, or as many as begin within `seconds`, on `jobs` processes.
+
+    With `proxy` their only workload is the proxy.
+    """
     seeds = itertools.count(first) if runs is None else iter(range(first, first + runs))
     deadline = None if seconds is None else time.monotonic() + seconds
     # Spawn fresh interpreters, so that no module state or random seed of this process can affect a run.
@@ -124,7 +129,7 @@ def run_many(first: int, runs: int | None, seconds: float | None, jobs: int) -> 
                 batch = list(itertools.islice(seeds, SEEDS_PER_JOB))
                 if not batch:
                     break
-                in_flight.add(pool.submit(_run_seeds, batch))
+                in_flight.add(pool.submit(_run_seeds, batch, proxy))
             if not in_flight:
                 return
             done, in_flight = wait(in_flight, return_when=FIRST_COMPLETED)
@@ -135,7 +140,7 @@ def run_many(first: int, runs: int | None, seconds: float | None, jobs: int) -> 
 def describe(outcome: Outcome) -> str:
     """Return a report with everything needed to understand and reproduce a failure."""
     plan = msgspec.structs.asdict(outcome.plan)
-    again = f"balsadb sim --seed {outcome.seed}"
+    again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * outcome.plan.proxy_only
     after = f"after {outcome.simulated_us / 1e6:.3f} simulated s"
     lines = [
         f"seed {outcome.seed} failed ({outcome.kind.value}) {after}",

@@ -38,7 +38,7 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.sim.bugs import Bugs
 from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.witness import AppliedOrder
-from balsadb.sim.env.client_port import ClientPort
+from balsadb.sim.env.client_port import ClientPort, Release
 from balsadb.sim.env.connections import Connections, Host, SnapshotPort
 from balsadb.sim.env.disk import Disk, Interrupted
 from balsadb.sim.env.log_disk import SimulatedLogDisk
@@ -560,7 +560,11 @@ class Server:
         """Accept a Clerk's connection: return this server's loop and a protocol, or None if not serving."""
         if self.replica is None or self.replica.outside:
             return None
-        return self._loop, ClientPort(self, self._loop, self.id in self._world.plan.old_ports)
+        plan = self._world.plan
+        release = Release.HEARTBEAT if self.id in plan.untagged_ports else Release.CLERK
+        return self._loop, ClientPort(
+            self, self._loop, Release.PLAIN if self.id in plan.old_ports else release
+        )
 
     def _acknowledges(self, index: Index) -> None:
         """Check that this server has the snapshot that it acknowledges, since the sender relies on that."""

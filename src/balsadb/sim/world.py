@@ -50,6 +50,7 @@ from balsadb.sim.workloads.clients import Client
 from balsadb.sim.workloads.feeds import Feeds
 from balsadb.sim.workloads.gapless import GaplessClient
 from balsadb.sim.workloads.prober import Prober
+from balsadb.sim.workloads.proxy import ProxyProcess
 from balsadb.sim.workloads.sessions import SessionClient
 from balsadb.sim.workloads.types import TypesClient
 from balsadb.sim.workloads.users import AclClient
@@ -57,6 +58,8 @@ from balsadb.sim.workloads.visitor import Visitor
 
 SAFETY_US = 6_000_000
 """Length of the safety phase."""
+PROXY_SAFETY_US = 4_000_000
+"""Replaces it if the proxy is the only workload."""
 LIVENESS_US = 15_000_000
 """Time limit of the liveness phase: the cluster must answer all requests within it."""
 PAD_US_MAX = 50_000
@@ -106,13 +109,17 @@ class World:
         self._rewrites = rng.random() < 0.5
         keys = tuple(b"key-%d" % number for number in range(rng.randint(1, 4)))
         self._keys = keys
-        self.clients: list[Client | SessionClient | AclClient | ClerkClient | GaplessClient | Visitor] = []
+        self.clients: list[
+            Client | SessionClient | AclClient | ClerkClient | GaplessClient | ProxyProcess | Visitor
+        ] = []
         self.feeds: Feeds | None = None
         if self.plan.bulk:
             self._rng = self._fork(rng)
             for number in range(1, rng.randint(1, 2) + 1):
                 self.clients.append(BulkClient(self, number, self._fork(rng)))
             self._add_types_clients()
+        elif self.plan.proxy_only:
+            self._rng = self._fork(rng)
         else:
             self._add_clients(rng)
         if self.plan.any_command:
@@ -125,6 +132,8 @@ class World:
         if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:
             rng = random.Random(f"prober of {seed}")
             self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
+        if self.plan.proxy and not self.plan.bulk:
+            self.clients.append(ProxyProcess(self, random.Random(f"proxy of {seed}"), keys, self._rewrites))
         self._probes: dict[Request, NodeId] = {}
         self._probed: dict[NodeId, int] = {}
         """When each server was last probed."""
@@ -191,7 +200,7 @@ class World:
             self._pad()
         self.nemesis.begin()
         try:
-            self.scheduler.run(SAFETY_US)
+            self.scheduler.run(PROXY_SAFETY_US if self.plan.proxy_only else SAFETY_US)
             self.settle()
             self.judge()
         finally:
@@ -304,6 +313,8 @@ class World:
 
     def _describe_standstill(self) -> str:
         lines = [f"not everything was answered {LIVENESS_US // 1_000_000} s after the faults ended"]
+        if waiting := [type(client).__name__ for client in self.clients if client.waiting]:
+            lines.append(f"  still waiting: {', '.join(waiting)}")
         for server in self.servers.values():
             node = server.replica.node if server.replica else None
             lines.append(

@@ -10,6 +10,7 @@ from mutants.catalogue.machine import MACHINE
 from mutants.catalogue.membership import MEMBERSHIP
 from mutants.catalogue.mutant import FOCUSES, Mutant
 from mutants.catalogue.pressure import PRESSURE
+from mutants.catalogue.proxy import PROXY_BUGS
 from mutants.catalogue.reads import READS
 from mutants.catalogue.replica import REPLICA
 from mutants.catalogue.replication import REPLICATION
@@ -39,6 +40,7 @@ MUTANTS = (
     *MEMBERSHIP,
     *PRESSURE,
     *CLERK,
+    *PROXY_BUGS,
     *FEED_BUGS,
     *VERDICTS,
 )

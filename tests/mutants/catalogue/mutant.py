@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from msgspec import structs
+
+from balsadb.sim.faults import FaultPlan
 from mutants.planting import Edit
 
 
@@ -92,6 +95,17 @@ BULK = {"bulk": True, "types": False, "nodes": 3, "small_checkpoints": True}
 """Thousands of keys that are created, expired and deleted."""
 ANY_COMMAND = {"any_command": True, "types": False, "nodes": 1}
 """Any command of the command table, on a single node."""
+PROXY = {
+    "proxy": True,
+    "proxy_only": True,
+    "nodes": 3,
+    "proxy_cuts": 0.1,
+    "old_ports": (),
+    "untagged_ports": (),
+}
+"""A proxy whose connections to nodes of this release are often cut."""
+HEALTHY_PROXY = structs.asdict(FaultPlan(proxy=True, proxy_only=True, proxy_cuts=0.05, flawless=True))
+"""The same on a healthy cluster, where no command may fail."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,
@@ -107,5 +121,7 @@ FOCUSES = {
     "feeds": FEEDS,
     "bulk": BULK,
     "any command": ANY_COMMAND,
+    "proxy": PROXY,
+    "healthy proxy": HEALTHY_PROXY,
 }
 """The fault mixes by name. The unmodified code must pass under each."""

@@ -6,7 +6,11 @@ linearizable. All values are unique, so a read shows which of its connection's a
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+
 from balsadb.kv.protocol.reply import Reply
+from balsadb.sim.checkers.witness import Effect
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action
 
@@ -45,3 +49,12 @@ class OrderChecker:
         elif action is Action.APPEND and isinstance(reply, int):
             appended.add(argument)
         due.discard(argument)
+
+
+def check_applied_order(sent: Sequence[Effect], effects: Iterable[Effect]) -> None:
+    """Check that a client's successful writes were first applied in the order sent (rule P9)."""
+    places = {effect: place for place, effect in enumerate(sent)}
+    applied = [effect for effect in dict.fromkeys(effects) if effect in places]
+    for first, second in pairwise(applied):
+        if places[first] > places[second]:
+            raise SafetyViolation("order", f"{first!r} has overtaken {second!r} in an ordered pipeline")

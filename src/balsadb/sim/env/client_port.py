@@ -1,103 +1,190 @@
-"""A stand-in for the server's client port, without ACLs, transactions or limits.
+"""The server's client port, without logins, subscriptions, limits and the fair sharing of turns.
 
-It parses requests, sends the replies in order, and sends heartbeats. What HEARTBEAT changes about requests
-(rules P9 and M5) is done by the production replica.
+The production `Dispatcher` turns commands into requests, and the production `ReplyQueue` orders and tags the
+replies. This module replaces `ClientConnection`, and the handlers that need a whole node or `urandom`.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from enum import IntEnum
+from itertools import takewhile
+from types import SimpleNamespace
+from typing import cast
 
-from balsadb.kv.protocol.errors import unknown_command
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import Reply
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.replica import Replica
+from balsadb.replica.request import ConnectionOrder, Request
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
+from balsadb.server.clients.commands.view import NodeView
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import unknown_command
+from balsadb.server.clients.dispatch.command_group import CommandGroup
+from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
+from balsadb.server.clients.net.reply_queue import ReplyQueue
+from balsadb.server.clients.services.slow_log import SlowLog
+from balsadb.server.telemetry.counters import CommandCounts
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.views import ServerView
 
 
-class ClientPort(asyncio.Protocol):
-    """The server's side of a Clerk's connection."""
+class Release(IntEnum):
+    """What the port of a release knows. Each level includes those before it."""
 
-    def __init__(self, server: ServerView, loop: ProcessLoop, is_old: bool) -> None:
-        """With `is_old`, HEARTBEAT is an unknown command, as in the previous release."""
+    PLAIN = 0
+    HEARTBEAT = 1
+    CLERK = 2
+
+
+_NEEDS = {b"HEARTBEAT": Release.HEARTBEAT, b"CLERK": Release.CLERK}
+_LOCAL = b"CLERK", b"CLUSTER", b"HEARTBEAT", b"SELECT"
+"""The commands of Clerks and proxies that a node answers without its replica."""
+
+
+class _View:
+    """The part of `NodeView` that the dispatcher needs."""
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        self.registry = SimpleNamespace(slow_log=SlowLog(lambda: 0, lambda _: None))
+        self.registry.slow_log.choose(-1)
+
+    @property
+    def level(self) -> int:
+        return self._replica.machine.level
+
+    def may_batch(self, argv: list[bytes]) -> bool:
+        return self.level >= ROBUST and not self._replica.machine.takes_long([argv])
+
+
+class ClientPort(asyncio.Protocol):
+    """The server's side of a connection from a Clerk or a proxy."""
+
+    def __init__(self, server: ServerView, loop: ProcessLoop, release: Release) -> None:
+        assert server.replica is not None
+        self.state = ClientState(1)
         self._server = server
+        self._replica = server.replica
         self._loop = loop
-        self._is_old = is_old
-        self._heartbeat = b""
-        """The text of the heartbeats; empty until the client asks for them."""
+        self._release = release
+        self._token = b"%08x%08x" % (server.id, server.starts)
         self._parser = CommandParser()
         self._order = ConnectionOrder(self)
-        self._due: deque[Request | bytes] = deque()
-        """Pending requests and ready replies, in the order of the connection."""
+        counts = CommandCounts()
+        self._dispatcher = Dispatcher(self.state, cast(NodeView, _View(server.replica)), counts)
+        self._replies = ReplyQueue(counts)
+        self._backlog: list[list[bytes]] = []
+        self._is_held = False
+        """True while the backlog waits for the replies to all earlier commands."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Keep the transport for sending replies."""
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
 
-    def data_received(self, data: bytes) -> None:
-        """Parse commands and submit them to the replica."""
-        replica = self._server.replica
-        assert replica is not None
-        for argv in self._parser.feed(data):
-            if argv[0] == b"CLUSTER":
-                self._due.append(self._members())
-                continue
-            if argv[0] == b"CLERK":
-                self._due.append(encode_reply(unknown_command(argv), False))
-                continue
-            if argv[0] == b"HEARTBEAT":
-                self._due.append(
-                    encode_reply(unknown_command(argv) if self._is_old else self._begin(), False)
-                )
-                continue
-            kind = RequestKind.READ if argv[0] == b"GET" else RequestKind.WRITE
-            request = Request(self._order, kind, [argv], [], 1, sum(map(len, argv)))
-            self._due.append(request)
-            replica.submit(request)
-        self._server.wake()
-        self._answer()
+    def connection_lost(self, error: Exception | None) -> None:
+        """Forget the client. Its writes in flight may still commit."""
+        self._backlog.clear()
+        self._end_wait()
 
-    def _begin(self) -> bytes:
-        """Answer HEARTBEAT."""
-        if not self._heartbeat:
-            self._heartbeat = b"HEARTBEAT %08x%08x" % (self._server.id, self._server.starts)
-            self._order.gapless = True
-            self._loop.call_later(HEARTBEAT_MS / 1000, self._beat)
-        return self._heartbeat
+    def data_received(self, data: bytes) -> None:
+        """Parse commands and submit them to the replica. On a tagged connection a blank line ends a wait."""
+        if self.state.tag and self._replies.blocking and not data.strip(b"\n"):
+            self._end_wait()
+        self._backlog += self._parser.feed(data)
+        self._advance()
+
+    def answered(self, request: Request) -> None:
+        """Send the replies that are ready once this turn has ended."""
+        self._loop.call_soon(self._advance)
+
+    def _end_wait(self) -> None:
+        if self._replies.awaited is not None and self._replies.blocking:
+            request = self._replies.awaited[0]
+            request.leaving = True
+            self._replica.unblock(request)
+            self._server.wake()
+
+    def _advance(self) -> None:
+        """Send replies and dispatch commands, until both have to wait for the replica."""
+        while True:
+            parts: list[bytes] = []
+            while self._replies.take(parts):
+                pass
+            if parts:
+                self._transport.write(b"".join(parts))
+            self._is_held = self._is_held and bool(self._replies.items)
+            if self._is_held or self._replies.awaited is not None or not self._backlog:
+                return
+            self._dispatch()
+
+    def _dispatch(self) -> None:
+        """Take the next group of commands from the backlog."""
+        backlog = self._backlog
+        if commands := list(takewhile(lambda argv: not self._is_local(argv), backlog)):
+            group = self._dispatcher.dispatch(commands)
+            del backlog[: group.taken]
+            self._is_held = group.ended and bool(backlog)
+            self._submit(group)
+            return
+        argv = backlog.pop(0)
+        if self._is_unknown(argv):
+            self._submit(self._dispatcher.refuse(argv, unknown_command(argv)))
+        elif self._dispatcher.transactions.current is None and (reply := self._answer(argv)) is not None:
+            self._replies.items.append(encode_reply(reply, False))
+        else:
+            self._submit(self._dispatcher.dispatch([argv]))
+
+    def _submit(self, group: CommandGroup) -> None:
+        literals = self._replies.add_leading(group.literals)
+        if group.answers:
+            request = group.request(self._order, False)
+            request.literals, request.context = literals, False
+            if group.then is not None:
+                self._replies.awaited = request, group.then
+            self._replies.items.append(request)
+            self._replica.submit(request)
+            self._server.wake()
+
+    # ------------------------------------------------------------------ local commands
+
+    def _is_unknown(self, argv: list[bytes]) -> bool:
+        return lookup(argv[0]) is None or self._release < _NEEDS.get(argv[0], Release.PLAIN)
+
+    def _is_local(self, argv: list[bytes]) -> bool:
+        """Tell whether a command is kept out of groups, where `LOCAL_NS_MAX` would measure real time."""
+        return argv[0] in _LOCAL or self._is_unknown(argv)
+
+    def _answer(self, argv: list[bytes]) -> Reply:
+        """Answer a command whose handler needs a whole node or `urandom`. Return None for any other."""
+        state = self.state
+        match argv:
+            case [b"CLUSTER", b"SLOTS"]:
+                return self._members()
+            case [b"CLERK", b"HELLO"]:
+                state.tag = self._token + b" "
+                return [self._token, self._members()]
+            case [b"HEARTBEAT"]:
+                if not state.heartbeat:
+                    state.heartbeat, self._order.gapless = b"HEARTBEAT " + self._token, True
+                    self._loop.call_later(HEARTBEAT_MS / 1000, self._beat)
+                return state.heartbeat
+        return None
+
+    def _members(self) -> Reply:
+        leader, voters = self._replica.node.leader, self._replica.configuration.voters
+        nodes = sorted(voters, key=lambda node: (node != leader, node))
+        members: list[Reply] = [[b"server", node] for node in nodes]
+        return [[0, 16_383, *members]]
 
     def _beat(self) -> None:
         if self._transport.is_closing():
             return
         self._loop.call_later(HEARTBEAT_MS / 1000, self._beat)
-        is_announced = encode_reply(self._heartbeat, False) not in self._due
-        if is_announced and (self._due or not self._parser.at_boundary):
-            self._transport.write(b"-%b\r\n" % self._heartbeat)
-
-    def _members(self) -> bytes:
-        """Answer CLUSTER SLOTS."""
-        replica = self._server.replica
-        assert replica is not None
-        leader, voters = replica.node.leader, replica.configuration.voters
-        nodes = sorted(voters, key=lambda node: (node != leader, node))
-        members: list[Reply] = [[b"server", node] for node in nodes]
-        return encode_reply([[0, 16_383, *members]], False)
-
-    def answered(self, request: Request) -> None:
-        """Handle a completed request: send all replies that are now ready, in order."""
-        self._answer()
-
-    def _answer(self) -> None:
-        """Send ready replies in order, up to the first request that is still pending."""
-        while self._due:
-            first = self._due[0]
-            if isinstance(first, Request):
-                if first.replies is None:
-                    return
-                first = encode_reply(first.replies[0], False)
-            self._transport.write(first)
-            self._due.popleft()
+        waits = self._replies.items or not self._parser.at_boundary
+        if waits and self._replies.may_interject(self.state.heartbeat):
+            self._transport.write(b"-%b\r\n" % self.state.heartbeat)

@@ -1,0 +1,89 @@
+"""What the proxy's clients were told about their writes, and whether the final state agrees."""
+
+from __future__ import annotations
+
+from collections import Counter
+from enum import Enum
+from typing import NamedTuple, TypeAlias
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.sim.checkers.ledger import SEPARATOR
+from balsadb.sim.failures import SafetyViolation
+
+JOURNAL = b"proxy:journal"
+"""Every transaction and script appends its unique value to this key."""
+COPY = b"proxy:copy"
+"""Gets the same values, some by a read and a SET under WATCH."""
+QUEUE = b"proxy:queue"
+STREAM = b"proxy:stream"
+
+EntryId: TypeAlias = tuple[int, ...]
+
+
+class Told(Enum):
+    """What a reply says about its command."""
+
+    DONE = "done"
+    NOT_DONE = "not done"
+    OPEN = "open"
+
+
+class StreamRead(NamedTuple):
+    """An XREAD from `$` that has returned entries."""
+
+    first: EntryId
+    known: EntryId
+    """The newest entry that was acknowledged before the read was sent."""
+    later: list[bytes]
+    """The values that were added while the read was blocked."""
+
+
+class Book:
+    """The outcomes of all clients of one proxy."""
+
+    def __init__(self) -> None:
+        self.journaled: dict[bytes, Told] = {}
+        self.pushed: dict[bytes, Told] = {}
+        self.popped: list[bytes] = []
+        self.open_pops = 0
+        """Number of pops that may have taken an element which no client got."""
+        self.added: dict[bytes, EntryId] = {}
+        """The acknowledged entries of the stream, by value."""
+        self.stream_reads: list[StreamRead] = []
+        self.results: Counter[str] = Counter()
+        """How often each kind of task had each result."""
+
+    def check(self, final: StateMachine) -> None:
+        """Compare the outcomes with the state after the last entry."""
+        journal, copy = _values(final, JOURNAL), _values(final, COPY)
+        _check_once(journal, self.journaled, 0)
+        if copy != journal:
+            raise SafetyViolation("proxy", f"an update is lost: {sorted(set(journal) ^ set(copy))}")
+        queue = final.read([b"LRANGE", QUEUE, b"0", b"-1"])
+        assert isinstance(queue, list)
+        left = [element for element in queue if isinstance(element, bytes)]
+        _check_once(self.popped + left, self.pushed, self.open_pops)
+        for first, known, later in self.stream_reads:
+            if first <= known:
+                raise SafetyViolation("proxy", f"XREAD from $ returns the old entry {first}")
+            if missed := [value for value in later if self.added.get(value, first) < first]:
+                raise SafetyViolation("proxy", f"XREAD from $ has missed {missed}")
+
+
+def _values(final: StateMachine, key: bytes) -> list[bytes]:
+    value = final.read([b"GET", key])
+    assert isinstance(value, bytes | None)
+    return [piece + SEPARATOR for piece in (value or b"").split(SEPARATOR)[:-1]]
+
+
+def _check_once(found: list[bytes], told: dict[bytes, Told], lost_max: int) -> None:
+    """Check that no write ran twice or after its refusal, and that at most `lost_max` are missing."""
+    counts = Counter(found)
+    for value, count in counts.items():
+        if count > 1:
+            raise SafetyViolation("proxy", f"{value!r} has taken effect {count} times")
+        if told.get(value) is Told.NOT_DONE:
+            raise SafetyViolation("proxy", f"{value!r} has taken effect, but its client was told otherwise")
+    lost = [value for value, outcome in told.items() if outcome is Told.DONE and value not in counts]
+    if len(lost) > lost_max:
+        raise SafetyViolation("proxy", f"{lost} are lost, and open outcomes explain {lost_max} of them")

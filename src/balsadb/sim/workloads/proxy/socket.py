@@ -1,0 +1,88 @@
+"""One connection of an application to the proxy, in place of `proxy.server.ClientSocket`."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+
+from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.proxy.client import Clients, ProxyClient
+from balsadb.resp.decode import ReplyParser, encode_command
+from balsadb.sim.env.loop import ProcessLoop
+from balsadb.sim.failures import SafetyViolation
+
+NOT_RUN = ErrorReply(b"CLUSTERDOWN the proxy has closed the connection")
+"""Stands for a missing reply. A proxy that closes a connection has answered every command that it has run."""
+ABORTED = ErrorReply(b"UNKNOWN the connection was aborted")
+
+
+class Socket:
+    """Sends commands to a `ProxyClient`, one pipeline at a time, and is its `Output`."""
+
+    def __init__(self, clients: Clients, loop: ProcessLoop, rng: random.Random) -> None:
+        self.client = ProxyClient(clients, self)
+        self.is_ending = False
+        """True once the connection is being ended on purpose, so that commands may fail."""
+        self._loop = loop
+        self._rng = rng
+        self._parser = ReplyParser()
+        self._missing = NOT_RUN
+        self._expected = 0
+        self._replies: list[Reply] = []
+        self._done: Callable[[list[Reply]], None] | None = None
+
+    def send(self, commands: list[list[bytes]], done: Callable[[list[Reply]], None]) -> None:
+        """Send a pipeline, sometimes in two pieces. `done` gets a reply for each command."""
+        self._expected, self._replies, self._done = len(commands), [], done
+        if self.client.is_closed:
+            self.close()
+            return
+        data = b"".join(map(encode_command, commands))
+        split = self._rng.randrange(len(data)) if self._rng.random() < 0.2 else 0
+        for piece in filter(None, (data[:split], data[split:])):
+            self._loop.call_soon(self.client.feed, piece)
+
+    def half_close(self) -> None:
+        """Send nothing more, but read the remaining replies."""
+        self.is_ending = True
+        self.client.end()
+
+    def stop(self) -> None:
+        """End the connection as a proxy does that is stopped."""
+        self.is_ending = True
+        self.client.stop()
+
+    def abort(self) -> None:
+        """End the connection as a proxy does whose limits the client has exceeded."""
+        if not self.client.is_closed:
+            self.is_ending, self._missing = True, ABORTED
+            self.client.close()
+
+    def congest(self, is_congested: bool) -> None:
+        """Act as the proxy does when the client stops reading, or goes on."""
+        self.client.hold(is_congested)
+        self.client.pause(is_congested)
+        self.client.advance()
+
+    # ------------------------------------------------------------------ `proxy.client.Output`
+
+    def write(self, data: bytes) -> None:
+        """Take replies."""
+        self._replies += self._parser.feed(data)
+        if self._done is None or len(self._replies) > self._expected:
+            raise SafetyViolation("proxy", f"{data!r} has more replies than there were commands")
+        if len(self._replies) == self._expected:
+            self._finish()
+
+    def close(self) -> None:
+        """Note that the proxy has closed the connection."""
+        self._replies += [self._missing] * (self._expected - len(self._replies))
+        self._finish()
+
+    def progressed(self) -> None:
+        """Do nothing: the input is never large."""
+
+    def _finish(self) -> None:
+        done, self._done = self._done, None
+        if done is not None:
+            self._loop.call_soon(done, self._replies)
