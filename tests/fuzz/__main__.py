@@ -5,9 +5,11 @@
     PYTHONPATH=tests python -m fuzz peer_frames --atheris   # guided by coverage, where atheris is installed
     PYTHONPATH=tests python -m fuzz commands --seconds 3600 --seed 5000
 
-The target `commands` is the state machine (commands/); each of its inputs is a seed, from `--seed` on. The
-others are decoders. Without `--atheris` their inputs are made from a grammar (mutation.py). A find ends the
-run with status 1 and leaves the input in a file, to become a part of `corpus/` once it is understood.
+The target `commands` is the state machine (commands/), and `proxy` compares the proxy with a node
+(tests/proxy/comparison/); each of their inputs is a seed, from `--seed` on.
+
+The others are decoders. Without `--atheris` their inputs are made from a grammar (mutation.py). A find ends
+the run with status 1 and leaves the input in a file, to become a part of `corpus/` once it is understood.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ processor time: a machine that sleeps, or a debugger, is no hang."""
 CHUNK = 1_000
 SHOWN_BYTES = 120
 COMMANDS = "commands"
+PROXY = "proxy"
 
 
 class Run:
@@ -123,7 +126,7 @@ def main() -> int:
         prog="python -m fuzz", description="Feed decoders and commands with bad input."
     )
     parser.add_argument(
-        "targets", nargs="*", metavar="TARGET", help="commands, or see targets.py (default: all)"
+        "targets", nargs="*", metavar="TARGET", help="commands, proxy, or see targets.py (default: all)"
     )
     parser.add_argument("--inputs", type=int, help="inputs for each target")
     parser.add_argument("--seconds", type=float, help="seconds for each target (default: 20)")
@@ -136,10 +139,10 @@ def main() -> int:
     )
     given = parser.parse_args()
     targets = load_targets(given.atheris is not None)
-    unknown = set(given.targets) - {*targets, COMMANDS}
+    unknown = set(given.targets) - {*targets, COMMANDS, PROXY}
     if unknown:
         parser.error(f"unknown target {min(unknown)}")
-    chosen = [targets[name] for name in given.targets or targets if name != COMMANDS]
+    chosen = [targets[name] for name in given.targets or targets if name in targets]
     if given.atheris is not None:
         if len(chosen) != 1:
             parser.error("--atheris takes one decoder")
@@ -151,6 +154,10 @@ def main() -> int:
         from fuzz.commands.campaign import run_seeds  # not before atheris has seen the imports
 
         sound = run_seeds(given.seed, given.inputs, seconds)
+    if PROXY in given.targets or not given.targets:
+        from proxy.comparison import campaign
+
+        sound = campaign.run_seeds(given.seed, given.inputs, seconds) and sound
     faulthandler.register(signal.SIGVTALRM, chain=True)  # its own end is that of the process
     for target in chosen:
         run = Run(target, given.seed)

@@ -1,0 +1,50 @@
+"""What may differ between the proxy and a node. All else is equal byte for byte, for every user.
+
+Always:
+
+1. Client ids, addresses, and the contents of CLIENT LIST, CLIENT INFO, INFO, MONITOR and SLOWLOG.
+2. HEARTBEAT and CLERK are refused. EXEC aborts if the permission for a queued command was revoked.
+
+With moves:
+
+3. A subscriber or monitor whose connection to a live node is cut is closed, and so are both ends of a
+   CLIENT TRACKING REDIRECT.
+4. A RESP3 tracking client is told to flush its cache, and may miss single invalidations.
+5. Waiters may change their order.
+6. A client is closed if its password, or the permission for its SELECT, SETNAME or the like, was revoked.
+   It may get -WRONGPASS or -NOAUTH first.
+7. An administrative command in flight may get -UNKNOWN.
+8. PUBLISH may count 0 subscribers if its reply was lost.
+9. A write gets -UNKNOWN if its session has ended and an attempt was lost as well. This ends the seed.
+
+Code that allows for one of these names it, as in "difference 5".
+"""
+
+import re
+
+REFUSED = "HEARTBEAT", "CLERK"
+FLUSH = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
+
+_OF_NODE = (
+    *(b"CLIENT ID", b"CLIENT INFO", b"CLIENT LIST", b"INFO", b"SLOWLOG"),
+    *(b"TIME", b"SESSION OPEN"),  # these differ between any two nodes
+)
+_ID = re.compile(rb"(?<=\$2\r\nid\r\n:)\d+")
+
+
+def normalized(command, reply):
+    """Return a reply without difference 1."""
+    name = command.name
+    if name == b"HELLO":
+        return _ID.sub(b"0", reply)
+    return reply[:1] if name in _OF_NODE and not reply.startswith(b"-") else reply
+
+
+def is_lost_session(reply):
+    """Tell whether a reply is difference 9."""
+    return reply.startswith(b"-UNKNOWN the session ended before the outcome could be learned")
+
+
+def is_lost_count(command, expected, reply):
+    """Tell whether a reply is difference 8."""
+    return command.name in (b"PUBLISH", b"SPUBLISH") and expected.startswith(b":") and reply == b":0\r\n"
