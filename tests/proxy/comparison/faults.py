@@ -1,0 +1,67 @@
+"""Faults that the proxy once had, as edits that put them back (`mutants/planting.py`)."""
+
+from typing import NamedTuple
+
+from mutants.planting import Edit
+
+
+class Fault(NamedTuple):
+    edits: tuple[Edit, ...]
+    seeds: range
+    """One of these must fail."""
+
+
+def fault(*edits, seeds=range(1, 41)):
+    return Fault(tuple(Edit(*edit) for edit in edits), seeds)
+
+
+FAULTS = {
+    "script-error-steers": fault(
+        (
+            "client.verdicts:judge_tagged",
+            "if not error.by_node:",
+            "if not error.by_node and judge(error.text) is Verdict.REFUSED:",
+        ),
+    ),
+    "exec-retried-without-watches": fault(
+        (
+            "client.call_queue:CallQueue._detach_from_session",
+            "call.session, call.sequence = None, 0",
+            "call.session, call.sequence, call.command = None, 0, call.command.older or call.command",
+        ),
+        seeds=range(1, 200, 2),
+    ),
+    "needs-discard": fault(
+        (
+            "client.failover.transaction:Transaction.dry_run",
+            '[b"CLERK", b"DISCARD"]',
+            '[b"CLERK", b"DISCARD"] if any(map(is_discard, unanswered)) else [b"DISCARD"]',
+        ),
+    ),
+    "stale-password-throws-out": fault(
+        ("proxy.upstreams:Upstreams.share", "if has_own and core.server is None:", "if False:"),
+        seeds=range(2, 100, 2),
+    ),
+    "subscriber-restored-silently": fault(
+        ("client.failover.connection:FailoverConnection.closed_by_node", "self.state.hears or ", ""),
+    ),
+    "half-close-loses-pop": fault(
+        (
+            "proxy.client:ProxyClient.end",
+            "self.advance()",
+            "self.close() if self.connection.is_blocked else self.advance()",
+        ),
+    ),
+    "xread-misses-entry": fault(
+        ("client.stream_ends:ask_for_ends", "if keys else None", "if False else None"),
+    ),
+    "waiter-loses-place": fault(
+        ("client.core:ClerkCore._interrupt_at", "bool(link.tag)", "False"),
+        (
+            "client.core:ClerkCore._interrupt",
+            "if link.tag:",
+            "if link.tag and wait._interrupt_at <= self._now:",
+        ),
+        seeds=range(100, 301, 100),
+    ),
+}
