@@ -8,7 +8,7 @@ from balsadb.client.link import GRACE_SECONDS
 from balsadb.errors import OutcomeUnknown
 from balsadb.replica.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
 
-TAGGED, UNTAGGED = b"*2\r\n$3\r\ntag\r\n*0\r\n", b"-ERR unknown command 'CLERK'\r\n"
+TAGGED, UNTAGGED = b"*3\r\n$3\r\ntag\r\n*0\r\n:0\r\n", b"-ERR unknown command 'CLERK'\r\n"
 BEATING, BEAT = b"$11\r\nHEARTBEAT x\r\n", b"-HEARTBEAT x\r\n"
 ACCEPTED = TAGGED + BEATING
 

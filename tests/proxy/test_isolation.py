@@ -91,6 +91,16 @@ def test_a_client_that_is_logged_in_outlives_its_password(proxy, node):
         assert wire.ask_all("RPUSH l x", "BLPOP l 0", "GET n")[-1] == b"$1\r\n3\r\n"
 
 
+def test_a_deleted_users_client_is_not_served_as_its_successor(proxy, node):
+    with user(node, proxy.port, "again", "+@all") as former:
+        former.ask("GET k")
+        node.ask("ACL DELUSER again")
+        with user(node, proxy.port, "again", "+@all") as later:
+            assert [later.ask("GET k") for _ in range(50)] == [b"$-1\r\n"] * 50
+            assert former.ask("GET k").startswith(b"-NOAUTH")
+            assert former.read() == b""
+
+
 def test_paused_writes_hold_up_no_read_of_another_client(proxy, node):
     with Wire(proxy.port) as writer, Wire(proxy.port) as reader:
         node.ask("CLIENT PAUSE 60000 WRITE")

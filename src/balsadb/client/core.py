@@ -54,7 +54,14 @@ from balsadb.client.call import (
 from balsadb.client.call_queue import CallQueue
 from balsadb.client.credentials import Credentials
 from balsadb.client.encoding import Command, Kind, encode
-from balsadb.client.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ASK_FOR_TAG, Handshake, is_login
+from balsadb.client.handshake import (
+    ASK_FOR_HEARTBEATS,
+    ASK_FOR_MEMBERS,
+    ASK_FOR_TAG,
+    Handshake,
+    is_login,
+    read_hello,
+)
 from balsadb.client.link import Link
 from balsadb.client.server_selector import ServerSelector
 from balsadb.client.topology import Topology
@@ -195,11 +202,10 @@ class ClerkCore:
         has_logged_in, self._handshake = handshake.logins != self._handshake.logins, handshake
         self._is_stirred = bool(self._links) or self.listening or self._is_stirred
         for link in list(self._links.values()):
-            asks_again = has_logged_in and link.is_anonymous
-            if link is not self._answering or (asks_again and link.sent):
+            if link is not self._answering or (has_logged_in and link.sent):
                 self._discard(link, "the connection's state has changed")
-            elif asks_again:
-                link.is_open = link.is_anonymous = False
+            elif has_logged_in and (link.tag or link.is_anonymous):
+                link.is_open, link.is_anonymous = bool(link.tag), False
                 self._greet(link, self._asks)
 
     def disconnect(self, reason: str) -> None:
@@ -232,6 +238,12 @@ class ClerkCore:
         """The server of the open connection that takes new calls; None if there is none."""
         link = self._current
         return link.address if link is not None and link.is_open else None
+
+    @property
+    def user(self) -> object:
+        """What tells that connection's user from a deleted one of the same name; None if it is not known."""
+        link = self._current
+        return link.user if link is not None and link.is_open and not link.greetings else None
 
     def end_session(self, now: float, owner: Any = None) -> Call | None:
         """Close the session on the servers, if it is idle and a connection is open.
@@ -343,7 +355,7 @@ class ClerkCore:
                 return
             link.is_anonymous = verdict is Verdict.NOT_LOGGED_IN
         elif greeting == ASK_FOR_TAG:
-            tag, members = _pair(self._decoded(reply))
+            tag, members, link.user = read_hello(self._decoded(reply))
             link.tag = tag + b" " if isinstance(tag, bytes) else b""
             if self.listening or not self.topology.members:  # a subscribed connection can't ask later
                 self.topology.learn(members)
@@ -465,7 +477,7 @@ class ClerkCore:
                 what = link.sent.popleft()  # a refused SUBSCRIBE gets one error, and no confirmations
         if what is None:
             members = self._decoded(reply)
-            self.topology.learn(_pair(members)[1] if link.tag else members)
+            self.topology.learn(read_hello(members)[1] if link.tag else members)
             if link is self._current:
                 self._follow_topology()
         elif isinstance(what, Before):
@@ -840,8 +852,3 @@ class ClerkCore:
                     self._retire_current()
                     self.moves += 1
                     self.server_selector.candidate = leader
-
-
-def _pair(reply: Any) -> list[Any]:
-    """Return the tag and the members from the reply to `ASK_FOR_TAG`, or else two Nones."""
-    return reply if isinstance(reply, list) and len(reply) == 2 else [None, None]

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from balsadb.client.encoding import encode
 
 ASK_FOR_TAG: Final = encode("CLERK", "HELLO")
-"""Its reply is the tag of the node's own errors, and the members. An older server replies with an error."""
+"""Its reply is read by `read_hello`. An older server replies with an error."""
 
 ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
 """Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
@@ -28,6 +28,11 @@ class Handshake:
         """What a node that gives no tag gets next."""
         self.state = state
         """The other commands."""
+
+
+def read_hello(reply: Any) -> list[Any]:
+    """Return the tag, the members and the user's number from the reply to `ASK_FOR_TAG`, or else Nones."""
+    return reply[:3] if isinstance(reply, list) and len(reply) >= 3 else [None, None, None]
 
 
 def is_login(command: bytes) -> bool:

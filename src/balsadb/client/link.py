@@ -43,6 +43,7 @@ class Link:
         "sent",
         "tag",
         "to_leader",
+        "user",
     )
 
     def __init__(
@@ -65,6 +66,8 @@ class Link:
         """True if the server wants a login that the handshake does not have."""
         self.tag = b""
         """What precedes the server's own errors on this connection; empty if it does not tag them."""
+        self.user: object = None
+        """The log index at which the connection's user was created, if the server has said it."""
         self.heartbeat = b""
         """The text of the server's heartbeats on this connection; empty if it sends none."""
         self.heard = False

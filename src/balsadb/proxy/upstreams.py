@@ -165,15 +165,16 @@ class Upstreams:
         """Number of times that a command was sent again."""
         return self._past_retries + sum([upstream.core.retries for upstream in self.all])
 
-    def share(self, identity: Identity, command: Command, owner: Any, has_own: bool) -> Call | None:
+    def share(self, identity: Identity, command: Command, owner: Any, own: ClerkCore) -> Call | None:
         """Submit a command to a shared connection, unless the client's own serves it better."""
         upstream = self.shared(identity, command.kind is not Kind.READ)
         core = upstream.core
         if upstream.is_held_up:
             return None
-        if has_own and core.server is None:
+        if identity[0] and own.server is not None and (core.server is None or core.user != own.user):
             # The client is logged in, but its password may be stale, so it never waits for another login.
-            if not (core.call_queue.count or core.was_shut_out):
+            # And a user that was deleted is not the one who has its name now.
+            if not (core.server or core.call_queue.count or core.was_shut_out):
                 upstream.submit(NOTHING, None)
             return None
         return upstream.submit(command, owner)

@@ -9,10 +9,9 @@ from pathlib import Path
 
 def main():
     sys.path[0] = str(Path(__file__).parents[2])
-    from proxy.comparison.faults import FAULTS
-
     from balsadb.cli.main import main as balsadb
     from mutants.planting import planted
+    from proxy.comparison.faults import FAULTS
 
     edits = FAULTS[sys.argv[1]].edits
     del sys.argv[1:4]

@@ -58,8 +58,8 @@ _OF_NODES: Final = b"CLERK", b"HEARTBEAT"
 class Sharing(Protocol):
     """Connections that serve many clients, one quick command of each at a time."""
 
-    def share(self, identity: Identity, command: Command, owner: Any, has_own: bool) -> Call | None:
-        """Submit a command, or return None. `has_own` says that the client's own connection is open."""
+    def share(self, identity: Identity, command: Command, owner: Any, own: ClerkCore) -> Call | None:
+        """Submit a command, or return None. `own` is the client's own connection."""
         ...
 
 
@@ -324,7 +324,7 @@ class FailoverConnection:
         sharing, identity = self._sharing, self._identity
         if sharing is None or identity is None or command.size > SHARED_BYTES_MAX:
             return None
-        call = sharing.share(identity, command, self._owner, self.core.server is not None)
+        call = sharing.share(identity, command, self._owner, self.core)
         self._is_sharing = call is not None
         return call
 

@@ -52,7 +52,14 @@ CLIENT: Final = (
 
 CLERK: Final = (
     sub("DISCARD", 2, _MUTE, "End a transaction that was only sent to be checked", _OWN, level=UNSHARED),
-    sub("HELLO", 2, _MUTE, "Return the tag of the node's own errors, and the members", _OWN, level=UNSHARED),
+    sub(
+        "HELLO",
+        2,
+        _MUTE,
+        "Return the tag of the node's errors, the members and the user",
+        _OWN,
+        level=UNSHARED,
+    ),
     sub("HELP", 2, _HELP, "Print the subcommands", _OWN, level=UNSHARED),
     sub("WATCH", -4, _MUTE, "Make a transaction depend on revisions of keys", _OWN, level=UNSHARED),
 )

@@ -167,7 +167,7 @@ class ClientPort(asyncio.Protocol):
                 return self._members()
             case [b"CLERK", b"HELLO"]:
                 state.tag = self._token + b" "
-                return [self._token, self._members()]
+                return [self._token, self._members(), 0]
             case [b"HEARTBEAT"]:
                 if not state.heartbeat:
                     state.heartbeat, self._order.gapless = b"HEARTBEAT " + self._token, True

@@ -147,7 +147,7 @@ class Transactions:
             # A rejected EXEC must end the transaction. Otherwise a client that ignores errors would keep
             # queueing commands that it expects to run.
             self.end()
-            if state.tag or not is_once(argv[0]):  # the same error text as in Redis
+            if not is_once(argv[0]) or refusal.text.startswith(b"NOPERM"):  # the same error text as in Redis
                 why = refusal.text.removeprefix(b"ERR ")
                 refusal = ErrorReply(b"EXECABORT Transaction discarded because of: %b" % why)
         elif self.current is not None:
