@@ -8,11 +8,12 @@ from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.errors import WRONG_TYPE
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE
+from balsadb.kv.protocol.features import NEWEST, ROBUST
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.waiters import SPARE_TIMES, Waiters
+from kv.conftest import Fed
 from replica.rig import Rig
 from replica.test_snapshots import commands, state_of
 
@@ -57,6 +58,20 @@ def test_the_first_to_come_is_served_first_and_an_element_goes_to_one(rig):
     pops = [begin(rig, "BLPOP q 0") for _ in range(3)]
     do(rig, "RPUSH q a b")
     assert [pop.replies for pop in pops] == [[[b"q", b"a"]], [[b"q", b"b"]], None]
+
+
+def test_an_element_wakes_one_wait_without_a_pop_and_stays(rig):
+    waits = [begin(rig, "BLMPOP 0 2 other q RIGHT nopop") for _ in range(3)]
+    do(rig, "RPUSH q a")
+    assert [wait.replies for wait in waits] == [[[b"q", []]], None, None]
+    assert rig.machine.read([b"LLEN", b"q"]) == 1
+    assert do(rig, "BLMPOP 0 1 q RIGHT COUNT 1 NOPOP") == SYNTAX_ERROR
+
+
+def test_a_wait_without_a_pop_is_a_syntax_error_at_level_4():
+    fed = Fed()
+    fed.batch(f"RAFT.LEVEL {ROBUST}", "RPUSH q a")
+    assert fed.do("BLMPOP 0 1 q RIGHT NOPOP") == "-ERR syntax error"
 
 
 def test_a_pop_that_comes_too_late_keeps_its_place(rig):

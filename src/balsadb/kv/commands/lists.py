@@ -12,7 +12,7 @@ from balsadb.kv.commands.prefetch import ListEnd, Positions
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST
@@ -319,13 +319,26 @@ def _move_or_wait(space: Keyspace, argv: list[bytes], from_left: bool, to_left: 
     "7.0.0",
     "write blocking movablekeys",
     "2#:RW access delete",
-    "timeout numkeys key [key ...] LEFT | RIGHT [COUNT count]",
+    "timeout numkeys key [key ...] LEFT | RIGHT [COUNT count | NOPOP]",
 )
 def blmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Pop elements from the first non-empty list, blocking until one of the lists has an element."""
     timeout_ms = take_timeout(argv[1])
-    found = lmpop(space, argv[1:])
+    only_waits = space.level >= TRANSPARENT and argv[-1].upper() == b"NOPOP"
+    found = _find_non_empty(space, argv[1:-1]) if only_waits else lmpop(space, argv[1:])
     return space.block(timeout_ms, found) if isinstance(found, NullArray) else found
+
+
+def _find_non_empty(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return the reply of an LMPOP without a count, as if it had popped no element."""
+    keys, _, _ = take_mpop(space, argv, 1)
+    if len(argv) != len(keys) + 3:
+        return SYNTAX_ERROR
+    for key in keys:
+        space.meter.add(1)
+        if find(space, key) is not None:
+            return [key, []]
+    return NullArray()
 
 
 # ---------------------------------------------------------------- by position
