@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import json
+import logging
+import multiprocessing
+import os
+import signal
 import threading
 import time
-from contextlib import closing
+from contextlib import closing, contextmanager
 from functools import partial
 
 import pytest
 import redis
 
 from balsadb.redis import Redis, failover
+from e2e.load import wait_until
 from installed import require_package
 
 pytestmark = pytest.mark.slow
@@ -202,3 +208,244 @@ def test_a_message_that_is_sent_during_an_outage_is_there_once(kombu, cluster, u
         with pytest.raises(queue.Empty):
             queue.get(block=False)
         queue.close()
+
+
+def kill(*_, **__) -> None:
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def die_with_a_message(kombu, url, queue, how="consume", **options) -> None:
+    """Run a worker that is killed as soon as it has read a message from the socket."""
+
+    def run() -> None:
+        with kombu.Connection(url, transport_options=options) as connection:
+            connection.default_channel.Message = kill
+            simple = connection.SimpleQueue(queue)
+            simple.get(timeout=10) if how == "consume" else simple.get_nowait()
+
+    worker = multiprocessing.get_context("fork").Process(target=run)
+    worker.start()
+    worker.join(30)
+    assert worker.exitcode == -signal.SIGKILL
+
+
+def restore(kombu, url, **options) -> None:
+    """Requeue all unacknowledged messages, as a worker does after the visibility timeout."""
+    with kombu.Connection(url, transport_options={"visibility_timeout": -1, **options}) as connection:
+        connection.default_channel.qos.restore_visible(num=None)
+
+
+def drain(kombu, url, queue, **options) -> list:
+    with kombu.Connection(url, transport_options=options) as connection:
+        get = connection.default_channel.basic_get
+        return list(iter(partial(get, getattr(queue, "name", queue), no_ack=True), None))
+
+
+@contextmanager
+def full(url, is_full=True):
+    with Redis.from_url(url) as client:
+        client.config_set("maxmemory", int(is_full))
+        try:
+            yield
+        finally:
+            client.config_set("maxmemory", 0)
+
+
+@pytest.mark.parametrize("how", ["consume", "get"])
+@pytest.mark.parametrize(("is_full", "options"), [(False, {}), (True, {"global_keyprefix": "shop:"})])
+def test_a_worker_that_is_killed_as_it_gets_a_message_does_not_lose_it(kombu, url, how, is_full, options):
+    with kombu.Connection(url, transport_options=options) as connection:
+        connection.SimpleQueue("killed").put("é" * 10, priority=4)
+    with full(url, is_full):
+        die_with_a_message(kombu, url, "killed", how, **options)
+        restore(kombu, url, **options)
+        [message] = drain(kombu, url, "killed", **options)
+    assert (message.payload, message.delivery_info["redelivered"]) == ("é" * 10, True)
+
+
+def test_a_worker_that_is_killed_as_its_wait_ends_does_not_lose_the_message(kombu, cluster, url):
+    def put_later():
+        nodes = [redis.Redis.from_url(f"redis://{server}") for server in cluster.servers]
+        wait_until(lambda: any(node.info()["blocked_clients"] for node in nodes), 10, "the worker waits")
+        put(kombu, url, "idle", ["late"])
+
+    sender = multiprocessing.get_context("fork").Process(target=put_later)
+    sender.start()
+    die_with_a_message(kombu, url, "idle")
+    sender.join()
+    restore(kombu, url)
+    assert [message.payload for message in drain(kombu, url, "idle")] == ["late"]
+
+
+def test_a_message_is_restored_by_a_worker_that_does_not_know_its_exchange(kombu, url):
+    queue = kombu.Queue("news", kombu.Exchange("topics", "topic"), "news.#")
+    with kombu.Connection(url) as connection:
+        connection.Producer().publish("x", exchange=queue.exchange, routing_key="news.a", declare=[queue])
+    die_with_a_message(kombu, url, queue)
+    restore(kombu, url)
+    assert [message.payload for message in drain(kombu, url, queue)] == ["x"]
+
+
+def test_copies_of_a_message_in_two_queues_are_both_restored(kombu, url):
+    queues = [kombu.Queue(name, kombu.Exchange("both"), "key") for name in ("one", "two")]
+    with kombu.Connection(url) as connection:
+        connection.Producer().publish("x", exchange="both", routing_key="key", declare=queues)
+    for queue in queues:
+        die_with_a_message(kombu, url, queue)
+    restore(kombu, url)
+    assert [len(drain(kombu, url, queue)) for queue in queues] == [1, 1]
+
+
+@pytest.mark.parametrize("schemes", [("balsadb", "redis"), ("redis", "balsadb")], ids="-to-".join)
+def test_workers_on_redis_urls_share_the_queues_and_the_records(kombu, cluster, url, schemes):
+    taker, other = (url if one == "balsadb" else f"redis://{cluster.servers[0]}" for one in schemes)
+    put(kombu, other, "shared", range(2))
+    if taker == url:
+        die_with_a_message(kombu, taker, "shared")
+    else:
+        with kombu.Connection(taker) as connection:
+            connection.default_channel.do_restore = False
+            connection.SimpleQueue("shared").get(timeout=10)
+    assert noted(url) == 1
+    restore(kombu, other)
+    assert noted(url) == 0
+    assert [message.payload for message in drain(kombu, other, "shared")] == [0, 1]
+
+
+@pytest.mark.parametrize("how", ["close", "reject", "timeout"])
+def test_a_message_is_requeued_at_the_first_attempt_beside_busy_workers(kombu, url, how, monkeypatch):
+    put(kombu, url, "busy", ["x"])
+    attempts, read = [], redis.Redis.hget
+
+    def read_while_others_work(client, *words):
+        found = read(client, *words)
+        attempts.append(found)
+        if len(attempts) < 5:
+            with Redis.from_url(url) as other:
+                other.hset("unacked", "other", "x")
+                other.hdel("unacked", "other")
+        return found
+
+    monkeypatch.setattr(redis.Redis, "hget", read_while_others_work)
+    with kombu.Connection(url) as connection:
+        message = connection.SimpleQueue("busy").get(timeout=10)
+        if how == "reject":
+            message.requeue()
+        elif how == "timeout":
+            connection.default_channel.do_restore = False
+            restore(kombu, url)
+    assert (len(attempts), len(drain(kombu, url, "busy")), noted(url)) == (1, 1, 0)
+
+
+def test_a_requeue_leaves_the_record_of_a_later_delivery_alone(kombu, url, monkeypatch):
+    put(kombu, url, "again", ["x"])
+    read = redis.Redis.hget
+
+    def read_before_another_takes_it(client, *words):
+        found = read(client, *words)
+        monkeypatch.undo()
+        die_with_a_message(kombu, url, "again")
+        return found
+
+    with kombu.Connection(url) as connection:
+        message = connection.SimpleQueue("again").get(timeout=10)
+        restore(kombu, url)
+        monkeypatch.setattr(redis.Redis, "hget", read_before_another_takes_it)
+        message.requeue()
+    assert noted(url) == 1
+
+
+def test_a_message_that_was_taken_but_not_delivered_is_requeued_as_its_worker_stops(kombu, url):
+    put(kombu, url, "stopping", range(2))
+    with kombu.Connection(url) as connection, Redis.from_url(url) as client:
+        connection.Consumer([kombu.Queue("stopping")], callbacks=[lambda _, message: message.ack()]).consume()
+        connection.transport.cycle.on_poll_start()
+        wait_until(lambda: client.llen("stopping") == 1, 10, "a message is taken")
+    assert [message.payload for message in drain(kombu, url, "stopping")] == [0, 1]
+    assert noted(url) == 0
+
+
+def test_priorities_come_first_and_queues_take_turns_and_no_ack_makes_no_record(kombu, url):
+    found = []
+    with kombu.Connection(url) as connection:
+        for name, no_ack in ("a", False), ("b", True):
+            for priority in 9, 0, 0:
+                connection.SimpleQueue(name).put(f"{name}{priority}", priority=priority)
+            callbacks = [lambda body, _: found.append(body)]
+            connection.Consumer([kombu.Queue(name)], callbacks=callbacks, no_ack=no_ack).consume()
+        while len(found) < 6:
+            connection.drain_events(timeout=10)
+        assert " ".join(found) in ("a0 b0 a0 b0 a9 b9", "b0 a0 b0 a0 b9 a9")
+        assert noted(url) == 3
+
+
+def test_an_idle_worker_sends_nothing_and_wakes_for_any_queue_and_priority(kombu, url, monkeypatch):
+    from balsadb.redis.kombu import Channel
+
+    found, sent, begin = [], [], Channel._brpop_start
+    monkeypatch.setattr(Channel, "_brpop_start", lambda channel: sent.append(begin(channel, 600)))
+    with kombu.Connection(url) as connection, kombu.Connection(url) as sender:
+        queues = [kombu.Queue("first"), kombu.Queue("second")]
+        connection.Consumer(queues, callbacks=[lambda body, _: found.append(body)]).consume()
+        with pytest.raises(TimeoutError):
+            connection.drain_events(timeout=0.5)
+        sender.SimpleQueue("second").put("x", priority=9)
+        connection.drain_events(timeout=2)
+    assert found == ["x"]
+    assert len(sent) <= 2
+
+
+@pytest.mark.parametrize("body", [{"__type__": "unknown", "__value__": 1}, "not base64"], ids=str)
+def test_a_message_that_only_the_script_can_read_does_not_come_back(kombu, url, body):
+    properties = {"delivery_tag": "tag", "delivery_info": {}, "body_encoding": "base64"}
+    with Redis.from_url(url) as client:
+        client.lpush("odd", json.dumps({"body": body, "properties": properties}))
+    put(kombu, url, "odd", ["next"])
+    with kombu.Connection(url) as connection:
+        queue = connection.SimpleQueue("odd")
+        with pytest.raises(ValueError, match=r"Unsupported type|base64"):
+            queue.get(timeout=10)
+        assert noted(url) == 0
+        assert queue.get(timeout=10).payload == "next"
+
+
+def test_an_unreadable_record_does_not_keep_others_from_being_restored(kombu, url):
+    put(kombu, url, "restored", ["x"])
+    die_with_a_message(kombu, url, "restored")
+    with Redis.from_url(url) as client:
+        client.hset("unacked", "broken", "not JSON")
+        client.zadd("unacked_index", {"broken": time.time()})
+    restore(kombu, url)
+    assert (len(drain(kombu, url, "restored")), noted(url)) == (1, 0)
+
+
+@pytest.mark.parametrize(
+    ("body", "header"), [("x" * 10_000_000, ""), ("x", "\ud800")], ids=["large", "not for cjson"]
+)
+def test_an_unusual_message_is_recorded_and_requeued(kombu, url, body, header):
+    with kombu.Connection(url) as connection:
+        queue = connection.SimpleQueue("unusual")
+        queue.put(body, headers={"note": header})
+        queue.get(timeout=60)
+        assert noted(url) == 1
+    [message] = drain(kombu, url, "unusual")
+    assert (message.payload, message.headers["note"]) == (body, header)
+
+
+@pytest.mark.parametrize("rule", ["-eval", "-blmpop", "-exists", "-brpop +rpop"])
+def test_a_user_without_some_permission_still_works(kombu, url, rule, caplog):
+    with Redis.from_url(url) as client:
+        client.execute_command("ACL SETUSER worker reset on >secret ~* &* +@all", *rule.split())
+    with kombu.Connection(url.replace("//", "//worker:secret@")) as connection:
+        queue = connection.SimpleQueue("few")
+        get = queue.get_nowait if "brpop" in rule else partial(queue.get, timeout=10)
+        for number in range(2):
+            queue.put(number)
+            get().requeue()
+            message = get()
+            assert (message.payload, noted(url)) == (number, 1)
+            message.ack()
+    warnings = [
+        one for one in caplog.records if one.levelno == logging.WARNING and "two steps" in one.message
+    ]
+    assert len(warnings) == (rule != "-exists")

@@ -1,7 +1,7 @@
 """Importing this module registers `balsadb://` as a kombu transport.
 
-It is kombu's Redis transport with failover connections: messages are popped, recorded and acknowledged by
-kombu's own commands. `kombu_poller.py` lets a worker wait for them.
+It is kombu's Redis transport with failover connections, and with the same keys and records. Messages are
+taken (`kombu_take.py`) and requeued (`kombu_unacked.py`) atomically. `kombu_poller.py` lets a worker wait.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from kombu.transport import redis as theirs
 from balsadb.redis import connection as ours
 from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu_poller import Poller
+from balsadb.redis.kombu_take import Taking
+from balsadb.redis.kombu_unacked import QoS
 from balsadb.redis.settings import read_url
 
 
@@ -27,35 +29,32 @@ class SSLConnection(Exempting, ours.SSLConnection):
     """A TLS connection of the transport."""
 
 
-class QoS(theirs.QoS):
-    """kombu's record of unacknowledged messages."""
-
-    append = despite_limits(theirs.QoS.append)
-    restore_by_tag = despite_limits(theirs.QoS.restore_by_tag)
-    restore_visible = despite_limits(theirs.QoS.restore_visible)
-
-
-class Channel(theirs.Channel):
+class Channel(Taking):
     """kombu's Redis channel, with failover connections."""
 
     QoS = QoS
     _queue_bind = despite_limits(theirs.Channel._queue_bind)
-    _restore = despite_limits(theirs.Channel._restore)
+    _restore_unrecorded = despite_limits(theirs.Channel._restore)
     connection_class = Connection
     connection_class_ssl = SSLConnection
     socket_timeout = 60.0
     """Timeout for a call in seconds.
 
     It is long because a timeout is costly: Celery resends a publish that timed out, so the task may run
-    twice, and a pop that times out may lose a task.
+    twice, and a task whose take times out may wait for the visibility timeout.
     """
-    _in_poll: Any
 
     @cached_property
     def _refresh_binding(self) -> Any:
         """The script with which kombu 5.7 binds a queue that expires, such as a worker's control queue."""
         script = super()._refresh_binding
         return script.registered_client.register_script(ALLOW_OOM + script.script)
+
+    def _restore(self, message: Any, leftmost: bool = False) -> None:
+        if self.ack_emulation:
+            self.qos.restore_by_tag(message.delivery_tag, leftmost=leftmost)
+        else:
+            self._restore_unrecorded(message, leftmost)
 
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         options = self.connection.client.transport_options

@@ -1,8 +1,8 @@
 """Lets a worker drain its queues while the cluster refuses to add data.
 
-A worker records each message that it has popped. If `maxmemory` or full disks refuse that write, the message
-is lost and the worker exits. Such writes only move a message or add a few bytes, so they are repeated in a
-script with the flag `allow-oom`. New messages are still refused.
+A worker binds its queues, takes a lock to restore messages, and may record a message in a second step.
+If `maxmemory` or full disks refuse such a write, the worker exits. These writes only move a message or add a
+few bytes, so they are repeated in a script with the flag `allow-oom`. New messages are still refused.
 """
 
 from __future__ import annotations

@@ -1,0 +1,107 @@
+"""kombu's records of unacknowledged messages, which are requeued in one step.
+
+kombu requeues under a WATCH of all records, and so starts again whenever any worker takes or acknowledges a
+message. Here a script compares only the record in question.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import logging
+from typing import Any, Final
+
+from kombu.transport import redis as theirs
+from kombu.transport import virtual
+from kombu.utils.encoding import str_to_bytes
+from kombu.utils.json import dumps, loads
+from redis.exceptions import NoPermissionError
+
+from balsadb.redis.kombu_limits import ALLOW_OOM, despite_limits
+
+# KEYS: the hash and the index of records, then the lists to push onto. ARGV: the tag, the SHA-1 of the record
+# as it was read, the push command and the message. A record that has changed belongs to another delivery.
+_REQUEUE: Final = f"""{ALLOW_OOM}if redis.sha1hex(redis.call('HGET', KEYS[1], ARGV[1]) or '') ~= ARGV[2] then
+return 0
+end
+redis.call('HDEL', KEYS[1], ARGV[1])
+redis.call('ZREM', KEYS[2], ARGV[1])
+for i = 3, #KEYS do redis.call(ARGV[3], KEYS[i], ARGV[4]) end
+return 1""".encode()
+
+_log: Final = logging.getLogger(__name__)
+
+
+class Recorded(dict[str, Any]):
+    """The payload of a message that was recorded as it was taken."""
+
+
+class QoS(theirs.QoS):
+    """kombu's record of unacknowledged messages."""
+
+    _vrestore_count: int
+    _append_in_two_steps = despite_limits(theirs.QoS.append)
+    _restore_with_watch = despite_limits(theirs.QoS.restore_by_tag)
+
+    @property
+    def keys(self) -> list[str]:
+        """The full keys of the hash of records and of its index."""
+        return [self.channel.global_keyprefix + key for key in (self.unacked_key, self.unacked_index_key)]
+
+    def append(self, message: Any, delivery_tag: str) -> None:
+        """Note that a message is delivered, and record it unless that is done."""
+        if isinstance(message._raw, Recorded):
+            virtual.QoS.append(self, message, delivery_tag)
+        else:
+            self._append_in_two_steps(message, delivery_tag)
+
+    def forget(self, tag: str) -> None:
+        """Remove a record."""
+        self._remove_from_indices(tag).execute()
+
+    def reject(self, delivery_tag: str, requeue: bool = False) -> None:
+        """Drop or requeue a message. After requeueing, kombu 5.3 would remove the next taker's record."""
+        if requeue:
+            self.restore_by_tag(delivery_tag, leftmost=True)
+        else:
+            self.forget(delivery_tag)
+        virtual.QoS.ack(self, delivery_tag)
+
+    def restore_visible(self, *args: Any, **named: Any) -> None:
+        """Requeue the messages whose visibility timeout has passed."""
+        calls, restore = self._vrestore_count, super().restore_visible
+
+        def attempt() -> None:
+            self._vrestore_count = calls  # kombu acts only on every tenth call, and would skip a retry
+            restore(*args, **named)
+
+        despite_limits(attempt)()
+
+    def restore_by_tag(self, tag: str | bytes, client: Any = None, leftmost: bool = False) -> None:
+        """Move a recorded message to the front of its queue, or with `leftmost` to the back."""
+        with self.channel.conn_or_acquire(client) as client:
+            record = str_to_bytes(client.hget(self.unacked_key, tag) or b"")
+            lists, message = self._route(record) if record else ([], "")
+            keys, push = self.keys + lists, "LPUSH" if leftmost else "RPUSH"
+            digest = hashlib.sha1(record, usedforsecurity=False).hexdigest()
+            try:
+                client.eval(_REQUEUE, len(keys), *keys, tag, digest, push, message)
+            except NoPermissionError:
+                self._restore_with_watch(tag, client, leftmost)
+
+    def _route(self, record: bytes) -> tuple[list[str], str]:
+        """Return the keys of the lists that a record's message goes to, and the message to push."""
+        try:
+            payload, exchange, routing_key = loads(record)
+        except Exception:
+            _log.critical("Dropping an unreadable message: %r", record[:4096], exc_info=True)
+            return [], ""
+        with contextlib.suppress(KeyError, TypeError):
+            payload["headers"]["redelivered"] = True
+            payload["properties"]["delivery_info"]["redelivered"] = True
+        channel = self.channel
+        priority = channel._get_message_priority(payload, reverse=False)
+        lists = [
+            channel._q_for_pri(queue, priority) for queue in channel._lookup(exchange, routing_key) if queue
+        ]
+        return [channel.global_keyprefix + key for key in lists], dumps(payload)
