@@ -70,7 +70,7 @@ class Play:
 
     def fresh(self, name):
         """Return a key that nothing has used."""
-        return f"a:{name}{next(self._numbers)}"
+        return f"a:{name}-{next(self._numbers)}"
 
     def operate(self, given):
         """Run a command straight on both nodes."""

@@ -38,6 +38,7 @@ _WITHOUT_KEYS = (
     ),
     *("BLPOP a:none -1", "BLPOP a:none x", "XREAD BLOCK x STREAMS a:none $", "XREAD BLOCK 5 STREAMS a:n $"),
     *("XREAD BLOCK 5 STREAMS a:none", "XREAD BLOCK 5 STREAMS b:none $", "WAIT 1 5", "ONCE none 1 1 INCR a:n"),
+    *("XREAD BLOCK 5 STREAMS a:stream1 +", "XREAD COUNT x BLOCK 5 STREAMS b:stream1 a:n $ $", "EXEC now"),
     *("OBJECT ENCODING a:n", "HSCAN a:none 0", "CLIENT", "CLIENT NOSUCH", "WATCH", "MULTI now", "SUBSCRIBE"),
 )
 

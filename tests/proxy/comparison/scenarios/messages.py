@@ -67,7 +67,13 @@ def _cache_and_change(play, client, prefix, mode):
         key = f"{prefix}{rng.randrange(2)}"
         if mode.startswith("OPT") and play.chance(0.6):
             client.ask(f"CLIENT CACHING {'YES' if mode == 'OPTIN' else 'NO'}")
-        for one in rng.choice(([f"GET {key}"], [f"MGET {key} {prefix}2"], ["MULTI", f"GET {key}", "EXEC"])):
+        reads = (
+            *([f"GET {key}"], [f"MGET {key} {prefix}2"], ["MULTI", f"GET {key}", "EXEC"]),
+            ["MULTI", f"GET {key}", "INCR a:n", "EXEC"],
+            [[rng.choice(("EVAL", "EVAL_RO")), "return redis.call('GET', KEYS[1])", 1, key]],
+            ["PING", f"GET {key}"],
+        )
+        for one in rng.choice(reads):
             client.ask(one)
         (client if play.chance(0.3) else play.pick(client)).ask(f"INCR {key}")
         play.compare_pushes()

@@ -55,7 +55,9 @@ def watch(play):
             (play.move if play.moves else play.operate)(f"SET {key} 7")
         elif dice < 0.6:
             client.ask(
-                rng.choice((f"WATCH {key}", "WATCH a:other", "UNWATCH", "SELECT 1", "EXEC", "DISCARD"))
+                rng.choice(
+                    (f"WATCH {key}", "WATCH a:other", "UNWATCH", "SELECT 1", "EXEC", "EXEC now", "DISCARD")
+                )
             )
         else:
             rng.choice((client, play.pick(client))).ask(play.calls.draw("aside:"))
