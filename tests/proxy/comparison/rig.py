@@ -18,6 +18,7 @@ from local_proxy import local_proxy
 from proxy.comparison.command import command
 from proxy.comparison.connection import Connection
 from proxy.comparison.relay import Relay
+from proxy.comparison.stalls import Stalls
 
 PASSWORD = "the-password-of-default"
 NO_PROXY = ["none"]
@@ -69,6 +70,7 @@ class Rig:
         self.operators = [Operator(port, self.password) for port in self.ports]
         for operator in self.operators:
             stack.callback(operator.connection.socket.close)
+        self.stalls = stack.enter_context(contextlib.closing(Stalls(Operator(self.ports[1], self.password))))
         if self.has_proxy:
             self.relay.start(self.ports[1])
             self.ports[1] = stack.enter_context(local_proxy([self.relay.address], python=python)).port

@@ -51,6 +51,8 @@ SCENARIOS = {
 SCENARIOS_PER_SEED = 40
 LONG_WAIT_SEEDS = 100
 """One of so many seeds has a scenario that sleeps."""
+ATTEMPTS = 3
+"""A seed that fails while the machine stalls is played again."""
 SHOWN_STEPS = 80
 
 
@@ -65,6 +67,16 @@ class Result(NamedTuple):
 def run_seed(rigs, seed):
     """Odd seeds have moves. In every other pair of seeds, `default` has a password."""
     rig = rigs.get(has_password=seed % 4 >= 2)
+    for _ in range(ATTEMPTS):
+        stalls = rig.stalls.count
+        result = _attempt(rig, seed)
+        if result.failure is None or rig.stalls.count == stalls:
+            break
+        print("the machine has stalled, and", *result.failure.splitlines()[-3:], sep="\n", flush=True)
+    return result
+
+
+def _attempt(rig, seed):
     play, cuts, failure = Play(rig, seed, moves=seed % 2 == 1), rig.relay.cuts, None
     is_cut_short = False
     try:
