@@ -73,8 +73,9 @@ def _cache_and_change(play, client, prefix, mode):
             [[rng.choice(("EVAL", "EVAL_RO")), "return redis.call('GET', KEYS[1])", 1, key]],
             ["PING", f"GET {key}"],
         )
-        for one in rng.choice(reads):
-            client.ask(one)
+        replies = [client.ask(one) for one in rng.choice(reads)]
+        if replies[-1].startswith(b"-"):
+            client.ask("GET a:none")  # at a node, CLIENT CACHING outlasts a refused command
         (client if play.chance(0.3) else play.pick(client)).ask(f"INCR {key}")
         play.compare_pushes()
 
