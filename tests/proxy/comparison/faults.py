@@ -39,7 +39,11 @@ FAULTS = {
         ),
     ),
     "stale-password-throws-out": fault(
-        ("proxy.upstreams:Upstreams.share", "if has_own and core.server is None:", "if False:"),
+        (
+            "proxy.upstreams:Upstreams.share",
+            "if identity[0] and own.server is not None and",
+            "if core.server and own.server and",
+        ),
         seeds=range(2, 100, 2),
     ),
     "subscriber-restored-silently": fault(

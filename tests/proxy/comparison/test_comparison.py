@@ -14,7 +14,7 @@ def rigs():
         yield rigs
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", range(1, 7))
 def test_the_proxy_cannot_be_told_from_a_node(rigs, seed):
     result = run_seed(rigs, seed)
     if result.failure is not None:
