@@ -206,6 +206,21 @@ def test_one_address_takes_few_of_the_places(threads, address, neighbour, strang
     play(test)
 
 
+def test_a_login_that_joins_a_running_check_counts_against_the_newest_passwords(threads):
+    async def test(gate):
+        threads.go.clear()
+        early = asyncio.ensure_future(answer(gate, b"bob", b"new"))
+        await until(lambda: threads.checked)
+        gate.accounts.kept[b"bob"] = (hash_password(b"new"),)
+        late = asyncio.ensure_future(answer(gate, b"bob", b"new"))
+        await asyncio.sleep(0)
+        threads.go.set()
+        assert await late is None
+        await early
+
+    play(test)
+
+
 def test_an_address_that_guesses_has_to_pause_and_known_passwords_still_get_in(threads, monkeypatch):
     async def test(gate):
         assert await answer(gate) is None
@@ -217,6 +232,7 @@ def test_an_address_that_guesses_has_to_pause_and_known_passwords_still_get_in(t
         assert b"more" not in threads.checked
         assert await answer(gate) is None
         assert await answer(gate, b"alice", b"wonder", address="4.3.2.1") is None
+        assert await answer(gate, b"alice", b"wonder") is None
         monkeypatch.setattr(gate, "_failures", {"1.2.3.4": (99, gate._loop.time())})  # time goes by
         assert await answer(gate, password=b"more") == WRONG
 

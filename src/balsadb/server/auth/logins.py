@@ -152,12 +152,13 @@ class Logins:
         """Start checking credentials from a client's `address`. `done` may be called before this returns."""
         attempt = Attempt(_party(address), done)
         key = hmac.digest(self._key, b"%d:%b:%b" % (len(user), user, password), "sha256")
-        if user == DEFAULT and self._is_known(key, user):
+        is_known = self._is_known(key, user)
+        if user == DEFAULT and is_known:
             attempt.answer(None)
             return attempt
         check = self._checks.get(key)
         if check is None:
-            refusal = self._refuse(attempt.party, user)
+            refusal = self._refuse(attempt.party, user, is_known)
             if refusal is not None:
                 attempt.answer(refusal)
                 return attempt
@@ -226,10 +227,10 @@ class Logins:
         else:
             done(make_loggable(argv, self.accounts))
 
-    def _refuse(self, party: str, user: bytes) -> ErrorReply | None:
+    def _refuse(self, party: str, user: bytes, is_known: bool) -> ErrorReply | None:
         """Return the error if a rate limit forbids a password check for this address now, else None."""
         failures, until = self._failures.get(party, (0, 0.0))
-        if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until:
+        if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until and not is_known:
             return _TOO_OFTEN
         waiting = len(self._waiting) if user == DEFAULT else len(self._waiting) + self._asking
         if waiting >= WAITING_MAX or self._parties.get(party, 0) >= WAITING_PER_ADDRESS_MAX:
@@ -245,7 +246,7 @@ class Logins:
             self._running += 1
             hashes = self.accounts.hashes(check.user)
             future = self._loop.run_in_executor(self._threads, matching, check.password, hashes)
-            future.add_done_callback(partial(self._checked, check))
+            future.add_done_callback(partial(self._checked, check, hashes))
 
     def _forget(self, check: _Check) -> None:
         self._checks.pop(check.key, None)
@@ -253,8 +254,13 @@ class Logins:
         if left:
             self._parties[check.party] = left
 
-    def _checked(self, check: _Check, ended: asyncio.Future[bytes | None]) -> None:
+    def _checked(self, check: _Check, hashes: object, ended: asyncio.Future[bytes | None]) -> None:
         self._running -= 1
+        if not ended.cancelled() and hashes != self.accounts.hashes(check.user):
+            # An attempt may have joined this check after the user's passwords had changed.
+            self._waiting.append(check)
+            self._check_next()
+            return
         self._forget(check)
         if ended.cancelled():
             return
