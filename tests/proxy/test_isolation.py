@@ -47,6 +47,16 @@ def test_a_scripts_error_reaches_its_caller_and_the_script_runs_once(proxy, node
     assert node.ask("GET runs") == b"$1\r\n2\r\n"
 
 
+def test_the_longest_and_deepest_replies_of_a_script_reach_their_caller(proxy, cluster):
+    long = b"return redis.error_reply('LONG ' .. string.rep('x', 1000000))"
+    deep = b"local t = 1 for i = 1, 90 do t = {t} end return t"
+    with Wire(proxy.port) as wire, BlockingClerk(cluster.servers) as clerk:
+        assert wire.ask([b"EVAL", long, b"0"]) == b"-LONG %b\r\n" % (b"x" * 1_000_000)
+        with pytest.raises(CommandError, match=r"LONG x{1000000}"):
+            clerk.execute("EVAL", long, 0)
+        assert str(clerk.execute("EVAL", deep, 0)) == "[" * 90 + "1" + "]" * 90
+
+
 def test_a_scripts_status_is_not_taken_for_a_line_of_monitor(proxy):
     with Wire(proxy.port) as wire:
         wire.ask("MONITOR")

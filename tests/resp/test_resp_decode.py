@@ -49,7 +49,7 @@ NONSENSE: dict[str, bytes] = {
     "a billion pairs": b"%1000000000\r\n",
     "many claims in one reply": b"*2\r\n" + b"*10000000\r\n" * 30,
     "a string of two gigabytes": b"$2000000000\r\n",
-    "deep nesting": b"*1\r\n" * 100,
+    "deep nesting": b"*1\r\n" * 200,
     "negative length": b"$-5\r\n",
     "negative count": b"*-5\r\n",
     "negative map": b"%-1\r\n",
@@ -61,7 +61,6 @@ NONSENSE: dict[str, bytes] = {
     "not a boolean": b"#x\r\n",
     "a verbatim string without its format": b"=3\r\ntxt\r\n",
     "a string longer than it says": b"$3\r\nabcd\r\n",
-    "an endless line": b"+" + b"x" * 70_000,
     "a push message": b">1\r\n:1\r\n",
     "an attribute": b"|1\r\n+a\r\n:1\r\n:2\r\n",
     "an empty line": b"\r\n",
@@ -152,6 +151,13 @@ def test_limits_count_per_reply_and_not_per_connection(monkeypatch):
     for _ in range(5):
         assert parser.feed(b"*10\r\n" + b":1\r\n" * 10) == [[1] * 10]
         assert parser.feed(b"$9000\r\n" + b"x" * 9000 + b"\r\n") == [b"x" * 9000]
+
+
+def test_a_line_may_be_as_long_as_a_string():
+    parser, line = ReplyParser(200_000), b"-" + b"x" * 150_000
+    assert parser.feed(line[:100_000]) + parser.feed(line[100_000:] + b"\r\n") == [ErrorReply(line[1:])]
+    with pytest.raises(ProtocolError):
+        parser.feed(line * 2)
 
 
 @pytest.mark.parametrize("claim", [b"*1000000\r\n", b"$60000000\r\n", b"*1\r\n" * 32])

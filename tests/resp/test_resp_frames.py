@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.resp.decode import LINE_BYTES_MAX
+from balsadb.resp import frames
 from balsadb.resp.frames import ReplyFramer
 
 LEAVES = b"+OK|:-7|_|#t|,1.5|(123|$-1|*-1|*0|$0\r\n|$6\r\n\r\n*1\r\n|=7\r\ntxt:abc".split(b"|")
@@ -46,6 +46,10 @@ def test_anything_else_is_refused(data):
         ReplyFramer().feed(data)
 
 
-def test_a_line_has_a_limit():
+@pytest.mark.patches
+def test_a_line_may_be_as_long_as_a_string(monkeypatch):
+    monkeypatch.setattr(frames, "BULK_BYTES_MAX", 200_000)
+    framer, part = ReplyFramer(), b"+" * 70_000
+    assert [framer.feed(data) for data in (part, part, b"\r", b"\n")] == [[], [], [], [part * 2 + b"\r\n"]]
     with pytest.raises(ProtocolError):
-        ReplyFramer().feed(b"+" * (LINE_BYTES_MAX + 3))
+        [framer.feed(part) for _ in range(3)]

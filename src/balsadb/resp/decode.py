@@ -16,15 +16,13 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
 from balsadb.resp.header import CRLF_BYTES, HEADERS, parse_number
 
 BULK_BYTES_MAX: Final = 512 * 1024 * 1024
-"""Maximum size of one bulk string in a reply; well above the largest value that can be stored."""
+"""Maximum size of one string or error in a reply; well above the largest value that can be stored."""
 REPLY_BYTES_MAX: Final = 4 * 1024 * 1024 * 1024
 """Maximum total size of the bulk strings in one reply."""
 REPLY_VALUES_MAX: Final = 100_000_000
 """Maximum number of elements in one reply, summed over all nested aggregates."""
-DEPTH_MAX: Final = 32
-"""Maximum nesting depth of aggregates; no command's reply comes near it."""
-LINE_BYTES_MAX: Final = 64 * 1024
-"""Maximum length of a simple string, error or header line, without its CRLF."""
+DEPTH_MAX: Final = 128
+"""Maximum nesting depth of aggregates; above the 100 levels that a script may return."""
 
 _WINDOW_BYTES: Final = 64 * 1024
 """Maximum bytes that the fast path splits into lines at once."""
@@ -112,23 +110,23 @@ class ReplyParser:
         """Consume one line or bulk string, or as much of it as `data` has; return the next position."""
         if self._bulk_left:
             return self._take_bulk(data, position, replies)
-        held = self._held
+        held, limit = self._held, max(self._bulk_bytes_max, _WINDOW_BYTES) + CRLF_BYTES
         begin = position - len(held)
         if held:
-            held += data[position : position + LINE_BYTES_MAX + CRLF_BYTES - len(held)]
+            held += data[position : position + limit - len(held)]
             cut = held.find(b"\r\n", max(0, position - begin - 1))
             line = bytes(held[:cut])
         else:
-            cut = data.find(b"\r\n", position, position + LINE_BYTES_MAX + CRLF_BYTES)
+            cut = data.find(b"\r\n", position, position + limit)
             line = data[position:cut]
             if cut < 0:
-                held += data[position : position + LINE_BYTES_MAX + CRLF_BYTES]
+                held += data[position : position + limit]
             else:
                 cut -= position
         if cut < 0:
             if held.startswith(b"\x15\x03"):  # the start of a TLS alert record
                 raise ProtocolError("the server speaks TLS, and this client does not")
-            if len(held) >= LINE_BYTES_MAX + CRLF_BYTES:
+            if len(held) >= limit:
                 raise ProtocolError("a line of a reply is too long")
             return begin + len(held)
         held.clear()

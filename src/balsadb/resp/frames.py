@@ -11,7 +11,6 @@ from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.resp.decode import (
     BULK_BYTES_MAX,
-    LINE_BYTES_MAX,
     REPLY_BYTES_MAX,
     REPLY_VALUES_MAX,
     ReplyParser,
@@ -40,8 +39,8 @@ class ReplyFramer:
     def __init__(self) -> None:
         self._pieces: list[bytes] = []
         """The parts of the unfinished reply that have been scanned."""
-        self._line = b""
-        """An incomplete line, which is scanned again with the next input."""
+        self._line = bytearray()
+        """An incomplete line, which is scanned again with the input that may end it."""
         self._bulk_left = 0
         """Bytes still missing of the current bulk string, including CRLF."""
         self._values_left = 1
@@ -52,7 +51,10 @@ class ReplyFramer:
     def feed(self, data: bytes) -> list[Reply]:
         """Return the replies that `data` completes: an `ErrorReply` for an error, else the reply's bytes."""
         if self._line:
-            data, self._line = self._line + data, b""
+            self._line += data
+            if b"\n" not in data and len(self._line) <= BULK_BYTES_MAX:
+                return []
+            data, self._line = bytes(self._line), bytearray()
         replies: list[Reply] = []
         start, end, left = 0, len(data), self._values_left
         position = self._bulk_left
@@ -62,7 +64,8 @@ class ReplyFramer:
                 start, left = position, 1
             cut = data.find(b"\r\n", position)
             if cut < 0:
-                self._line, end = data[position:], position
+                if position < end:
+                    self._line, end = bytearray(data[position:]), position
                 break
             kind = data[position]
             shape = _SHAPES[kind]
@@ -82,7 +85,7 @@ class ReplyFramer:
         if start < end:
             self._pieces.append(data[start:end])
             self.buffered_bytes += end - start
-        if len(self._line) > LINE_BYTES_MAX + CRLF_BYTES or self.buffered_bytes > REPLY_BYTES_MAX:
+        if len(self._line) > BULK_BYTES_MAX + CRLF_BYTES or self.buffered_bytes > REPLY_BYTES_MAX:
             raise ProtocolError("a reply or one of its lines is too long")
         return replies
 
