@@ -142,6 +142,26 @@ def test_a_blocked_command_is_sent_once_and_may_still_move_much_later():
     assert (play.sends(), call.done) == (["ONCE id 1 1 BLPOP jobs 0"], False)
 
 
+def test_a_blocked_command_outlives_a_failover_late_in_its_first_seconds():
+    play = TaggedPlay()
+    call = play.begin(blocking("BLPOP jobs 0"))
+    play.beat(9.6)
+    play.lost()
+    play.wait(1)
+    play.sends()
+    play.beat(60)
+    assert not call.done
+
+
+def test_a_short_wait_that_a_node_holds_ends_at_its_deadline():
+    play = TaggedPlay()
+    call = play.begin(blocking("BLPOP jobs 1"), timeout=2)
+    play.beat(2.6)
+    assert not call.done
+    play.beat(0.6)
+    assert isinstance(call.error, OutcomeUnknown)
+
+
 def test_a_blocked_command_ends_in_an_outage():
     play = TaggedPlay()
     call = play.begin(blocking("BLPOP jobs 0"))
@@ -197,6 +217,7 @@ def test_the_ends_of_streams_are_fixed_before_the_wait():
         ("XREADGROUP GROUP BLOCK 5 STREAMS s >", None),
         ("XREADGROUP GROUP STREAMS c BLOCK 5000 STREAMS s >", 5),
         ("XREAD STREAMS BLOCK 5 0 0", None),
+        ("BLPOP 5 0x10", 16),
     ],
 )
 def test_a_name_is_not_taken_for_an_option(line, seconds):

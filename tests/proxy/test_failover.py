@@ -134,6 +134,31 @@ def test_a_watch_survives_a_move(place, changes, reply):
     assert wire.ask_all("MULTI", "GET k", "SET k mine", "EXEC")[-1] == b"*2\r\n$6\r\ntheirs\r\n+OK\r\n"
 
 
+@pytest.mark.parametrize(("before", "after"), [("READONLY", "READWRITE"), ("PING", "READONLY")])
+def test_a_move_aborts_a_watch_whose_reads_may_be_stale(place, before, after):
+    relay, wire, _ = place
+    wire.ask_all(before, "WATCH k")
+    relay.cut()
+    wire.ask_all("GET k", after, "GET k")
+    assert wire.ask_all("MULTI", "SET k mine", "EXEC")[-1] == b"*-1\r\n"
+
+
+def test_a_cache_is_flushed_after_a_reply_that_the_session_has_kept(place):
+    relay, wire, direct = place
+    direct.ask("SET k cached")
+    wire.ask_all("HELLO 3", "CLIENT TRACKING ON")
+    relay.lose_once(b"cached")
+    wire.send([b"EVAL", b"return redis.call('GET', KEYS[1])", b"1", b"k"], "PING")
+    replies = list(iter(wire.read, b"+PONG\r\n"))
+    assert replies[-2:] == [b"$6\r\ncached\r\n", b">2\r\n$10\r\ninvalidate\r\n_\r\n"]
+
+
+def test_client_caching_ends_with_its_transaction(place):
+    _, wire, _ = place
+    wire.ask_all("HELLO 3", "CLIENT TRACKING ON OPTOUT", "CLIENT CACHING NO", "MULTI", "INCR n", "EXEC")
+    assert b"caching-no" not in wire.ask("CLIENT TRACKINGINFO")
+
+
 @pytest.mark.parametrize(("changes", "reply"), [(True, b"*-1\r\n"), (False, b"*1\r\n+OK\r\n")])
 def test_an_exec_that_is_sent_again_in_a_new_session_keeps_its_watch(place, changes, reply):
     relay, wire, direct = place

@@ -29,13 +29,18 @@ FILES = [
     "tests/test_multiprocessing.py",
 ]
 KNOWN = {
-    "::test_acl_log": "its user lacks the permissions +once and +session",
     "::test_memoryviews_are_not_packed": "it inspects the packed command",
     "::test_subscriber_mode_rejects_regular_command_after_ssubscribe": "it needs a Redis Cluster",
     "::test_connection_error_raised_when_connection_dies": "a subscriber moves instead of raising",
-    "::test_reconnect_socket_error": "it replaces the parser with a mock, and expects an exception",
 }
 """The reason for each pattern of tests that pass with redis-py's own connections on one node."""
+MOCKING = [
+    "test_base_exception",
+    "test_cancelled_watch_transaction_does_not_reconnect_for_unwatch",
+    "test_interrupted_command",
+    "test_reconnect_socket_error",
+]
+"""Left out: they wait for a mock of redis-py's parser, which reads only the login here."""
 
 
 def move_leader(cluster: LocalCluster, done: threading.Event) -> None:
@@ -54,7 +59,8 @@ def run(files: list[str], breaks: float, tests: list[str] | None = None) -> dict
     with LocalCluster(nodes=3) as cluster:
         ports = [server.partition(":")[2] for server in cluster.servers]
         plugin = ("-p", "failover_plugin", f"--nodes={','.join(ports)}", f"--breaks={breaks}")
-        suite = replace(suite, arguments=(*files, *suite.arguments[1:], *plugin))
+        chosen = ("-k", f"not ({' or '.join(MOCKING)})")
+        suite = replace(suite, arguments=(*files, *suite.arguments[1:], *chosen, *plugin))
         done = threading.Event()
         mover = threading.Thread(target=move_leader, args=[cluster, done])
         mover.start()

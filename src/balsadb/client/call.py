@@ -62,7 +62,7 @@ class ClerkOptions:
     Keep it above the server's request timeout of 2.5 s, after which the server replies with an error.
     """
     wait_interval: float = 10.0
-    """Once a blocking command such as BLPOP has waited this long at a server, its time for retries restarts.
+    """A blocking command such as BLPOP has up to this much more time for retries than another.
 
     An older server, or one without heartbeats, gets the command again after this time, which keeps the
     session alive. At most a third of `session_ttl` is used.

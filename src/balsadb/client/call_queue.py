@@ -159,6 +159,8 @@ class CallQueue:
                 self._fail(call, self._unanswered(call, text) if may_have_run else type(refusal)(text))
         self._waiting.clear()
         self._held.clear()
+        if self.session is not None and self.session.is_idle:
+            self._expired(self.session)  # its renewals would try a wrong password again and again
 
     # ------------------------------------------------------------------ time
 

@@ -313,7 +313,9 @@ class ClerkCore:
         link = self._links.pop(number, None)
         if link is None:
             return
-        link.is_gone, self._closed_by = True, None
+        link.is_gone = True
+        if not link.heard:
+            self._closed_by = None  # its server may be down
         self.server_selector.not_reached(link.address, reason, lasting)
         if link is self._current:
             self._move_on(link.address)
@@ -641,9 +643,9 @@ class ClerkCore:
 
     def _waited(self, call: Call) -> None:
         if call.wait is not None:
-            call.deadline = max(
-                call.deadline, call.wait.earned(self._now, self.options.first_wait(call.command))
-            )
+            options = self.options
+            earned = call.wait.earned(self._now, options.answer_timeout, options.first_wait(call.command))
+            call.deadline = max(call.deadline, earned)
 
     @property
     def handshake_timeout(self) -> float:
@@ -758,9 +760,10 @@ class ClerkCore:
         if was_current:
             # If a working connection was closed remotely, try the same server again: a proxy or firewall may
             # have cut it. A dead server will refuse the new connection.
-            # One that accepts it has dropped a listener, which may have missed messages.
+            # One that accepts it has dropped a listener, which may have missed messages. But an older node
+            # also does that without a word when it is cut off.
             again = closed and (link is self._answering or (self.listening and link.is_open))
-            self._closed_by = link.address if again and self.listening else None
+            self._closed_by = link.address if again and self.listening and link.tag else None
             self._move_on(link.address, again)
 
     def _discard(self, link: Link, reason: str, closed: bool = False) -> None:

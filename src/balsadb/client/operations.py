@@ -74,8 +74,9 @@ def _find_wait(kind: Kind, words: list[object]) -> Wait | None:
     if not place:
         return None
     try:
-        seconds = float(argv[place]) / per_second
-    except ValueError:
+        text = argv[place].decode()
+        seconds = (float.fromhex(text) if "x" in text.lower() else float(text)) / per_second
+    except (ValueError, OverflowError):
         return None
     return Wait(kind, argv, place, per_second, seconds or inf) if 0 <= seconds < inf else None
 

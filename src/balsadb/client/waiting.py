@@ -76,6 +76,11 @@ class Waiting:
         """Note that `INTERRUPT` is sent."""
         self._interrupt_at = now + INTERRUPT_SECONDS
 
-    def earned(self, now: float, interval: float) -> float:
-        """Return the deadline that the call has earned by waiting longer than a refusal takes to come."""
-        return now + self._allowance if now >= self.sent_at + interval else -inf
+    def earned(self, now: float, refusal_seconds: float, interval: float) -> float:
+        """Return the deadline that the call has earned by waiting longer than a refusal takes to come.
+
+        `interval` is the part of its first deadline that allowed for blocking.
+        """
+        if now < self.sent_at + min(refusal_seconds, interval):
+            return -inf
+        return min(now, self._ends_at - interval) + self._allowance

@@ -94,10 +94,10 @@ class AsyncFailOver(FailOver):
         if self._is_busy:
             return await super().read_response(disable_decoding, *args, **options)
         timeout = args[0] if args else options.get("timeout")
-        if not await self._await_reply(timeout, subscriber=options.get("disconnect_on_error") is False):
+        subscriber = options.get("disconnect_on_error") is False
+        if not await self._await_reply(timeout, subscriber):
             return None
-        reply = await self._next_reply()
-        reply = reply if disable_decoding else self._decode(reply)
+        reply = await self._next_reply(disable_decoding, subscriber)
         return await handler(reply) if (handler := self._push_handler(reply)) else reply
 
     # ------------------------------------------------------------------ for the core

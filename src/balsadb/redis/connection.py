@@ -101,9 +101,9 @@ class Blocking(FailOver):
         """Return the next reply, or raise it if it is an error."""
         if self._is_busy:
             return super().read_response(disable_decoding, **options)
-        run(self._await_reply(None, subscriber=options.get("disconnect_on_error") is False))
-        reply = run(self._next_reply())
-        reply = reply if disable_decoding else self._decode(reply)
+        subscriber = options.get("disconnect_on_error") is False
+        run(self._await_reply(None, subscriber))
+        reply = run(self._next_reply(disable_decoding, subscriber))
         return handler(reply) if (handler := self._push_handler(reply)) else reply
 
     # ------------------------------------------------------------------ for the core

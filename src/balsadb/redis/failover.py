@@ -21,7 +21,7 @@ import redis
 from balsadb.client.encoding import NOTHING
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
-from balsadb.errors import AuthenticationError, ClientError, NoServer
+from balsadb.errors import AuthenticationError, ClientError, NoServer, NotApplied, OutcomeUnknown
 from balsadb.redis.errors import translate
 from balsadb.redis.parsers import decoder
 from balsadb.redis.sockets import Driver
@@ -116,6 +116,8 @@ class FailOver(Driver):
                 connection.state.hears or not connection.is_idle or last == b"PING"
             )
             self.is_listening = last in _LISTENING or (self.is_listening and goes_on)
+            if connection.is_idle and not self._inbox:
+                connection.has_written = False
             if not connection.has_ended:
                 connection.queued += commands
             self._step(monotonic())
@@ -123,7 +125,10 @@ class FailOver(Driver):
             await self._until(self._is_sent)
 
     def _is_sent(self) -> bool:
-        return not (self._commands.queued or self._unsent or self._actions) and self._core.call_queue.is_empty
+        commands = self._commands
+        if commands.queued or self._unsent or self._actions:
+            return False
+        return self._core.call_queue.is_empty or commands.is_idle  # a session's renewal may wait for longer
 
     async def _ensure(self) -> None:
         """Connect to a server, unless already connected. A subscriber reconnects while it reads."""
@@ -174,17 +179,25 @@ class FailOver(Driver):
         if not self._is_running:
             self._left_at = now
 
-    async def _next_reply(self) -> Any:
+    async def _next_reply(self, disable_decoding: bool, subscriber: bool) -> Any:
         """Return the reply or message that `_await_reply` has waited for, or raise it if it is an error."""
         if self._inbox:
-            reply = self._decode_frame(self._inbox.popleft())
+            try:
+                reply = self._decode_frame(self._inbox.popleft())
+                reply = reply if disable_decoding else self._decode(reply)
+            except BaseException:
+                if not subscriber:  # redis-py reads no further replies of this pipeline
+                    await self._end("a reply could not be decoded")
+                raise
             if isinstance(reply, redis.RedisError):
                 raise reply
             return reply
         commands = self._commands
         call, watches = commands.failed, bool(commands.state.watched)
         error: Exception = redis.ConnectionError("no reply is to come: the connection was closed")
-        if call is not None and call.error is not None:
+        if call is not None and isinstance(call.error, NotApplied) and commands.has_written:
+            error = translate(OutcomeUnknown(f"a part of the pipeline may have run: {call.error}"))
+        elif call is not None and call.error is not None:
             error = self._failure(call.error, watches and call.command.is_transaction)
         elif self._gives_up_at < inf:
             error = self._failure(NoServer(self._core.server_selector.describe()))

@@ -48,8 +48,13 @@ def decoder(parse_error: Callable[[str], Any]) -> Callable[[bytes], Any]:
     reader = hiredis.Reader(replyError=parse_error)
 
     def decode(frame: bytes) -> Any:
-        reader.feed(b"*" + frame[1:] if frame.startswith(b">") else frame)
-        return reader.gets()
+        nonlocal reader
+        try:
+            reader.feed(b"*" + frame[1:] if frame.startswith(b">") else frame)
+            return reader.gets()
+        except BaseException:
+            reader = hiredis.Reader(replyError=parse_error)  # the old one would fail from now on
+            raise
 
     return decode
 

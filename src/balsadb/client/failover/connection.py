@@ -18,7 +18,14 @@ from balsadb.client.call import Call
 from balsadb.client.core import ClerkCore
 from balsadb.client.encoding import CONNECTION_STATE, Command, Kind, unchecked
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
-from balsadb.client.failover.replies import Pending, Replies, has_failed, last_reply, leading_replies
+from balsadb.client.failover.replies import (
+    Pending,
+    Replies,
+    has_failed,
+    last_reply,
+    leading_replies,
+    may_have_written,
+)
 from balsadb.client.failover.routes import (
     ASK,
     ON_OTHERS,
@@ -91,6 +98,8 @@ class FailoverConnection:
         restored subscriptions as after a reconnect of its own, and ends at a call that gets no reply."""
         self.failed: Call | None = None
         """That call, once it has ended."""
+        self.has_written = False
+        """Set when a write has finished, or was in flight at `close`, that may have run."""
         self.failures = 0
         """Number of calls that got no reply in time."""
         self.has_gap = False
@@ -192,6 +201,7 @@ class FailoverConnection:
         self.drop_queued()
         self._forget_id()
         for pending in [] if self._is_sharing else self._replies.due:
+            self.has_written = self.has_written or may_have_written(pending.call)
             self.core.abandon(pending.call)
         self._replies.due.clear()
         self._replies.bytes, self._alone = 0, None
@@ -221,10 +231,11 @@ class FailoverConnection:
     def disconnected(self) -> None:
         """Make the client's cache safe, since invalidations may be lost."""
         self._forget_id()
+        self.state.move()
         self.has_gap = self.has_gap or self.state.hears or self._only_listens
         if self._redirects:
             self.drop_queued()
-        elif self.state.tracking and self.state.resp3:
+        elif self.state.caches:
             self._replies.push(FLUSH)
 
     def closed_by_node(self, killed: bool) -> None:
@@ -255,6 +266,8 @@ class FailoverConnection:
     def _finish(self, pending: Pending) -> None:
         call, ready = pending.call, self._replies.ready
         self._is_sharing = False
+        if self.is_in_process and not self.has_written:
+            self.has_written = may_have_written(call)
         if call.error is None and pending.then is None:
             if pending.shows:
                 ready.append(call.reply)
@@ -270,6 +283,8 @@ class FailoverConnection:
             ready += pending.reply() if pending.then is None else pending.then(pending)
             if isinstance(call.error, AuthenticationError):
                 self._not_logged_in(call)
+        if call.is_open and call.session is not None and self.state.caches:
+            ready.append(FLUSH)  # the session's reply may be older than the flush at the move
         if pending.after is not None:
             ready += pending.after
 
@@ -277,7 +292,9 @@ class FailoverConnection:
         """End a client whose connection a node closes: its user is gone, or it guesses passwords."""
         logs_in = call.command.name in (b"AUTH", b"HELLO")
         self._wrong_passwords += logs_in and call.refusal.startswith(b"WRONGPASS")
-        if self._wrong_passwords >= WRONG_PASSWORDS_MAX or (self.state.login and not logs_in):
+        # At an older node a script can imitate the error. The core has left a node that really sent it.
+        is_real = not (logs_in or (call.command.runs_script and self.core.server is not None))
+        if self._wrong_passwords >= WRONG_PASSWORDS_MAX or (self.state.login and is_real):
             self.close()
 
     def _run_queued(self, has_more: bool) -> None:

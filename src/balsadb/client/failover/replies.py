@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.client.call import Call
+from balsadb.client.encoding import Kind
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.protocol.reply import ErrorReply
 
@@ -87,6 +88,12 @@ class Replies:
 def has_failed(call: Call) -> bool:
     """Tell whether a finished call has neither its command's reply nor a node's refusal."""
     return call.error is not None and not isinstance(call.error, CommandError)
+
+
+def may_have_written(call: Call) -> bool:
+    """Tell whether a call is a write that was sent, and is not known to have had no effect."""
+    is_sent = call.command.kind is not Kind.READ and call.first_sent != 0
+    return is_sent and not isinstance(call.error, NotApplied)
 
 
 def last_reply(call: Call) -> bytes:

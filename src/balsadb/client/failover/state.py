@@ -50,6 +50,8 @@ class ConnectionState:
         self._is_preset = is_preset
         self._has_protocol = False
         self._is_reset = False
+        self._has_moved = False
+        """True if the watches have outlived their connection."""
 
     @property
     def hears(self) -> bool:
@@ -60,6 +62,11 @@ class ConnectionState:
     def listens(self) -> bool:
         """Tell whether the server sends data that no command asked for."""
         return self.hears or bool(self.tracking)
+
+    @property
+    def caches(self) -> bool:
+        """Tell whether the client gets invalidations on this connection."""
+        return bool(self.tracking) and self.resp3
 
     def confirmations(self, argv: list[bytes]) -> int:
         """Return the number of replies to a command of `SUBSCRIBING` that succeeds."""
@@ -77,7 +84,7 @@ class ConnectionState:
             self._hello(argv[1:])
         elif name == b"SELECT":
             if int(argv[1]) != self.database:
-                self.watched = dict.fromkeys(self.watched, NO_REVISION)
+                self._void_watches()
             self.database, self._settings[name] = int(argv[1]), (self.login, argv)
         elif name == b"UNWATCH":
             self.watched = {}
@@ -85,6 +92,8 @@ class ConnectionState:
             self.monitors = True
         elif name == b"READONLY":
             self._settings[name] = self.login, argv
+            if self._has_moved:
+                self._void_watches()
         elif name == b"READWRITE":
             self._settings.pop(b"READONLY", None)
         elif name == b"CLIENT":
@@ -96,9 +105,19 @@ class ConnectionState:
 
     def watch(self, keys: list[bytes], revisions: list[bytes]) -> None:
         """Follow a WATCH."""
+        self._has_moved = self._has_moved and bool(self.watched)
         for key, revision in zip(keys, revisions, strict=True):
             if self.watched.setdefault(key, revision) != revision:
                 self.watched[key] = NO_REVISION
+
+    def move(self) -> None:
+        """Follow the loss of the connection. A stale read at another node may be older than a WATCH."""
+        self._has_moved = True
+        if b"READONLY" in self._settings:
+            self._void_watches()
+
+    def _void_watches(self) -> None:
+        self.watched = dict.fromkeys(self.watched, NO_REVISION)
 
     def drop_pending(self) -> None:
         """End all watches, subscriptions and tracking, and keep the settings."""

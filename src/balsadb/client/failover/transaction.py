@@ -132,7 +132,7 @@ class Transaction:
         """Return the replies before EXEC's that the client expects, from a finished `dry_run` or `whole`."""
         unanswered = self._unanswered()
         before = [] if has_failed(call) else leading_replies(call)
-        if before:
+        if len(before) > self._multi_at + len(unanswered):  # else a refusal has cut the attempt short
             multi, replies = before[self._multi_at], before[len(before) - len(unanswered) :]
         else:
             multi, replies = OK, [OK if is_discard(argv) else _QUEUED for argv in unanswered]

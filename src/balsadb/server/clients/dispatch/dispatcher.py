@@ -340,6 +340,8 @@ class Dispatcher:
         if not tracker.caching:
             return commands
         name = word(commands[0][0])
+        if name == b"ONCE":
+            name = word(inner_name(commands[0]))
         queued = self.transactions.current is not None and name not in (EXEC, b"DISCARD")
         tracker.caching = queued or name in (b"MULTI", b"CLIENT")
         return commands[:1]
