@@ -44,6 +44,7 @@ FAULTS = {
             "if identity[0] and own.server is not None and",
             "if core.server and own.server and",
         ),
+        ("client.failover.connection:FailoverConnection.advance", "self.stop_sharing()", "pass"),
         seeds=range(2, 100, 2),
     ),
     "subscriber-restored-silently": fault(

@@ -120,15 +120,18 @@ def suppressed_replies(play):
 def own_session(play):
     """A client uses ONCE itself."""
     client = play.pick()
-    session = client.ask_pair(["SESSION", "OPEN", play.fresh(f"nonce{play.rng.random()}"), 600_000])
+    with play.calm():  # difference 7
+        client.ask("PING")
+        session = client.ask_pair(["SESSION", "OPEN", play.fresh(f"nonce{play.rng.random()}"), 600_000])
     if session is None:
         return
     for number in 1, 1, 2:
         client.ask(["ONCE", session, number, 1, "INCR", "a:n"])
     client.ask_all(["MULTI", "INCR a:n", ["ONCE", session, 3, 3, "EXEC"], "EXEC"])
-    with play.calm():  # the reply tells whether the session still existed
+    with play.calm():  # differences 7 and 9
+        client.ask("PING")
         client.ask(["SESSION", "CLOSE", session])
-    client.ask(["ONCE", session, 4, 4, "INCR", "a:n"])
+        client.ask(["ONCE", session, 4, 4, "INCR", "a:n"])
 
 
 def refused(play):

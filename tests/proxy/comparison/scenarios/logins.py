@@ -30,7 +30,8 @@ def settings(play):
         # A subscriber keeps its user, or a message could close it in the middle of a pipeline.
         logs_in = play.chance(0.25) and not client.node.subscribes
         batch += [play.draw_login() if logs_in else rng.choice(_SETTINGS), play.calls.draw()]
-    for part in [batch] if play.chance(0.5) else [[one] for one in batch]:
+    # Whether a subscriber's HELLO 2 restricts the rest of its pipeline depends on how a node reads that.
+    for part in [batch] if play.chance(0.5) and not client.node.subscribes else [[one] for one in batch]:
         client.ask_all(part)
     play.disturb()
     client.ask_all(_PROBES)
