@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import ssl
 import time
@@ -47,10 +48,26 @@ class Blocking(FailOver):
 
     retry = property(lambda self: NEVER, lambda self, retry: None)
 
+    def _do(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a step of a call. A signal handler may raise an exception at any line of it."""
+        try:
+            return run(work)
+        except (redis.RedisError, UnicodeDecodeError):
+            raise
+        except BaseException:
+            if not self.is_listening:
+                run(self._restart(self._commands.state))
+            raise
+
+    def give_up_replies(self) -> None:
+        """Make sure that no later call gets a reply which the program has not read."""
+        if self.is_awaited and self.pid == os.getpid():
+            run(self._end("a reply was not read"))
+
     def connect(self) -> None:
         """Connect to any reachable server of the cluster."""
         if not self._is_busy:
-            run(self._ensure())
+            self._do(self._ensure())
 
     def disconnect(self, *args: Any, **named: Any) -> None:
         """Close the connection, abandoning any commands in flight."""
@@ -67,12 +84,12 @@ class Blocking(FailOver):
         if self._is_handshake(args):
             super().send_command(*args, **options)
         else:
-            run(self._submit([self._split(args)]))
+            self._do(self._submit([self._split(args)]))
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:
         """Send commands packed by `pack_commands`."""
         if isinstance(command, Packed):
-            run(self._submit(command))
+            self._do(self._submit(command))
         else:
             super().send_packed_command(command, check_health=False)
 
@@ -90,20 +107,20 @@ class Blocking(FailOver):
             return bool(super().can_read(timeout))
         if not (self.is_awaited or self.is_listening) and (timeout == 0 or not self._is_open):
             # A pool checks a connection before it lends it. A subscriber connects, and so subscribes again.
-            while run(self._receive(0)):
+            while self._do(self._receive(0)):
                 pass  # the reply to a session's renewal, or the end of the connection
             self.connect()
             if timeout == 0 and not self.is_listening:
                 return False
-        return run(self._await_reply(timeout, subscriber=True))
+        return self._do(self._await_reply(timeout, subscriber=True))
 
     def read_response(self, disable_decoding: bool = False, **options: Any) -> Any:
         """Return the next reply, or raise it if it is an error."""
         if self._is_busy:
             return super().read_response(disable_decoding, **options)
         subscriber = options.get("disconnect_on_error") is False
-        run(self._await_reply(None, subscriber))
-        reply = run(self._next_reply(disable_decoding, subscriber))
+        self._do(self._await_reply(None, subscriber))
+        reply = self._do(self._next_reply(disable_decoding, subscriber))
         return handler(reply) if (handler := self._push_handler(reply)) else reply
 
     # ------------------------------------------------------------------ for the core
@@ -152,13 +169,21 @@ class SSLConnection(Blocking, redis.SSLConnection):
     """A TLS connection that fails over between the servers of a cluster."""
 
 
-class ConnectionPool(Pool, redis.ConnectionPool):
+class _Lending(Pool):
+    def release(self, connection: Any) -> Any:
+        """Take a connection back, whose call may have been interrupted between its command and its reply."""
+        if isinstance(connection, Blocking):
+            connection.give_up_replies()
+        return super().release(connection)
+
+
+class ConnectionPool(_Lending, redis.ConnectionPool):
     """A redis-py connection pool whose connections fail over between servers."""
 
     kinds = Connection, SSLConnection
 
 
-class BlockingConnectionPool(Pool, redis.BlockingConnectionPool):
+class BlockingConnectionPool(_Lending, redis.BlockingConnectionPool):
     """A pool of failover connections that waits for a free one at `max_connections`."""
 
     kinds = Connection, SSLConnection

@@ -104,9 +104,7 @@ class FailOver(Driver):
         A subscriber may send while another thread or task reads, which then does the rest.
         """
         if self.pid != os.getpid():
-            await self._cut()
-            self._begin()
-            self._start(None)
+            await self._restart(None)
         if self._is_over and not (self._inbox or self.is_listening):  # such as after QUIT
             await self._end("the connection has ended")
         self._catch_up()
@@ -232,6 +230,13 @@ class FailOver(Driver):
         """Close the socket, and give up all commands. The connection's settings stay."""
         self._forget(reason, keeps_state=True)
         await self._cut()
+
+    async def _restart(self, state: ConnectionState | None) -> None:
+        """Close the socket, and replace the core, whose state is another process's or may be inconsistent."""
+        await self._cut()
+        self._begin()
+        self._start(state)
+        self._is_running = False
 
     def _forget(self, reason: str, keeps_state: bool) -> None:
         """Note that the socket is closed, so that pending replies will not be read."""
