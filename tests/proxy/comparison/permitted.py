@@ -13,7 +13,7 @@ With moves:
 5. Waiters may change their order.
 6. A client is closed if its password, or the permission for its SELECT, SETNAME or the like, was revoked.
    It may get -WRONGPASS or -NOAUTH first.
-7. An administrative command in flight may get -UNKNOWN.
+7. An administrative command in flight may get -UNKNOWN, and so may a ONCE of the client that is refused.
 8. PUBLISH may count 0 subscribers if its reply was lost.
 9. A write gets -UNKNOWN if its session has ended and an attempt was lost as well. This ends the seed.
 

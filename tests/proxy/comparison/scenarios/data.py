@@ -1,5 +1,7 @@
 """Data commands: alone, in pipelines, from several clients at once, and with replies that are read late."""
 
+import contextlib
+
 from proxy.comparison import permitted
 from proxy.comparison.client import Difference
 from proxy.comparison.command import Command, command, silent
@@ -127,7 +129,11 @@ def own_session(play):
         return
     for number in 1, 1, 2:
         client.ask(["ONCE", session, number, 1, "INCR", "a:n"])
-    client.ask_all(["MULTI", "INCR a:n", ["ONCE", session, 3, 3, "EXEC"], "EXEC"])
+    may_transact = client.ask_all(["MULTI", "INCR a:n", "EXEC"])[-1].startswith(b"*")
+    # A refused retry in the client's session does not tell the proxy what became of the first attempt.
+    with contextlib.nullcontext() if may_transact else play.calm():
+        client.ask("PING")
+        client.ask_all(["MULTI", "INCR a:n", ["ONCE", session, 3, 3, "EXEC"], "EXEC"])
     with play.calm():  # differences 7 and 9
         client.ask("PING")
         client.ask(["SESSION", "CLOSE", session])
