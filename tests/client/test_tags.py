@@ -162,6 +162,15 @@ def test_a_short_wait_that_a_node_holds_ends_at_its_deadline():
     assert isinstance(call.error, OutcomeUnknown)
 
 
+def test_no_call_waits_behind_a_blocked_command_that_was_given_up():
+    play = TaggedPlay()
+    play.core.extension = 10.0
+    play.core.abandon(play.begin(blocking("XREAD BLOCK 0 STREAMS s 0")))
+    play.begin(operation("GET k").command)
+    play.reply(BEAT)
+    assert play.sends() == ["GET k"]
+
+
 def test_a_blocked_command_ends_in_an_outage():
     play = TaggedPlay()
     call = play.begin(blocking("BLPOP jobs 0"))

@@ -530,8 +530,8 @@ class ClerkCore:
         calls = link.calls()
         if not calls:
             link.has_served |= link.is_open and not link.sent
-        elif all(call.done for call in calls):
-            # Every caller has given up, and new calls would queue behind whatever holds the server up.
+        elif all(call.done for call in calls) or (calls[0].done and calls[0].command.seconds):
+            # Nobody waits for what holds the server up, and other calls would queue behind it.
             self._break(link, "no answer in time")
         else:
             if self.extension:
