@@ -96,11 +96,19 @@ class Client:
         was_cut = self._play.rig.relay.cuts > cuts
         is_excused = was_cut and permitted.is_lost_count(sent, expected, got)
         if expected == NOTHING or not (is_equal or is_excused):
-            if was_cut and self._is_lost_session(got) and self._play.rig.relay.late_uses > late_uses:
-                raise Undecided
-            raise Difference(self, f"the reply to {sent}", expected, got)
+            self._differ(sent, cuts, late_uses, expected, got)
         self._follow(sent, expected)
         return expected, got
+
+    def fail_to_block(self):
+        """Report that the proxy has answered a command that blocks at the node."""
+        self._differ(*self.due.popleft(), b"(blocks)", self.proxy.read())
+
+    def _differ(self, sent, cuts, late_uses, expected, got):
+        relay = self._play.rig.relay
+        if relay.cuts > cuts and self._is_lost_session(got) and relay.late_uses > late_uses:
+            raise Undecided
+        raise Difference(self, f"the reply to {sent}", expected, got)
 
     def _is_lost_session(self, reply):
         """Tell whether a reply is difference 9, or belongs to a transaction that ends with that."""

@@ -34,7 +34,7 @@ def _block(play, client, *commands):
     behind = play.rig.operators[PROXY]
     play.until(lambda: client.proxy.poll() or behind.count("blocked_clients") > earlier)
     if client.proxy.poll():
-        raise Difference(client, f"the reply to {commands[0]}", b"(blocks)", client.proxy.read())
+        client.fail_to_block()
     play.settle()
     return True
 
