@@ -22,7 +22,7 @@ class Difference(Exception):
 
 
 class Undecided(Exception):
-    """The sides may differ from now on (difference 9)."""
+    """The sides may differ from now on (differences 7 and 9)."""
 
 
 class Client:
@@ -106,6 +106,8 @@ class Client:
 
     def _differ(self, sent, cuts, late_uses, expected, got):
         relay = self._play.rig.relay
+        if relay.cuts > cuts and permitted.is_lost_refusal(sent, expected, got):
+            raise Undecided
         if relay.cuts > cuts and self._is_lost_session(got) and relay.late_uses > late_uses:
             raise Undecided
         raise Difference(self, f"the reply to {sent}", expected, got)

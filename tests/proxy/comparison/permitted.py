@@ -45,6 +45,12 @@ def is_lost_session(reply):
     return reply.startswith(b"-UNKNOWN the session ended before the outcome could be learned")
 
 
+def is_lost_refusal(command, expected, reply):
+    """Tell whether a reply is difference 7 for a client's own ONCE or SESSION."""
+    is_open = command.name == b"SESSION" or (command.name == b"ONCE" and expected.startswith(b"-"))
+    return (is_open or command.name.startswith(b"SESSION ")) and reply.startswith(b"-UNKNOWN ")
+
+
 def is_lost_count(command, expected, reply):
     """Tell whether a reply is difference 8."""
     return command.name in (b"PUBLISH", b"SPUBLISH") and expected.startswith(b":") and reply == b":0\r\n"
