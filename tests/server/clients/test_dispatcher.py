@@ -186,11 +186,11 @@ def test_an_exec_that_is_refused_ends_the_transaction(dispatcher, end):
     assert dispatch(dispatcher, "MULTI", "SET a 2", "EXEC").writes == [[b"EXEC", b"1"], argv("SET a 2")]
 
 
-@pytest.mark.parametrize(("end", "why"), [("EXEC", WHY), ("ONCE i 1 1 EXEC", b"-")])
-def test_so_does_one_that_its_user_may_not_run(dispatcher, end, why):
+@pytest.mark.parametrize("end", ["EXEC", "ONCE i 1 1 EXEC"])
+def test_so_does_one_that_its_user_may_not_run(dispatcher, end):
     dispatch(dispatcher, "MULTI", "SET a 1")
     group = dispatcher.refuse(argv(end), ErrorReply(b"NOPERM no"))
-    assert group.literals == [(0, why + b"NOPERM no\r\n")]
+    assert group.literals == [(0, WHY + b"NOPERM no\r\n")]
     assert dispatcher.transactions.current is None
 
 
