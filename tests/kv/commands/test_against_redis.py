@@ -373,8 +373,8 @@ def cut(replies: bytes) -> Iterator[bytes]:
 # ------------------------------------------------------------------ the table
 
 OTHER_SINCE_7_0 = {b"WAIT", b"ZRANK", b"ZREVRANK"}
-OUR_OWN = {b"CHANGES", b"HEARTBEAT", b"SENTINEL"}
-"""A stock Redis knows neither: only a Sentinel answers the second one."""
+OUR_OWN = {b"CHANGES", b"CLERK", b"HEARTBEAT", b"SENTINEL"}
+"""A stock Redis knows none of them: only a Sentinel answers the last one."""
 REFUSED = {b"BGSAVE", b"SAVE", b"SHUTDOWN"}
 """Commands that only say what to use: their flags are our own."""
 SHARED = [
