@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from balsadb.client.call import Address, Call, Close, Connect, Probe, Send
 from balsadb.client.core import ClerkCore
@@ -20,6 +20,9 @@ from balsadb.util.address import is_ip_address
 
 if TYPE_CHECKING:
     from ssl import SSLContext
+
+LARGE_READ_BYTES: Final = 64 * 1024
+"""After a read of this size other connections get a turn. uvloop would read up to 32 times in a row."""
 
 
 class AsyncSockets:
@@ -121,6 +124,13 @@ class AsyncSockets:
         """Pass received bytes to the core."""
         self.core.received(number, data, self.loop.time())
         self.turn()
+        if len(data) >= LARGE_READ_BYTES and (connection := self._open.get(number)) is not None:
+            connection.transport.pause_reading()
+            self.loop.call_soon(self._read_on, number)
+
+    def _read_on(self, number: int) -> None:
+        if not self._is_paused and (connection := self._open.get(number)) is not None:
+            connection.transport.resume_reading()
 
     def connection_lost(self, number: int, error: Exception | None) -> None:
         """Tell the core that a connection has closed."""
