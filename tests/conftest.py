@@ -1,8 +1,4 @@
-"""Options of the test suite, its tiers, and the report of what was left out.
-
-A test without a marker runs in `make quick`, a `slow` one in `make test`, and one that is `long` or `alone`
-in `make test-all`.
-"""
+"""Options of the test suite, and the report of what was left out. CONTRIBUTING.md explains the markers."""
 
 from __future__ import annotations
 
@@ -14,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from balsadb.version import is_compiled
+from failed_logs import FailedLogs
 from installed import LACKS
 from real_redis import real_redis
 
@@ -37,21 +34,27 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "first: a trace that changes is a protocol that changes, and may be a bug",
     )
     parser.addoption(
-        "--left-out",
+        "--failed-logs",
+        default="build/failed-tests",
+        metavar="DIRECTORY",
+        help="where the logs of failed tests' servers are kept (default: %(default)s)",
+    )
+    parser.addoption(
+        "--rest",
         action="store_true",
-        help="run only the tests that the last run skipped for lack of a program, a package or root",
+        help="run only the tests marked `extra`, and those that the last run skipped for lack of a program, "
+        "a package or root",
     )
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(FailedLogs(config.rootpath / config.getoption("--failed-logs")))
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if config.getoption("--left-out"):
+    if config.getoption("--rest"):
         wanted = set(config.cache.get(LEFT_OUT, []))
-        items[:] = [item for item in items if item.nodeid in wanted]
-
-
-def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    if session.config.getoption("--left-out") and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
-        session.exitstatus = pytest.ExitCode.OK
+        items[:] = [item for item in items if item.nodeid in wanted or item.get_closest_marker("extra")]
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

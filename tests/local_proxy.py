@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -13,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from balsadb.testing import _choose_ports
+from balsadb.testing import KEEP_LOGS, _choose_ports
 
 
 @dataclass
@@ -54,3 +56,6 @@ def local_proxy(
         finally:
             process.kill()
             process.wait()
+            if kept := os.environ.get(KEEP_LOGS):
+                os.makedirs(kept, exist_ok=True)
+                shutil.copy(proxy.log, Path(kept, f"proxy-{port}.log"))

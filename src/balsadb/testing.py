@@ -12,6 +12,7 @@ parent closes, which the kernel does even if the parent is killed with SIGKILL.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import os
@@ -38,6 +39,9 @@ if TYPE_CHECKING:
 
 EXIT_WITH_STDIN = "BALSADB_EXIT_WITH_STDIN"
 """Environment variable that makes `balsadb serve` exit when its standard input closes."""
+
+KEEP_LOGS = "BALSADB_KEEP_LOGS"
+"""Environment variable with a directory into which every cluster copies its nodes' logs when it is closed."""
 
 PEER_PORT_OFFSET = 1000
 HTTP_PORT_OFFSET = 2000
@@ -307,6 +311,8 @@ class LocalCluster:
         if os.getpid() != self._process:
             return
         self.kill()
+        if kept := os.environ.get(KEEP_LOGS):
+            self._copy_logs(Path(kept, f"{self.directory.name}-{self._process}-{id(self):x}"))
         if self._temporary:
             shutil.rmtree(self.directory, ignore_errors=True)
 
@@ -328,6 +334,12 @@ class LocalCluster:
 
     def _chosen(self, node_id: int | None) -> list[LocalNode]:
         return list(self.nodes.values()) if node_id is None else [self.nodes[node_id]]
+
+    def _copy_logs(self, target: Path) -> None:
+        for log in self.directory.glob("node-*.log"):
+            with contextlib.suppress(OSError):  # the directory must be removed in any case
+                target.mkdir(parents=True, exist_ok=True)
+                shutil.copy(log, target)
 
     def _describe(self, node_id: int, host: str, client: int, peer: int, http: int) -> LocalNode:
         stem = self.directory / f"node-{node_id}"

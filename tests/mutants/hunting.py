@@ -119,6 +119,7 @@ def _run_test(scenario: str) -> tuple[int, str]:
             contextlib.redirect_stderr(told),
         ):
             options = ["-q", "-p", "no:cacheprovider", f"--basetemp={place}/tests"]
+            options += [f"--failed-logs={place}/logs"]
             # The package has a pytest plugin, and was imported before pytest could rewrite its assertions.
             options += ["-W", "ignore::pytest.PytestAssertRewriteWarning"]
             status = pytest.main([*options, str(TESTS / scenario)])

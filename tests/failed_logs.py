@@ -1,0 +1,74 @@
+"""Keeps the logs of the servers of failed tests, in build/failed-tests/.
+
+Every `LocalCluster` that is closed during a test, also in a subprocess, copies its logs into a directory of
+that test. The directory is removed unless a test of the same file has failed: tests of a file may share a
+cluster, which is closed after the last of them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import tempfile
+import zlib
+from pathlib import Path
+
+import pytest
+
+from balsadb.testing import KEEP_LOGS
+
+
+def directory_name(test: str) -> str:
+    """Return a short file name that differs for each test id."""
+    words = re.sub(r"[^\w.]+", "-", test.removeprefix("tests/"), flags=re.ASCII)
+    return f"{words[:150]}-{zlib.crc32(test.encode()):08x}"
+
+
+class FailedLogs:
+    """A pytest plugin."""
+
+    def __init__(self, kept: Path) -> None:
+        self._kept = kept
+        self._scratch = tempfile.TemporaryDirectory(prefix="balsadb-logs-")
+        self._logs = Path(self._scratch.name, "logs")
+        self._failed_files: set[Path] = set()
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        if terminalreporter.stats.keys() & {"failed", "error"} and self._kept.exists():
+            terminalreporter.write_line(f"The logs of the failed tests' servers are in {self._kept}")
+
+    def pytest_unconfigure(self) -> None:
+        self._scratch.cleanup()
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_protocol(self, item: pytest.Item):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv(KEEP_LOGS, str(self._logs))
+            result = yield
+        if self._logs.exists():
+            if item.path in self._failed_files:
+                shutil.copytree(self._logs, self._kept / directory_name(item.nodeid), dirs_exist_ok=True)
+            shutil.rmtree(self._logs, ignore_errors=True)
+        return result
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self, item: pytest.Item):
+        report = yield
+        if report.failed:
+            self._failed_files.add(item.path)
+            own = (getattr(item, "funcargs", None) or {}).get("tmp_path")
+            if own is not None:  # for servers that were started otherwise, or never closed
+                self._copy_logs_below(own)
+        return report
+
+    def _copy_logs_below(self, top: Path) -> None:
+        for folder, _, names in os.walk(top):
+            if "CURRENT" in names:  # RocksDB's write-ahead log has the same suffix
+                continue
+            for log in (Path(folder, name) for name in names if name.endswith(".log")):
+                target = self._logs / log.relative_to(top)
+                target.parent.mkdir(parents=True, exist_ok=True)
+                with contextlib.suppress(OSError):
+                    shutil.copyfile(log, target)
