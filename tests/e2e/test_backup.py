@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import signal
@@ -63,7 +64,7 @@ def read_types(servers) -> list[object]:
         return [*lists, first.smembers("s"), first.zrange("z", 0, -1, withscores=True), first.xrange("x")]
 
 
-@pytest.mark.long
+@pytest.mark.promise
 def test_everything_acknowledged_before_a_backup_is_in_the_cluster_restored_from_it(cluster, tmp_path):
     leader = cluster.wait_leader()
     nodes = list(cluster.nodes.values())
@@ -72,12 +73,13 @@ def test_everything_acknowledged_before_a_backup_is_in_the_cluster_restored_from
     appenders = start_appenders(cluster.servers, 2, stop)
     wait_until(lambda: all(a.acknowledged > 50 for a in appenders), 20, "the load did not start")
     types = write_types(cluster.servers)
+    strings = {b"key-%d" % number: b"%d" % number * 100 for number in range(1000)}  # more than one block
+    assert call(nodes[0], b"MSET", *itertools.chain(*strings.items())) in OK
 
     # From a follower: what the leader and the third node acknowledged must be in it, too.
     before = {appender.key: appender.acknowledged for appender in appenders}
     facts = backup(follower, tmp_path / "file")
     after = {appender.key: appender.acknowledged for appender in appenders}
-    assert facts["keys"] == len(appenders) + len(types)
     assert balsadb("backup", "--verify", tmp_path / "file").returncode == 0
 
     wait_until(lambda: all(a.acknowledged > after[a.key] for a in appenders), 20, "the load did not go on")
@@ -94,7 +96,9 @@ def test_everything_acknowledged_before_a_backup_is_in_the_cluster_restored_from
         succeed("restore", tmp_path / "file", "--config", node.config_path)
     cluster.start()
     cluster.wait_ready()
-    assert read_types(cluster.servers) == types
+    assert read_types(cluster.servers) == types, "the restored cluster differs"
+    assert call(nodes[1], b"MGET", *strings) == list(strings.values()), "the restored cluster differs"
+    assert facts["keys"] == len(appenders) + len(types) + len(strings)
     for appender in appenders:
         (value,) = set(read_everywhere(cluster.servers, appender.key))
         count = value.count(b",")

@@ -24,8 +24,7 @@ from balsadb.testing import LocalCluster, LocalNode
 from e2e.load import call, wait_until
 from e2e.shared_load import SharedLoad
 from storage.damage import damage
-
-pytestmark = pytest.mark.long
+from tiers import few
 
 DAMAGES = int(os.environ.get("BALSADB_DAMAGES", "30"))
 SEED = int(os.environ.get("BALSADB_DAMAGE_SEED", "1"))
@@ -196,19 +195,21 @@ class Run:
         check_ledger(history, {k: v for k, v in final.items() if k not in appended}, overwritten=True)
 
 
+@pytest.mark.promise
 @pytest.mark.timeout(120 + 20 * DAMAGES)
-def test_clients_get_only_right_answers_while_a_node_is_damaged_again_and_again(tmp_path):
+@pytest.mark.parametrize("damages", few([5, DAMAGES]))
+def test_clients_get_only_right_answers_while_a_node_is_damaged_again_and_again(damages, tmp_path):
     print(f"seed {SEED}")
     with LocalCluster(nodes=3, directory=tmp_path / "cluster", settings=SETTINGS) as cluster:
         run = Run(cluster, tmp_path, SEED)
         run.prepare()
         run.load.start()
         try:
-            for number in range(DAMAGES):
+            for number in range(damages):
                 run.round(number)
         finally:
             run.load.stop()
         run.judge()
     print(dict(run.counts), f"{len(run.load.history)} operations")
-    assert run.counts.total() == DAMAGES
+    assert run.counts.total() == damages
     assert len(run.counts) >= 2, "one verdict only is no test"

@@ -20,13 +20,14 @@ from balsadb.testing import LocalCluster
 from e2e import small_disk, small_disks
 from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
 from installed import leave_out
+from tiers import few
 
 KIB = 1024
 FULL_BYTES = 256 * KIB
 """No byte of any file behind this can be written any more; the log gets there soon."""
 VALUE = os.urandom(16 * KIB)
 
-pytestmark = [pytest.mark.long, pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="Linux only")]
+pytestmark = pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="Linux only")
 
 
 @pytest.fixture
@@ -54,7 +55,8 @@ def fill_until_it_stops(cluster, node) -> None:
         connection.close()
 
 
-@pytest.mark.parametrize("victim", ["leader", "follower"])
+@pytest.mark.promise
+@pytest.mark.parametrize("victim", few(["leader", "follower"]))
 def test_a_node_whose_disk_is_full_stops_and_comes_back_with_everything(cluster, victim):
     leader = cluster.wait_leader()
     node = cluster.nodes[leader if victim == "leader" else leader % 3 + 1]
@@ -83,6 +85,7 @@ def test_a_node_whose_disk_is_full_stops_and_comes_back_with_everything(cluster,
         assert value == expected(appender.acknowledged)
 
 
+@pytest.mark.promise
 def test_a_cluster_whose_disks_are_all_full_acknowledges_nothing_and_comes_back_with_everything(cluster):
     stop = threading.Event()
     appenders = start_appenders(cluster.servers, 1, stop)
@@ -127,16 +130,18 @@ def with_mounts(*words: object) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.promise
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("scenario", "mib"),
-    [*((name, 128 if name == "large" else 64) for name in small_disks.SCENARIOS), ("delete", 800)],
+    few([*((name, 128 if name == "large" else 64) for name in small_disks.SCENARIOS), ("delete", 800)]),
 )
 def test_no_node_stops_on_small_disks(scenario, mib, tmp_path):
     done = with_mounts(small_disks.__file__, scenario, tmp_path, mib)
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_lone_node_that_is_started_again_and_again_on_a_full_disk_keeps_everything(tmp_path):
     """What others lost so: an empty file for a snapshot, a broken end of the log, a manifest cut short."""

@@ -15,23 +15,33 @@ from e2e import mutant_server
 from e2e.link_proxy import cluster_behind_proxies
 from e2e.nemesis import FAULTS, SETTINGS, Nemesis
 
-pytestmark = pytest.mark.long
-
 ROUNDS = int(os.environ.get("BALSADB_NEMESIS_ROUNDS", "5"))
 SEEDS = [int(os.environ["BALSADB_NEMESIS_SEED"])] if "BALSADB_NEMESIS_SEED" in os.environ else [1, 2]
 
 
+def run(nodes, seed, rounds, directory, faults=None) -> None:
+    with cluster_behind_proxies(nodes, directory=directory, settings=SETTINGS) as (cluster, links):
+        nemesis = Nemesis(cluster, links, seed, faults)
+        nemesis.run(rounds)
+    print(*nemesis.schedule, sep="\n")
+    history = nemesis.load.history
+    assert {operation.action for operation in history} == set(Action)
+    assert certain(history) > 200 * rounds
+
+
+@pytest.mark.promise
+@pytest.mark.timeout(300)
+def test_clients_see_one_correct_copy_through_one_fault_of_each_family(tmp_path):
+    faults = ("kill all", "pause the leader", "depose the leader", "isolate one")
+    run(3, 1, len(faults), tmp_path, [FAULTS[name] for name in faults])
+
+
+@pytest.mark.long
 @pytest.mark.timeout(90 + 60 * ROUNDS)
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_clients_see_one_correct_copy_through_kills_pauses_and_cut_links(nodes, seed, tmp_path):
-    with cluster_behind_proxies(nodes, directory=tmp_path, settings=SETTINGS) as (cluster, links):
-        nemesis = Nemesis(cluster, links, seed)
-        nemesis.run(ROUNDS)
-    print(*nemesis.schedule, sep="\n")
-    history = nemesis.load.history
-    assert {operation.action for operation in history} == set(Action)
-    assert certain(history) > 200 * ROUNDS
+    run(nodes, seed, ROUNDS, tmp_path)
 
 
 BUGS = {
@@ -45,6 +55,7 @@ BUGS = {
 """Bugs on purpose, with the fault that brings them to light and what is then found."""
 
 
+@pytest.mark.long
 @pytest.mark.patches
 @pytest.mark.timeout(150)
 @pytest.mark.parametrize("bug", BUGS)

@@ -65,7 +65,7 @@ def check_served(servers, expected) -> None:
             assert clerk.get(key) == value, key
 
 
-@pytest.mark.long
+@pytest.mark.promise
 @pytest.mark.timeout(180)
 def test_the_last_node_carries_the_cluster_on_and_the_old_ones_are_kept_out(cluster):
     session, expected = write_much(cluster)

@@ -13,6 +13,7 @@ import inspect
 import sys
 import textwrap
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 
@@ -39,6 +40,16 @@ def planted(edits: tuple[Edit, ...]) -> Iterator[None]:
         for where, changes in places.items():
             _plant(where, changes, undo)
         yield
+
+
+def plant_in_files(edits: tuple[Edit, ...], package: Path) -> None:
+    """Change the source files in a copy of the package, for servers and tools in processes of their own."""
+    for where, old, new in edits:
+        path = package / f"{where.partition(':')[0].replace('.', '/')}.py"
+        source = path.read_text()
+        if source.count(old) != 1:
+            raise Gone(f"{path.name} has {source.count(old)} times: {old}")
+        path.write_text(source.replace(old, new))
 
 
 def _plant(where: str, changes: list[Edit], undo: contextlib.ExitStack) -> None:

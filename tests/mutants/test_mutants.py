@@ -16,6 +16,25 @@ from mutants.planting import Edit, Gone, planted
 STOPS = ("AssertionError", "DataError", "EntriesLost", "InvariantError", "ProtocolError")
 """Exceptions with which BalsaDB stops itself. Any other says that the mutant is broken, and finds nothing."""
 
+SAMPLE = {
+    "a vote is given to a log that is behind",
+    "a follower acknowledges before its disk is done",
+    "a follower reads without a read index",
+    "a duplicate payload runs again",
+    "a restart forgets the sessions",
+    "a repeated sequence number runs again",
+    "the state machine does not check a user's permissions",
+    "nothing is synced",
+    "a write counts before it is on disk",
+    "removed keys stay on disk",
+    "an installed snapshot is acknowledged before it is durable",
+    "a retried write gets a new sequence number",
+    "an error on a tagged connection is judged by its text",
+    "a message is delivered before it is committed",
+    "a command that raised is not rolled back",
+    "a collection grows without counting towards the memory limit",
+}
+"""The mutants that CI plants: of many topics, and found in few seeds."""
 
 CLEAN_SEEDS = 30
 """Seeds of each special mixture of faults that must find nothing; the usual one has its own many runs."""
@@ -50,9 +69,12 @@ def under_way(request, pool):
     return hunts | clean
 
 
-@pytest.mark.long
+@pytest.mark.promise
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize(
+    "mutant",
+    [pytest.param(one, id=one.name, marks=() if one.name in SAMPLE else pytest.mark.long) for one in MUTANTS],
+)
 def test_a_bug_on_purpose_is_found(mutant, under_way, record_property):
     catch = under_way[mutant.name].result()
     assert catch.kind is not Kind.PASSED, f"{mutant.name} survives: {catch.problem}"
@@ -69,6 +91,10 @@ def test_the_same_mixtures_of_faults_find_nothing_in_the_code_as_it_is(focus, un
 
 def test_every_bug_has_its_own_name():
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS)
+
+
+def test_the_sample_is_in_the_catalogue():
+    assert SAMPLE - {mutant.name for mutant in MUTANTS} == set()
 
 
 def test_a_mutant_whose_place_is_gone_fails_loudly():

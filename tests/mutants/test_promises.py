@@ -1,0 +1,78 @@
+"""The tests marked `promise` fail when their promise is broken in the source of real servers."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+import balsadb
+from mutants.planting import Edit, plant_in_files, planted
+
+ROOT = Path(__file__).parents[2]
+
+
+class Breach(NamedTuple):
+    """A bug, the file whose `promise` tests must fail, and what they must say."""
+
+    tests: str
+    finding: str
+    edits: tuple[Edit, ...]
+
+
+BREACHES = {
+    "a write is lost": Breach(
+        "tests/e2e/test_exactly_once.py",
+        "was lost",
+        (Edit("storage.wal.log:Wal.execute", "self._file.write(write.buffers, write.offset)", "pass"),),
+    ),
+    "a write runs twice": Breach(
+        "tests/e2e/test_exactly_once.py",
+        "ran twice",
+        (Edit("kv.state.sessions:Sessions.attempt", "noted = session.done.get(sequence)", "noted = None"),),
+    ),
+    # The header counts one key less, so that the file passes its own verification.
+    "a backup omits a key": Breach(
+        "tests/e2e/test_backup.py",
+        "the restored cluster differs",
+        (
+            Edit("storage.backup.file:describe", "keys=metadata.keys,", "keys=metadata.keys - 1,"),
+            Edit(
+                "storage.backup.file:_Writer.write",
+                "in store.raw_records():",
+                "in (pair for pair in store.raw_records() if not pair[0].endswith(b'key-500')):",
+            ),
+        ),
+    ),
+}
+
+
+@pytest.mark.parametrize("name", BREACHES)
+def test_a_breach_finds_its_place(name):
+    with planted(BREACHES[name].edits):
+        pass
+
+
+@pytest.mark.long
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("name", BREACHES)
+def test_a_breach_fails_the_tests_of_its_promise(name, tmp_path):
+    tests, finding, edits = BREACHES[name]
+    package = shutil.copytree(Path(balsadb.__file__).parent, tmp_path / "balsadb")
+    plant_in_files(edits, package)
+    options = ["-m", "promise", "--tb=short", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/tests"]
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *options, f"--failed-logs={tmp_path}/logs", tests],
+        cwd=ROOT,
+        env=os.environ | {"PYTHONPATH": str(tmp_path)},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
+    errors = [line for line in done.stdout.splitlines() if "AssertionError: " in line]
+    assert any(finding in line for line in errors), done.stdout
