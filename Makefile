@@ -10,7 +10,10 @@ TOOLS := $(VENV)/.with-dev
 PROGRAMS := .venv-programs
 NATIVE := .venv-native
 NATIVE_READY := $(NATIVE)/.ready
-PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
+LOCK ?= .ci/constraints.txt
+PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check $(if $(LOCK),--constraint $(LOCK))
+# An isolated build would ignore the lock file.
+INSTALL := $(PIP) hatchling && $(PIP) --no-build-isolation --editable
 
 # Tests start hundreds of servers, and without cached bytecode each would recompile every module. Unbuffered output
 # would hide buffering bugs that users see.
@@ -19,20 +22,22 @@ unexport PYTHONDONTWRITEBYTECODE PYTHONUNBUFFERED
 # Tests with real clusters wait for much of their time, so there is one more worker than there are CPUs.
 WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(os.cpu_count() + 1, 8))')
 PYTEST := -m pytest -q -rfE
-USUAL := -n $(WORKERS) --hypothesis-profile=quick -m 'not long and not alone'
+PARALLEL := $(PYTEST) -n $(WORKERS)
+QUICKLY := $(PARALLEL) --hypothesis-profile=quick
+# CONTRIBUTING.md explains the markers.
+SHORT := not long and not alone
+USUAL := $(SHORT) and not promise and not extra
 # The tests of the compiled package. The other folders replace compiled classes with test doubles.
 COMPILED := $(addprefix tests/,e2e cli client proxy redis_py compatibility raft wire resp lua kv/*/test_*against_redis.py \
 	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
 	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py \
 	fuzz/commands)
 
-# The tools and the dashboard, which are not compiled. `make test-native` leaves them to `make test-all`.
-UNCOMPILED := --ignore=tests/e2e/migration --ignore-glob='*/test_dashboard*'
-
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
-.PHONY: setup setup-all run quick test test-left-out test-crashes test-all test-pythons check docs site sim mutants \
-	programs suites fuzz dist native test-native bench clean
+.PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native test-all test-short \
+	test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries test-ecosystem \
+	check coverage docs site sim mutants programs suites fuzz soak dist native bench clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -40,20 +45,25 @@ setup: $(READY)
 setup-all: $(TOOLS)
 
 $(BIN)/pip:
-	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15) and "BalsaDB needs Python 3.11 to 3.14; set PYTHON=python3.x")'
-	$(PYTHON) -m venv $(VENV)
+	python="$$($(PYTHON) .ci/python.py)" && "$$python" -m venv $(VENV)
 
-$(READY): pyproject.toml | $(BIN)/pip
-	$(PIP) -e .
+$(READY): pyproject.toml $(LOCK) | $(BIN)/pip
+	$(INSTALL) .
 	@echo > $@
 
-$(TOOLS): pyproject.toml | $(BIN)/pip
-	$(PIP) -e '.[compiler,check,test,dev]'
+$(TOOLS): pyproject.toml $(LOCK) | $(BIN)/pip
+	$(INSTALL) '.[compiler,check,test,dev]'
 	@echo > $@ && echo > $(CHECK) && echo > $(TEST) && echo > $(READY)
 
-$(VENV)/.with-%: pyproject.toml | $(BIN)/pip
-	$(PIP) -e '.[$*]'
+$(VENV)/.with-%: pyproject.toml $(LOCK) | $(BIN)/pip
+	$(INSTALL) '.[$*]'
 	@echo > $@ && echo > $(READY)
+
+# Brings the lock file into line with pyproject.toml. UPGRADE=1 also moves to the newest releases.
+lock: | $(BIN)/pip
+	$(PIP) uv
+	$(BIN)/uv pip compile --quiet pyproject.toml $(addprefix --extra=,compiler check test dev) --universal \
+		--python-version 3.11 --no-annotate --custom-compile-command 'make lock' $(if $(UPGRADE),--upgrade) -o $(LOCK)
 
 # A three-node cluster on this machine; Ctrl-C ends it.
 run: $(READY)
@@ -61,33 +71,61 @@ run: $(READY)
 
 # Before every commit: lint, types and every fast test. ONLY=kv runs the fast tests of one folder, and nothing else.
 quick: $(if $(ONLY),,check) $(TEST)
-	$(BIN)/python $(PYTEST) -n logical --hypothesis-profile=quick -m 'not slow and not long and not alone' tests/$(ONLY)
+	$(BIN)/python $(PYTEST) -n logical --hypothesis-profile=quick -m '$(USUAL) and not slow' tests/$(ONLY)
 
 # The fast tests plus real clusters, data of earlier releases and a few simulator seeds. The last lines list what
 # was skipped because a program is missing.
 test: $(TEST)
-	$(BIN)/python $(PYTEST) $(USUAL) -o cache_dir=$(VENV)/.test
+	$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test
 
-# The tests that the last `make test` skipped for a missing program, once that is installed.
-test-left-out: $(TOOLS)
-	$(BIN)/python $(PYTEST) $(USUAL) -o cache_dir=$(VENV)/.test --left-out
+# The tests marked `extra`, and those that the last `make test` skipped for a missing program.
+test-rest: $(TOOLS)
+	$(BIN)/python $(QUICKLY) -m '$(SHORT) and not promise' -o cache_dir=$(VENV)/.test --rest
 
-# The long tests that crash a node at every step of a write. They do not depend on the clock, so CI runs them.
+# A short run of each promise with real processes, and a sample of the planted bugs.
+test-promises: $(TOOLS)
+	$(BIN)/python $(QUICKLY) -m '$(SHORT) and promise' tests/mutants tests/e2e tests/compatibility
+
+# The long tests that crash a node at every step of a write.
 test-crashes: $(TEST)
-	$(BIN)/python $(PYTEST) -n logical -m long tests/sim/test_crash_points.py tests/storage
+	$(BIN)/python $(PYTEST) -n logical -m 'long and not alone' tests/sim/test_crash_points.py tests/storage
 
-# Everything, plain and compiled; takes hours. Tests that measure time run one by one.
-test-all: check $(TOOLS) $(NATIVE_READY)
-	$(BIN)/python $(PYTEST) -n $(WORKERS) -m 'not alone' --ignore=tests/mutants
-	$(BIN)/python $(PYTEST) -m alone --ignore=tests/mutants
-	$(NATIVE)/bin/python $(PYTEST) -n $(WORKERS) -m 'not alone' $(COMPILED)
+# The COMPILED subset of `make test`, and the simulator, on the compiled package.
+test-native: $(NATIVE_READY)
+	$(NATIVE)/bin/python $(QUICKLY) -m '$(USUAL)' $(COMPILED)
+	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
+
+# Every test, plain and compiled. After a failure or Ctrl-C, the same command continues on the same commit.
+test-all:
+	@BALSADB_TEST_EVERYTHING=1 $(PYTHON) .ci/stages.py --resume build/test-all check test-short test-long mutants sim \
+		test-native test-native-long test-newest-python test-oldest-libraries test-alone test-native-alone
+
+test-short: $(TOOLS)
+	$(BIN)/python $(PARALLEL) -m '$(SHORT)' --ignore=tests/mutants
+
+test-long: $(TOOLS)
+	$(BIN)/python $(PARALLEL) -m 'long and not alone' --ignore=tests/mutants
+
+test-alone: $(TOOLS)
+	$(BIN)/python $(PYTEST) -m alone
+
+test-native-long: $(NATIVE_READY)
+	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise) and not alone and not extra' $(COMPILED)
+
+test-native-alone: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
-	$(MAKE) sim mutants programs suites test-pythons
-	$(MAKE) programs suites NAMES=--proxy
 
 # `make test` on the newest Python of this machine, and on the oldest with the lowest versions of all libraries.
-test-pythons: $(TOOLS)
-	.ci/other-pythons $(BIN)/uv
+test-newest-python test-oldest-libraries: $(TOOLS)
+	.ci/other-pythons $(BIN)/uv $(@:test-%=%)
+
+# What follows other projects' newest releases, and may fail without a change of ours.
+test-ecosystem:
+	@$(PYTHON) .ci/stages.py --resume build/test-ecosystem programs 'programs NAMES=--proxy' suites 'suites NAMES=--proxy'
+
+# The lines and branches that `make test` runs in its own processes, in build/coverage/. ONLY=raft for one folder.
+coverage: $(TOOLS)
+	$(BIN)/python $(QUICKLY) -m '$(USUAL)' --timeout=600 --cov --cov-report=term --cov-report=html tests/$(ONLY)
 
 check: $(CHECK)
 	$(BIN)/ruff check
@@ -124,9 +162,13 @@ fuzz: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(TEST))
 	PYTHONPATH=tests $(if $(filter native,$(BUILD)),$(NATIVE)/bin,$(BIN))/python -m fuzz $(TARGET) \
 		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(INPUTS),--inputs $(INPUTS)) $(if $(SEED),--seed $(SEED))
 
+# An hour of real programs with a fault every minute; nothing may grow. MINUTES=10 for less. Plots are in build/soak/.
+soak: $(TOOLS)
+	PYTHONPATH=tests $(BIN)/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+
 # The documentation as a site in site/built/, with search; `zensical serve` in site/ shows a live preview.
 site: $(TOOLS)
-	$(PIP) -e '.[site]'
+	$(INSTALL) '.[site]'
 	$(BIN)/python site/pages.py
 	cd site && $(abspath $(BIN))/zensical build --clean
 
@@ -135,7 +177,7 @@ site: $(TOOLS)
 dist: $(TOOLS)
 	BALSADB_NATIVE= $(BIN)/python -m hatchling build
 	cd client && $(abspath $(BIN))/python -m hatchling build -d ../dist
-	$(PIP) -e '.[wheels]'
+	$(INSTALL) '.[wheels]'
 	if docker info > /dev/null 2>&1; then \
 		$(BIN)/cibuildwheel --platform linux --output-dir dist; \
 	else \
@@ -158,11 +200,6 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 		> "$$($(NATIVE)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/first.pth"
 	@touch $@
 
-# Runs the COMPILED subset of `make test`, and the simulator, on the compiled package.
-test-native: $(NATIVE_READY)
-	$(NATIVE)/bin/python $(PYTEST) $(USUAL) $(UNCOMPILED) $(filter-out tests/cli,$(COMPILED))
-	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
-
 # Benchmarks the compiled package against etcd and Redis; needs etcd-server, redis-server, gcc and Go.
 bench: $(NATIVE_READY)
 	$(NATIVE)/bin/python benchmarks/throughput.py
@@ -171,4 +208,4 @@ bench: $(NATIVE_READY)
 	$(NATIVE)/bin/python benchmarks/storage.py
 
 clean:
-	rm -rf .venv* dist site/pages site/built site/.cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf .venv* build dist site/pages site/built site/.cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

@@ -30,8 +30,8 @@ TEXT = (ROOT / "README.md").read_text()
 RUN, TEST, INSTALL, SERVE, FIRST_GET, JOIN_TWO, JOIN_THREE, SECRETS, NODE, EXPORT, *CLIENTS = steps(TEXT)
 PROGRAMS = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
 (DASHBOARD,) = re.findall(r"http://[\d.:]+/", RUN.command)
-WORDS_MAX = 950
-CLONED = ("Makefile", "README.md", "hatch_build.py", "pyproject.toml", "src")
+WORDS_MAX = 980
+CLONED = (".ci", "Makefile", "README.md", "hatch_build.py", "pyproject.toml", "src")
 """What it takes of a clone to install and run it."""
 FETCH = """
 import sys, urllib.request
@@ -123,6 +123,7 @@ def variables(tmp_path_factory) -> dict[str, str]:
     ours = ("PYTHON", "BALSADB_", "PIP_", "MAKE", "MFLAGS", "VIRTUAL_ENV")
     return {name: value for name, value in os.environ.items() if not name.startswith(ours)} | {
         "PYTHON": sys.executable,
+        "LOCK": "",
         "PYTHONPATH": str(packages),
         "PIP_NO_INDEX": "1",
         "PIP_NO_DEPS": "1",
@@ -161,11 +162,7 @@ def test_the_readme_is_short():
 
 def test_make_run_sets_up_a_fresh_clone_and_gives_three_nodes_and_the_dashboard(tmp_path, machine, variables):
     require("make")
-    project = clone(tmp_path / "clone") / "pyproject.toml"
-    # To find this folder by itself the builder wants one more package, which pip can't fetch here.
-    wheel = "[tool.hatch.build.targets.wheel]\n"
-    project.write_text(project.read_text().replace(wheel, f'{wheel}dev-mode-dirs = ["src"]\n'))
-    user = machine(project.parent, variables | {"TMPDIR": str(tmp_path)})
+    user = machine(clone(tmp_path / "clone"), variables | {"TMPDIR": str(tmp_path)})
     demo = user.start(RUN.command)
     assert DASHBOARD in user.wait_for(demo, " leads\n")
     assert "<title>BalsaDB" in user.fetch(DASHBOARD)

@@ -1,0 +1,81 @@
+"""Print the path of a Python that the server supports.
+
+    python3 .ci/python.py          this one, or the newest on the PATH, or one that uv fetches
+    python3 .ci/python.py --all    all of this machine, the oldest first
+
+It runs on unsupported versions too, from 3.8 on.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+SUPPORTED = ("3.11", "3.12", "3.13", "3.14")
+"""As `requires-python` in pyproject.toml."""
+FETCHED = "3.13"
+ROOT = Path(__file__).resolve().parents[1]
+# Debian ships ensurepip, which `venv` needs, in a package of its own.
+PROBE = "import ensurepip, sys; print('%d.%d' % sys.version_info[:2], sys.executable)"
+
+
+def probe(*command: str) -> dict[str, str]:
+    """Return {version: path} if a command starts a supported Python that can create environments."""
+    try:
+        output = subprocess.run([*command, "-c", PROBE], capture_output=True, text=True).stdout
+    except OSError:
+        return {}
+    version, _, path = output.strip().partition(" ")
+    return {version: path} if version in SUPPORTED else {}
+
+
+def on_path() -> list[str]:
+    """Return every program on the PATH that is named like a Python, in the order of the PATH."""
+    names = ["python3", *(f"python{version}" for version in SUPPORTED), "python"]
+    paths = [Path(folder, name) for folder in os.get_exec_path() for name in names]
+    return [str(path) for path in paths if os.access(path, os.X_OK)]
+
+
+def supported(programs: list[str]) -> list[str]:
+    """Return the first of the programs for each supported version, the oldest version first."""
+    found: dict[str, str] = {}
+    for program in programs:
+        found = {**probe(program), **found}
+    return [found[version] for version in SUPPORTED if version in found]
+
+
+def fetch() -> str:
+    """Have uv download a Python. If uv is not on the PATH, it is installed into .venv-uv."""
+    wanted = f"Python {SUPPORTED[0]} to {SUPPORTED[-1]}"
+    print(f"BalsaDB needs {wanted}, and the PATH has none: fetching {FETCHED} with uv", file=sys.stderr)
+    uv = shutil.which("uv")
+    try:
+        if uv is None:
+            programs = ROOT / ".venv-uv/bin"
+            subprocess.run([sys.executable, "-m", "venv", programs.parent], stdout=sys.stderr, check=True)
+            install = ["install", "--quiet", "--disable-pip-version-check", "uv"]
+            subprocess.run([programs / "python", "-m", "pip", *install], stdout=sys.stderr, check=True)
+            uv = str(programs / "uv")
+        run = [uv, "run", "--no-project", "--managed-python", "--python", FETCHED, "python", "-c", PROBE]
+        return subprocess.check_output(run, text=True).strip().partition(" ")[2]
+    except subprocess.CalledProcessError:
+        sys.exit(f"That failed. Install {wanted}, and put it on the PATH or run `make PYTHON=/its/path`.")
+
+
+def main() -> None:
+    if sys.argv[1:] == ["--all"]:
+        pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
+        installed = [str(path) for path in sorted(pyenv.glob("versions/*/bin/python3"))]
+        print(*supported([sys.executable, *on_path(), *installed]), sep="\n")
+    elif "{}.{}".format(*sys.version_info) in SUPPORTED:
+        print(sys.executable)
+    else:
+        found = supported(on_path())
+        print(found[-1] if found else fetch())
+
+
+if __name__ == "__main__":
+    main()
