@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 PACKAGES: Final[Mapping[str, str]] = {
-    "actionlint": "",  # checks the release workflow; Debian does not have it
+    "actionlint": "",  # checks the GitHub workflows; Debian does not have it
     "bash": "bash",  # runs the commands of the documentation
     "chromium": "chromium",  # opens the dashboard
     "curl": "curl",  # asks /readyz, as operators do

@@ -29,25 +29,7 @@ jobs:
 
   test:
     needs: version
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    container:  # .ci/run installs Debian's packages, and some tests make network namespaces
-      image: python:3.11-bookworm
-      options: --init --privileged
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0  # tests upgrade clusters of earlier releases
-          persist-credentials: false
-      - name: Let git read a checkout of another user
-        run: git config --system --add safe.directory '*'
-      - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache: false
-      - name: Install actionlint, which Debian does not have
-        run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
-      - run: .ci/run
+    uses: ./.github/workflows/ci.yml
 
   plain:
     needs: version

@@ -1,4 +1,4 @@
-"""The release workflow. It can't run here: actionlint reads it, and its check of the tag is run."""
+"""The GitHub workflows. They can't run here: actionlint reads them, and the check of a tag is run."""
 
 from __future__ import annotations
 
@@ -13,14 +13,24 @@ from balsadb.version import __version__
 from installed import require
 
 ROOT = Path(__file__).parents[2]
-FILE = ROOT / ".github/workflows/release.yml"
-WORKFLOW = yaml.safe_load(FILE.read_text())
+FILES = sorted((ROOT / ".github/workflows").glob("*.yml"))
+WORKFLOWS = {file.stem: yaml.safe_load(file.read_text()) for file in FILES}
+WORKFLOW = WORKFLOWS["release"]
 JOBS = WORKFLOW["jobs"]
 
 
 def test_actionlint_finds_nothing():
-    done = subprocess.run([require("actionlint"), FILE], cwd=ROOT, capture_output=True, text=True)
+    done = subprocess.run([require("actionlint"), *FILES], cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_nightly_targets_are_in_the_makefile():
+    targets = [
+        one["make"].split()[0]
+        for one in WORKFLOWS["nightly"]["jobs"]["make"]["strategy"]["matrix"]["include"]
+    ]
+    makefile = (ROOT / "Makefile").read_text()
+    assert [target for target in targets if f"\n{target}:" not in makefile] == []
 
 
 def test_only_jobs_without_a_checkout_may_publish_and_only_after_all_others():

@@ -1,0 +1,15 @@
+# `pre-commit install` runs these before each commit. They use the tools in .venv, at the versions of the lock file.
+repos:
+  - repo: local
+    hooks:
+      - id: check
+        name: make check (ruff, mypy, import rules)
+        entry: make --no-print-directory check
+        language: system
+        files: \.(py|toml)$
+        pass_filenames: false
+      - id: conflict-markers
+        name: no conflict markers
+        entry: ^(<{7}|>{7})( |$)
+        language: pygrep
+        types: [text]
