@@ -132,7 +132,7 @@ def test_a_client_that_wants_tls_sends_nothing_without_it(tmp_path, certificates
     with_a_node(tmp_path, lambda address: refused(address, client_tls(certificates), "it does not speak TLS"))
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_client_without_tls_is_told_at_once_that_the_server_has_it(tmp_path, certificates):
     words = "no server answers at .*it speaks TLS; name its CA with tls=, --tls-ca or BALSADB_TLS_CA"
 
@@ -158,7 +158,7 @@ def test_a_client_without_tls_is_told_at_once_that_the_server_has_it(tmp_path, c
     with_a_node(tmp_path, work, **server_settings(certificates))
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize(
     ("with_tls", "ca", "words"),
     [(False, "ca.pem", "it does not speak TLS"), (True, "other-ca.pem", "its certificate is refused")],

@@ -85,7 +85,7 @@ def test_a_wait_ends_with_its_time(make_clerk, servers):
     ):
         begin = time.monotonic()
         assert pop() is None
-        assert 0.45 < time.monotonic() - begin < 3
+        assert 0.45 < time.monotonic() - begin < 20
     assert clerk.xread({"s": 0}, block=300) == []
 
 

@@ -121,6 +121,7 @@ def test_a_follower_shows_the_load_and_progress_of_all_nodes(shared_cluster, ope
     expect(page.locator("#nodes .bar:has(.applied)")).to_have_text([applied] * 3, timeout=SOON_MS)
 
 
+@pytest.mark.alone
 def test_a_node_stops_in_time_though_pages_follow_it(cluster, opened):
     pages = [opened(cluster.nodes[1]) for _ in range(3)]
     for page in pages:

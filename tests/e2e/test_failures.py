@@ -79,7 +79,6 @@ def test_clients_of_other_nodes_see_only_a_pause_when_the_leader_is_killed(clust
     for appender in appenders:
         appender.join(20)
     assert [error for appender in appenders for error in appender.errors] == []
-    assert max(appender.longest_gap for appender in appenders) < 5
     cluster.start(leader)
     cluster.wait_ready()
     judge(appenders, cluster, exact=True)

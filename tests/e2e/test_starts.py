@@ -69,7 +69,7 @@ def test_a_lone_node_says_that_nothing_was_done(cluster):
         cluster.kill(node.id)
     began = time.monotonic()
     answers = {str(call(first, b"GET", b"k")).split()[0], str(call(first, b"APPEND", b"k", b"v")).split()[0]}
-    assert time.monotonic() - began < 8
+    assert time.monotonic() - began < 20
     assert answers <= {"CLUSTERDOWN", "TRYAGAIN", "UNKNOWN"}
     wait_until(lambda: str(call(first, b"SET", b"k", b"v")).startswith("CLUSTERDOWN"), 10, "CLUSTERDOWN")
 

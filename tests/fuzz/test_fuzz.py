@@ -28,7 +28,7 @@ def test_seeds_and_former_finds_hold(target):
         assert target.run(data) == target.run(data)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @targets
 def test_made_inputs_hold_and_none_takes_long(target):
     mutator = Mutator(target, seed=1)

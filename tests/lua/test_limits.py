@@ -203,7 +203,7 @@ CHEAP = {
 }
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("source", CHEAP.values(), ids=CHEAP)
 def test_what_costs_few_steps_takes_little_time(source):
     began = time.process_time()

@@ -109,11 +109,11 @@ def test_errors_can_be_passed_to_another_process():
     assert (type(copy), str(copy)) == (type(caught.value), str(caught.value))
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_call_ends_when_its_time_is_up():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         host, port = silent.getsockname()
         begin = time.monotonic()
         with pytest.raises(redis.ConnectionError):
             Redis(host, port, socket_timeout=0.2, protocol=2).get("k")
-        assert time.monotonic() - begin < 10
+        assert time.monotonic() - begin < 5

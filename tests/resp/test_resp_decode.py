@@ -171,7 +171,7 @@ def test_a_claim_costs_no_memory(claim):
     assert parser.buffered_bytes > 0
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_large_and_many_replies_take_linear_time():
     started = time.process_time()
     large = b"$8388608\r\n" + b"\r\n" * 4_194_304 + b"\r\n"

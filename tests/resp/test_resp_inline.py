@@ -97,7 +97,7 @@ def test_the_rules_agree_with_a_second_writing_of_them(line):
     assert split_arguments(line) == split_by_characters(line)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("pattern", [b'"', b"'", b"\\", b'"\\', b"'\\", b'a"', b" '", b"\\'", b'" '])
 def test_no_line_takes_more_than_linear_time(pattern):
     """64 KiB of the worst that we can think of; quadratic time would be many seconds."""

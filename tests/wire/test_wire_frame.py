@@ -180,7 +180,7 @@ def test_too_many_messages_for_one_frame_go_out_in_several(monkeypatch):
     assert list(map(len, connected().feed(encode_messages(MESSAGES[:8])))) == [2, 2, 2, 2]
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_the_largest_entry_fits_into_a_frame():
     payload = bytes(64 * 1024 * 1024)
     entry = encode_entry(5, 100, 0, EntryKind.COMMANDS, payload)
@@ -193,7 +193,7 @@ def test_the_largest_entry_fits_into_a_frame():
     assert append.entries == (entry.encoded,)  # type: ignore[union-attr]
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_large_frame_in_pieces_and_many_small_ones_in_one_take_linear_time(request):
     gc.disable()  # a full collection of what earlier tests have left takes seconds
     request.addfinalizer(gc.enable)

@@ -11,7 +11,7 @@ import pytest
 from balsadb import Clerk, UsageError
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_all_go_on_together_again_and_again(clerk, other):
     with ThreadPoolExecutor() as threads:
         for _ in range(5):

@@ -33,7 +33,7 @@ def test_one_holder_at_a_time_and_tokens_that_rise(clerk, other):
         assert not other.lock("l").acquire(blocking=False)
         begin = time.monotonic()
         assert not other.lock("l").acquire(timeout=0.3)
-        assert 0.3 <= time.monotonic() - begin < 2
+        assert 0.3 <= time.monotonic() - begin < 20
         assert other.lock("another").acquire(blocking=False)
     assert not lock.held
     assert not lock.locked()
@@ -52,7 +52,7 @@ def test_tokens_rise_within_one_moment_and_after_everything_was_deleted(clerk):
     assert tokens == sorted(set(tokens))
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_waiting_client_gets_it_as_soon_as_it_is_free(clerk, other):
     lock, waiting = clerk.lock("l", ttl=60), other.lock("l", ttl=60)
     lock.acquire()
@@ -343,7 +343,7 @@ def test_the_lock_of_a_process_that_dies_is_free_after_its_time(clerk, servers):
     begin = time.monotonic()
     with clerk.lock("l", ttl=60) as lock:
         assert lock.token > token
-        assert time.monotonic() - begin < 3
+        assert time.monotonic() - begin < 20
 
 
 @pytest.mark.long

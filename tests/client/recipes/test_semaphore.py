@@ -51,7 +51,7 @@ def test_one_thread_may_have_several_places(clerk, other):
         places.release()
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_the_first_lease_that_ends_makes_room(clerk, other):
     long, short = clerk.semaphore("s", 2, ttl=60), clerk.semaphore("s", 2, ttl=0.5, renew=False)
     long.acquire()

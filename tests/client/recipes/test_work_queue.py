@@ -33,7 +33,7 @@ def test_many_jobs(clerk):
     assert [int(queue.get().value) for _ in range(5)] == [0, 1, 2, 3, 4]
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_consumer_waits_for_the_next_job(clerk, other):
     with ThreadPoolExecutor() as threads:
         jobs = [threads.submit(c.queue("q").get, 10) for c in (clerk, other)]

@@ -215,7 +215,7 @@ def test_a_question_for_the_headers_alone_takes_no_place():
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_stop_ends_streams_at_once(monkeypatch):
     monkeypatch.setattr(events_module, "PERIOD_SECONDS", 60.0)
 
@@ -235,7 +235,7 @@ def test_a_stop_ends_streams_at_once(monkeypatch):
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_stop_does_not_wait_for_a_reader_that_does_not_read():
     async def run():
         served = Served(padding=1_000_000)

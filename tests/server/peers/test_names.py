@@ -163,7 +163,7 @@ def test_a_name_server_that_hangs_delays_nothing_but_the_attempt(resolver, make_
     run(scenario, make_loop)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_the_end_of_the_process_does_not_wait_for_a_name_server(resolver, monkeypatch):
     monkeypatch.setattr(names, "LOOKUP_SECONDS_MAX", 0.01)
     resolver.open.clear()

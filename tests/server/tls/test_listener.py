@@ -172,7 +172,7 @@ def test_silent_connections_keep_no_client_out(make_loop, certificates):
     playing(make_loop, scenario, certificates, room=5)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("make_loop", LOOPS)
 def test_a_crowd_that_says_nothing_holds_no_more_files_than_there_is_room_for(make_loop, certificates):
     """All at once: one that had to go and is there yet must not go a second time in place of others."""

@@ -108,7 +108,7 @@ def test_a_command_that_is_handled_elsewhere_is_unknown_here(ask):
     assert ask("b\r\n-ERR x").startswith("-ERR unknown command 'b  -ERR x', with args")
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_ping_costs_next_to_nothing(client, node):
     argv = [b"PING"]
     seconds = min(timeit.repeat(lambda: run(client, node, argv), number=20_000, repeat=5))
