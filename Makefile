@@ -97,7 +97,7 @@ test-native: $(NATIVE_READY)
 
 # Every test, plain and compiled. After a failure or Ctrl-C, the same command continues on the same commit.
 test-all:
-	@BALSADB_TEST_EVERYTHING=1 $(PYTHON) .ci/stages.py --resume build/test-all check test-short test-long mutants sim \
+	@BALSADB_TEST_EVERYTHING=1 $(PYTHON) .ci/run_stages.py --resume build/test-all check test-short test-long mutants sim \
 		test-native test-native-long test-newest-python test-oldest-libraries test-alone test-native-alone
 
 test-short: $(TOOLS)
@@ -121,7 +121,7 @@ test-newest-python test-oldest-libraries: $(TOOLS)
 
 # What follows other projects' newest releases, and may fail without a change of ours.
 test-ecosystem:
-	@$(PYTHON) .ci/stages.py --resume build/test-ecosystem programs 'programs NAMES=--proxy' suites 'suites NAMES=--proxy'
+	@$(PYTHON) .ci/run_stages.py --resume build/test-ecosystem programs 'programs NAMES=--proxy' suites 'suites NAMES=--proxy'
 
 # The lines and branches that `make test` runs in its own processes, in build/coverage/. ONLY=raft for one folder.
 coverage: $(TOOLS)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import os
+import zlib
 from collections import Counter
 from collections.abc import Iterator
 
@@ -22,6 +24,7 @@ settings.load_profile("full")
 # Tests start hundreds of servers. Each would compile all modules again, and take three times as long.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
+ID_LENGTH_MAX = 200
 LEFT_OUT = "balsadb/left-out"
 """Key in pytest's cache: the tests that the last run skipped for lack of something."""
 
@@ -49,6 +52,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(FailedLogs(config.rootpath / config.getoption("--failed-logs")))
+
+
+def pytest_make_parametrize_id(val: object) -> str | None:
+    """Shorten long parameters: each worker holds all test ids, and some would have megabytes."""
+    if not isinstance(val, bytes | str) or len(val) <= ID_LENGTH_MAX:
+        return None
+    data = val if isinstance(val, bytes) else val.encode(errors="replace")
+    return f"{repr(data[:40])[2:-1]}...{zlib.crc32(data):08x}"
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # or every full garbage collection would visit ten thousand tests
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

@@ -1,4 +1,4 @@
-"""`.ci/stages.py`, on a repository with a small Makefile."""
+"""`.ci/run_stages.py`, on a repository with a small Makefile."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 from e2e.load import wait_until
 from installed import require
 
-STAGES = Path(__file__).parents[2] / ".ci/stages.py"
+STAGES = Path(__file__).parents[2] / ".ci/run_stages.py"
 MAKEFILE = """
 first last:
 \t@echo $@$(WORD) >> build/ran

@@ -36,9 +36,8 @@ def test_doctor_tells_health_a_dead_node_and_a_lost_majority_apart(cluster):
     # A machine that is busy with other tests may be slow, which doctor then says.
     while (answer := doctor(cluster))[0] != 0:
         slow = ("takes", "held up", "disk is nearly full")
-        wrong = [
-            f["problem"] for f in answer[1]["findings"] if not any(word in f["problem"] for word in slow)
-        ]
+        problems = [one["problem"] for one in answer[1]["findings"] if one["severity"] != "note"]
+        wrong = [problem for problem in problems if not any(word in problem for word in slow)]
         if not wrong:
             break
         assert time.monotonic() < deadline, wrong

@@ -1,6 +1,6 @@
 """Run make targets one after another, also after a failure, and end with a table of their results.
 
-    python3 .ci/stages.py [--resume] DIRECTORY STAGE...
+    python3 .ci/run_stages.py [--resume] DIRECTORY STAGE...
 
 A stage is the arguments of one call of make: "sim RUNS=60". DIRECTORY gets the output of each stage, and the
 results. With --resume, an unfinished or failed run continues if the checkout has not changed: the stages that
