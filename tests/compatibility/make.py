@@ -1,6 +1,6 @@
 """Makes the fixture of the present version: what it writes to disk, to a backup, and to other servers.
 
-    python tests/compatibility/make.py v0.3.0
+    python tests/compatibility/make.py vX.Y.Z
 
 A fixture that is there is not replaced: those of versions that are out are facts.
 """

@@ -6,18 +6,21 @@ import subprocess
 import sys
 from pathlib import Path
 
-from installed import leave_out, require, unpack
+from installed import lacks, require, unpack
 
 ROOT = Path(__file__).parents[2]
-RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18", "level-4": "5e8db8bb"}
-"""The commit of each."""
+RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18", "0.4.0": "5e8db8bb"}
+"""The commit of each, oldest first."""
+LAST = list(RELEASES)[-1]
 
 
-def sources(version: str, target: Path) -> Path:
-    """Unpack the sources of a release into a directory, and return their `src`."""
-    line = [require("git"), "-C", ROOT, "archive", "-o", target / "src.tar", RELEASES[version], "src"]
-    if subprocess.run(line, capture_output=True, check=False).returncode:
-        leave_out(f"the commit {RELEASES[version]} (git fetch --unshallow)")
+def sources(version: str, target: Path, *also: str) -> Path:
+    """Unpack the sources of a release, and the paths `also`, into a directory. Return their `src`."""
+    git, commit = [require("git"), "-C", ROOT], RELEASES[version]
+    if subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False).returncode:
+        lacks(f"the commit {commit} of release {version} (git fetch --unshallow, in a clone)")
+    target.mkdir(exist_ok=True)
+    subprocess.run([*git, "archive", "-o", target / "src.tar", commit, "src", *also], check=True)
     unpack(target / "src.tar", target)
     return target / "src"
 

@@ -1,4 +1,4 @@
-"""Today's clients work with nodes of the last release, and its clients with today's nodes."""
+"""Today's clients work with nodes of 0.4.0, and its clients with today's nodes."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ with BlockingClerk(sys.argv[2]) as clerk, Redis(host=sys.argv[2]) as r, r.pubsub
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
-    return sources("level-4", tmp_path_factory.mktemp("release"))
+    return sources("0.4.0", tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture(scope="module")

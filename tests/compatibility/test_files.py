@@ -143,9 +143,9 @@ def test_a_state_with_patches_is_among_them(tmp_path):
         state.close()
 
 
-@pytest.mark.parametrize(("level", "version"), [(4, 7), (5, 8)])
-def test_a_state_with_a_checksum_and_appliers_is_among_them(tmp_path, level, version):
-    held = inspect(str(unpack(HERE / f"level-{level}", tmp_path))).state.bookkeeping
+@pytest.mark.parametrize(("name", "level", "version"), [("v0.4.0", 4, 7), ("level-5", 5, 8)])
+def test_a_state_with_a_checksum_and_appliers_is_among_them(tmp_path, name, level, version):
+    held = inspect(str(unpack(HERE / name, tmp_path))).state.bookkeeping
     assert (held.version, held.level) == (version, level)
     assert held.checksum != 0
     assert [one.node for one in decode_appliers(held.appliers).admitted] == [1]

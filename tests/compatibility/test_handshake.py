@@ -118,7 +118,8 @@ def test_the_numbers_of_the_page_are_those_of_the_program():
     from balsadb.storage.directory import meta
     from balsadb.storage.wal import log_end, records
 
-    rows = [[cell.strip() for cell in line.split("|")[1:4]] for line in PAGE.splitlines() if "|" in line]
+    section = PAGE.partition("## Format versions")[2]
+    rows = [[cell.strip() for cell in line.split("|")[1:4]] for line in section.splitlines() if "|" in line]
     told = {what: int(number.split(";")[0]) for what, _, number in rows if re.match(r"\d", number)}
     assert told == {
         "peer protocol": PROTOCOL_VERSION,

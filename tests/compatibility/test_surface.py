@@ -12,6 +12,7 @@ from balsadb.cli.main import app
 from balsadb.client import call
 from compatibility import surface
 from compatibility.breaks import breaks
+from compatibility.releases import RELEASES
 
 LISTS = {path.stem: path for path in sorted(Path(__file__).with_name("surfaces").glob("*.txt"))}
 INSTEAD = {
@@ -44,7 +45,7 @@ def test_all_that_a_release_had_is_served(version, today):
 
 
 def test_each_list_has_every_part_of_the_interface():
-    assert {"0.1.0", "0.3.0"} <= set(LISTS)
+    assert set(RELEASES) <= set(LISTS)
     for version in LISTS:
         parts = {line.split()[0] for line in promised(version)}
         assert parts == {"cli", "config", "http", "metric", "python", "redis", "status", "variable"}

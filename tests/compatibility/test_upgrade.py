@@ -20,11 +20,11 @@ import pytest
 
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
-from compatibility.releases import RELEASES, serve_of, sources
+from compatibility.releases import LAST, RELEASES, serve_of, sources
 from e2e.load import Appender, Connection, expected, wait_until
 from installed import unpack
 
-CALLS_ITSELF = {"level-4": "0.3.0"}
+CALLS_ITSELF = {"0.4.0": "0.3.0"}
 FIRST = "0.1.0"
 SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0"))
 APPENDS = 20
@@ -42,12 +42,7 @@ NEW = {
 HELD_BACK = re.compile(r"TRYAGAIN node (\d) runs an older version")
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def version(request) -> str:
-    return request.param
-
-
-@pytest.fixture(scope="module")
+@pytest.fixture
 def release(version, tmp_path_factory) -> Path:
     """Return the sources of the release."""
     return sources(version, tmp_path_factory.mktemp("release"))
@@ -99,7 +94,7 @@ def upgrade(older: LocalCluster, newer: LocalCluster, version: str) -> list[Appe
             newer.wait_ready()
             if version == FIRST or node == len(older.nodes):
                 check_new_commands(newer, node)
-            if version == "level-4":
+            if version == "0.4.0":
                 check_sessions(newer, node)
             let_write(some)
         finally:
@@ -169,6 +164,10 @@ async def play(older: LocalCluster, newer: LocalCluster, version: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(120 + 12 * SECONDS)
+@pytest.mark.parametrize(
+    "version",
+    [pytest.param(one, marks=pytest.mark.promise if one == LAST else pytest.mark.long) for one in RELEASES],
+)
 def test_a_cluster_is_upgraded_node_by_node_while_clients_write(version, release, tmp_path):
     with (
         LocalCluster(directory=tmp_path, command=serve_of(release)) as older,
@@ -187,6 +186,7 @@ def test_a_cluster_is_upgraded_node_by_node_while_clients_write(version, release
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("version", RELEASES)
 def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_path):
     """Until all members are upgraded, a node can go back with its log and its state."""
     with (
@@ -210,7 +210,7 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["level-4"], scope="module")
+@pytest.mark.parametrize("version", ["0.4.0"])
 def test_the_release_refuses_the_data_and_the_backup_of_level_5(release, tmp_path):
     fixture = Path(__file__).parent / "level-5"
     unpack(fixture / "node.tar.xz", tmp_path)

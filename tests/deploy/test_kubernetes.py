@@ -12,17 +12,17 @@ from pathlib import Path
 import pytest
 
 import balsadb
+from compatibility import releases
 from deploy.kubernetes.control_plane import ControlPlane
 from deploy.kubernetes.kubelet import DESK, Kubelet
 from e2e.load import wait_until
 from e2e.network import Network
-from installed import require, unpack
+from installed import require
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy/helm/balsadb"
-RELEASE = "c6a62b18"
 NAMES = [f"balsadb-{ordinal}.balsadb-peers" for ordinal in range(1, 6)]
 SECONDS = 180
 
@@ -35,9 +35,8 @@ class Cluster:
         self._desk = network.machines[DESK]
         self.plane = ControlPlane(directory, stack)
         self.run = self.plane.run
-        self.run(f"git -C {ROOT} archive -o {directory}/release.tar {RELEASE} src deploy/kubernetes")
-        unpack(directory / "release.tar", directory / "release")
-        sources = {"new": Path(balsadb.__file__).parents[1], "old": directory / "release/src"}
+        old = releases.sources("0.3.0", directory / "release", "deploy/kubernetes")
+        sources = {"new": Path(balsadb.__file__).parents[1], "old": old}
         self.kubelet = Kubelet(
             self.plane, network, {name: self._image(name, path) for name, path in sources.items()}, directory
         )

@@ -101,7 +101,7 @@ _connection.command(
 _connection.command(
     "HEARTBEAT",
     1,
-    "0.3.0",
+    "0.4.0",
     "noscript loading stale fast no_multi",
     summary="Ask for heartbeats while the connection waits, and for its writes to apply without gaps",
     level=UNSHARED,

@@ -1,0 +1,70 @@
+"""Each release has its records, and this version does not pass for one of them."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from balsadb.kv.commands.table import COMMANDS
+from balsadb.version import __version__
+from compatibility import releases
+from compatibility.releases import LAST, RELEASES, ROOT, sources
+from installed import LACKS, require
+
+HERE = Path(__file__).parent
+
+
+def numbers(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
+
+
+def test_this_version_is_later_than_every_release_and_heads_the_changelog():
+    assert numbers(__version__) > max(map(numbers, RELEASES))
+    sections = re.findall(r"^## (.*)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    assert sections[:2] == [__version__, LAST]
+
+
+@pytest.mark.parametrize("version", RELEASES)
+def test_a_release_has_a_fixture_and_a_row_in_the_manual(version):
+    assert (HERE / f"v{version}" / "node.tar.xz").exists()
+    assert f"| {version} | `{RELEASES[version]}` |" in (ROOT / "docs/compatibility.md").read_text()
+
+
+def test_our_own_commands_name_the_first_release_that_had_them():
+    lists = {version: (HERE / "surfaces" / f"{version}.txt").read_text() for version in RELEASES}
+    said = {
+        name.decode(): command.since.decode()
+        for name, command in COMMANDS.items()
+        if command.since.startswith(b"0.") and b"." not in name
+    }
+    assert "HEARTBEAT" in said
+    for name, since in said.items():
+        assert since == next((one for one in lists if f"redis {name}(" in lists[one]), __version__), name
+
+
+@pytest.mark.parametrize(("version", "level"), [("0.4.0", 4)])
+def test_the_step_counts_of_a_release_are_unchanged(version, level, tmp_path):
+    file = f"tests/kv/steps/level_{level}.txt"
+    sources(version, tmp_path, file)
+    assert set((tmp_path / file).read_text().splitlines()) <= set((ROOT / file).read_text().splitlines())
+
+
+@pytest.mark.parametrize("is_clone", [True, False])
+@pytest.mark.parametrize(
+    ("everything", "outcome"), [("", pytest.skip), ("1", pytest.fail)], ids=["skip", "fail"]
+)
+def test_a_missing_commit_is_reported(is_clone, everything, outcome, tmp_path, monkeypatch):
+    git = require("git")
+    if is_clone:
+        subprocess.run([git, "init", "-q", tmp_path], check=True)
+    monkeypatch.setattr(releases, "ROOT", tmp_path)
+    monkeypatch.setenv("GIT_CEILING_DIRECTORIES", str(tmp_path.parent))
+    monkeypatch.setenv("BALSADB_TEST_EVERYTHING", everything)
+    # Catch both, or a skip in place of the failure would skip this test.
+    with pytest.raises((pytest.skip.Exception, pytest.fail.Exception)) as caught:
+        sources(LAST, tmp_path)
+    assert caught.type is outcome.Exception
+    assert re.match(f"{LACKS}the commit {RELEASES[LAST]} .*git fetch --unshallow", caught.value.msg)
