@@ -2,7 +2,7 @@
 
 A browser may not be able to reach the other nodes, so this node asks for it: as a client of their client
 ports, with its own password and certificate. The first reply on a connection brings the member's history.
-A member of an older release has no report; its figures come from RAFT STATUS, and its rate from the command
+A member older than 0.4.0 has no report; its figures come from RAFT STATUS, and its rate from the command
 counter.
 """
 
@@ -32,6 +32,7 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_address, is_loopback, parse_address
 from balsadb.util.password_file import read_password_file
 from balsadb.util.tls import describe
+from balsadb.version import release_of
 
 PERIOD_SECONDS: Final = 1.0
 ANSWER_SECONDS_MAX: Final = 5.0
@@ -97,7 +98,9 @@ class _Connection:
         if self._has_reports:
             reply = await self.ask(b"INFO", b"dashboard", *[b"history"] * whole)
             if isinstance(reply, bytes) and reply:
-                return msgspec.json.decode(reply.partition(b":")[2], type=Report)
+                report = msgspec.json.decode(reply.partition(b":")[2], type=Report)
+                version = release_of(report.figures.version, is_after_0_3_0=True)
+                return replace(report, figures=replace(report.figures, version=version))
             self._has_reports = False
         fields = joining.fields(await self.ask(b"RAFT", b"STATUS"))
         figures = msgspec.convert({_plain(name): _plain(value) for name, value in fields.items()}, Figures)
