@@ -5,28 +5,54 @@ def test_a_failover(balsadb_url, balsadb_kill_leader):
     client.set("greeting", "hello")
     balsadb_kill_leader()
     assert client.get("greeting") == b"hello"
+
+Every test run imports this module, so each fixture imports what it needs only when it is used.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
+from typing import TYPE_CHECKING
 
 import pytest
 
-from balsadb import BlockingClerk
-from balsadb.testing import LocalCluster
+if TYPE_CHECKING:
+    from balsadb.testing import LocalCluster
 
 
 @pytest.fixture(scope="session")
 def balsadb_cluster() -> Iterator[LocalCluster]:
     """Three nodes on free ports, for all tests of a run."""
+    from balsadb.testing import LocalCluster
+
     with LocalCluster(nodes=3) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def balsadb_url(balsadb_cluster: LocalCluster) -> str:
+def _balsadb_isolation(balsadb_cluster: LocalCluster) -> Iterator[None]:
+    """Undo after the test what it has changed in the cluster."""
+    from balsadb.isolation import isolated
+    from balsadb.testing import LocalCluster
+
+    # A project may have an unrelated fixture of this name.
+    with isolated(balsadb_cluster) if isinstance(balsadb_cluster, LocalCluster) else nullcontext():
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _balsadb_isolate_if_used(request: pytest.FixtureRequest) -> None:
+    """Also isolate a test that uses the cluster directly, or through a fixture of a wider scope."""
+    if "balsadb_cluster" in request.fixturenames:
+        request.getfixturevalue("_balsadb_isolation")
+
+
+@pytest.fixture
+def balsadb_url(balsadb_cluster: LocalCluster, _balsadb_isolation: None) -> str:
     """The `balsadb://` URL of all nodes, without a database number. All databases are empty."""
+    from balsadb import BlockingClerk
+
     with BlockingClerk(balsadb_cluster.servers, tls=False) as clerk:
         clerk.execute("FLUSHALL")
     return "balsadb://" + ",".join(balsadb_cluster.servers)
