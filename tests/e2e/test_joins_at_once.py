@@ -12,6 +12,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from e2e.network import Namespace
 from installed import lacks, require
 
@@ -19,6 +21,7 @@ THROUGH = (7001, 7001, 7001, 7002, 7003)
 """Which server each joins. The last two are joining themselves."""
 
 
+@pytest.mark.alone  # a node waits 10 s for the server that it joins
 def test_a_first_node_and_five_that_join_are_started_together_and_all_vote(tmp_path):
     require("ip")
     if os.geteuid() != 0:

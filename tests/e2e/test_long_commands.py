@@ -53,7 +53,10 @@ def test_the_leader_stays_and_other_clients_wait_while_endless_scripts_run():
     [
         (("SET", 1, 2**27 + 1), "an argument may have at most 134217728 bytes"),
         (("RPUSH", 3, 90_000_000), "a command may have at most 268435456 bytes"),
-        (("RPUSH", 2**21 - 1, 1), "a command may have at most 2097152 arguments"),
+        # A node closes a connection whose command takes 30 s to arrive.
+        pytest.param(
+            ("RPUSH", 2**21 - 1, 1), "a command may have at most 2097152 arguments", marks=pytest.mark.alone
+        ),
     ],
     ids=["argument", "command", "arguments"],
 )
