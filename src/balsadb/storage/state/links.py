@@ -26,14 +26,28 @@ def link_state(source: str, target: str, link: Callable[[str, str], None]) -> No
     """
     linked: set[str] = set()
     _link_tables(source, target, link, linked)
-    with open(f"{source}/CURRENT", "rb") as file:
-        current = file.read()
+    current = _copy_manifest(source, target)
     options = max((name for name in os.listdir(source) if name.startswith(_OPTIONS)), default="")
-    for name in (os.fsdecode(current.strip()), options, _WRAPPER):
-        with contextlib.suppress(FileNotFoundError), open(f"{source}/{name}", "rb") as file:
-            _write(f"{target}/{name}", file.read())
+    for name in (options, _WRAPPER):
+        with contextlib.suppress(FileNotFoundError):
+            _write(f"{target}/{name}", _read(f"{source}/{name}"))
     _link_tables(source, target, link, linked)
     _write(f"{target}/CURRENT", current)
+
+
+def _copy_manifest(source: str, target: str) -> bytes:
+    """Copy the manifest in use, and return the content of `CURRENT`, which names it."""
+    missing = None
+    while (current := _read(f"{source}/CURRENT")) != missing:
+        name = os.fsdecode(current.strip())
+        try:
+            manifest = _read(f"{source}/{name}")
+        except FileNotFoundError:  # RocksDB may have just replaced it with a new one
+            missing = current
+        else:
+            _write(f"{target}/{name}", manifest)
+            break
+    return current
 
 
 def _link_tables(source: str, target: str, link: Callable[[str, str], None], linked: set[str]) -> None:
@@ -42,6 +56,11 @@ def _link_tables(source: str, target: str, link: Callable[[str, str], None], lin
             with contextlib.suppress(FileNotFoundError):  # a compaction may have just deleted the file
                 link(f"{source}/{name}", f"{target}/{name}")
                 linked.add(name)
+
+
+def _read(path: str) -> bytes:
+    with open(path, "rb") as file:
+        return file.read()
 
 
 def _write(path: str, data: bytes) -> None:

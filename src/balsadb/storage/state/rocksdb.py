@@ -127,6 +127,16 @@ When they compete with the event loop for a CPU, they get a tenth of it instead 
 were starved and fell seconds behind.
 """
 
+INFO_LOG_BYTES_MAX = 4 * 1024 * 1024
+"""Size at which RocksDB starts a new `LOG`, its text log, to which each checkpoint adds about 3 KB."""
+INFO_LOGS_KEPT = 2
+MANIFEST_BYTES_MAX = 16 * 1024 * 1024
+"""Size at which RocksDB starts a new manifest, by default 1 GiB. Every start, snapshot and backup reads it.
+
+A new manifest lists all SST files, with about 200 bytes each. If that exceeded the limit, every checkpoint
+would write a new one.
+"""
+
 COPIES_TRIED = 5
 """Attempts at making a snapshot. An attempt fails if a compaction deletes an SST file before it is linked."""
 
@@ -432,7 +442,9 @@ def _options(block_cache_bytes: int) -> Options:
     # Compression would take a quarter of the compaction time, and event loop time for each checkpoint.
     options.set_compression_type(DBCompressionType.none())
     options.set_level_compaction_dynamic_level_bytes(True)
-    options.set_keep_log_file_num(2)
+    options.set_max_log_file_size(INFO_LOG_BYTES_MAX)
+    options.set_keep_log_file_num(INFO_LOGS_KEPT)
+    options.set_max_manifest_file_size(MANIFEST_BYTES_MAX)
     options.set_max_open_files(int(files_max() * (1 - SPACE_FILES_SHARE)))
     options.set_stats_dump_period_sec(0)
     table = BlockBasedOptions()
