@@ -75,7 +75,9 @@ class AsyncSockets:
         for action in core.actions(self.loop.time()):
             match action:
                 case Send(number, data):
-                    self._open[number].transport.write(data)
+                    transport = self._open[number].transport
+                    if not transport.is_closing():  # uvloop would raise; `connection_lost` follows
+                        transport.write(data)
                 case Connect(number, address):
                     self._opening[number] = self.loop.create_task(self._connect(number, address))
                 case Close(number):

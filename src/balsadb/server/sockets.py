@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import re
 import resource
@@ -32,6 +33,15 @@ class Transport(Protocol):
     def get_extra_info(self, name: str, /) -> object:
         """Return transport information such as `peername`; None if it is not available."""
         ...
+
+
+def check_open(transport: asyncio.BaseTransport) -> None:
+    """Raise ConnectionResetError if a connection has ended, as it may have during any `await`.
+
+    With uvloop, a write to it would raise RuntimeError, and the use of its socket ValueError.
+    """
+    if transport.is_closing():
+        raise ConnectionResetError("the other end has closed the connection")
 
 
 def remote(transport: Transport | None) -> str | None:

@@ -50,6 +50,7 @@ class Calls:
             host, port, STEP_SECONDS_MAX, lambda address, port: asyncio.open_connection(address, port, **tls)
         )
         try:
+            sockets.check_open(writer.transport)
             sockets.keep_alive(writer.get_extra_info("socket"), PROBE_SECONDS, PROBE_SECONDS)
             self._trust.check_target(node, certificate_of(writer))
             channel = TransferChannel(reader, writer)
@@ -65,6 +66,7 @@ class Calls:
         answer = introduction.take(await channel.receive(STEP_SECONDS_MAX))
         if isinstance(answer, Proof):
             channel.decoder.expect_greeting()
+            sockets.check_open(writer.transport)
             writer.write(encode_handshake(answer))
             answer = introduction.take(await channel.receive(STEP_SECONDS_MAX))
         if isinstance(answer, Refused):

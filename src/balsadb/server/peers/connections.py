@@ -282,7 +282,7 @@ class Peers:
             self.follow(alone=self._alone)
         # The network works again, so don't wait until the kernel retransmits, which can take seconds.
         link, attempt = self._links.get(node), self._attempts.get(node)
-        if link is not None and sockets.is_stalled(link.get_extra_info("socket")):
+        if link is not None and not link.is_closing() and sockets.is_stalled(link.get_extra_info("socket")):
             link.abort()
         elif attempt is not None and attempt.when() is None:
             attempt.reschedule(asyncio.get_running_loop().time() + REDIAL_SECONDS_MAX)
@@ -416,6 +416,7 @@ class Peers:
                 )
         finally:
             self._attempts.pop(node, None)
+        sockets.check_open(transport)
         sockets.give_up_after(transport.get_extra_info("socket"), UNACKNOWLEDGED_MS_MAX)
         try:
             self.trust.check_target(node, certificate_of(transport))

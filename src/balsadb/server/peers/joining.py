@@ -21,6 +21,7 @@ from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Status
 from balsadb.raft.types import Configuration, Member, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.resp.decode import ReplyParser, encode_command
+from balsadb.server import sockets
 from balsadb.server.peers import names
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import parse_address
@@ -198,6 +199,7 @@ async def exchange(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, words: Sequence[bytes]
 ) -> Reply:
     """Send one command and return its answer."""
+    sockets.check_open(writer.transport)
     writer.write(encode_command(words))
     parser = ReplyParser()
     received = 0

@@ -106,7 +106,9 @@ class ClientConnection(Client):
     def say_goodbye(self, reason: bytes) -> bool:
         """Close now, telling one of our own clients why. Return False, doing nothing, if it can't be told."""
         transport, tag = self.transport, self.state.tag
-        if not tag or transport is None or transport.get_write_buffer_size() or self._replies.is_partly_sent:
+        if not tag or transport is None or transport.is_closing():
+            return False
+        if transport.get_write_buffer_size() or self._replies.is_partly_sent:
             return False
         transport.write(b"-%bBYE %b\r\n" % (tag, reason))
         transport.close()
@@ -460,7 +462,8 @@ class ClientConnection(Client):
             if size > OUTPUT_BYTES_HIGH or self._replies.is_partly_sent:
                 # The remaining replies are sent after those of other clients.
                 self._registry.scheduler.write_later(self)
-            if parts:
+            # After a reset, uvloop's `write` raises, and `connection_lost` comes only in the next iteration.
+            if parts and not transport.is_closing():
                 self._registry.counts.sent(size)
                 transport.write(parts[0] if len(parts) == 1 else b"".join(parts))
         # Check for a write-blocked client only after the write, which may have filled the write buffer.

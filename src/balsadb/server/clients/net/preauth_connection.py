@@ -201,7 +201,7 @@ class LoginConnection(asyncio.BufferedProtocol):
         self._end(b"" if self._parser.hostile else b"-ERR %b\r\n" % _as_in_redis(error))
 
     def _write(self, reply: bytes) -> None:
-        if self._transport is None:
+        if self._transport is None or self._transport.is_closing():
             return
         self._sent += len(reply)
         if self._sent > OUTPUT_BYTES_MAX:
