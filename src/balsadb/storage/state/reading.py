@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from rocksdict import RdictIter, Snapshot
 
-from balsadb.errors import LocalFault
+from balsadb.errors import LocalFault, ViewClosed
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
@@ -188,7 +188,7 @@ class StateView(StateReader):
 
     def _opened(self) -> tuple[RdictIter, RdictIter, Snapshot]:
         if self._parts is None:
-            raise LocalFault("the state was closed while a long reply was being read from it")
+            raise ViewClosed("the state was closed while a long reply was being read from it")
         return self._parts
 
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:

@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, cast
 
+from balsadb.errors import ViewClosed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import Attempt
@@ -458,7 +459,13 @@ class ClientConnection(Client):
         out = self._replies.items
         parts: list[bytes] = []
         if out and (flow.stall is None or not flow.output_full(self)):
-            size = self._replies.take(parts)
+            try:
+                size = self._replies.take(parts)
+            except ViewClosed:
+                why = "a snapshot has replaced the state from which its reply was being streamed"
+                event_log.say("client-closed", "warning", remote=self.state.address, message=why)
+                self.drop()
+                return
             if size > OUTPUT_BYTES_HIGH or self._replies.is_partly_sent:
                 # The remaining replies are sent after those of other clients.
                 self._registry.scheduler.write_later(self)
