@@ -1,0 +1,56 @@
+"""Runs a node or the proxy with limits that have no flag scaled down, and reports its heap.
+
+    python -P tests/soak/process.py DIRECTORY -m MODULE [ARGUMENT ...]
+
+The number of allocated Python objects is kept up to date in DIRECTORY/PID. It shows a leak long before the
+resident size does. The limits are patched, so the package must not be compiled.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import runpy
+import sys
+import threading
+import time
+
+KIB = 1024
+REPORT_SECONDS = 1.0
+NODE = "balsadb.cli.serve"
+
+
+def scale_down() -> None:
+    """Make a node reach, within minutes, the limits that take it hours or months."""
+    from balsadb.server.peers import snapshots
+    from balsadb.server.runtime import data
+    from balsadb.server.status import history
+    from balsadb.storage.state import rocksdb
+
+    options = functools.partial(data.ReplicaOptions, checkpoint_bytes_max=256 * KIB, long_read_units=1024)
+    for module, name, value in [
+        (data, "ReplicaOptions", options),
+        (rocksdb, "INFO_LOG_BYTES_MAX", 256 * KIB),
+        (rocksdb, "MANIFEST_BYTES_MAX", 32 * KIB),
+        (snapshots, "KEEP_SECONDS", 20.0),
+        (history, "HOUR_MAX", 12),
+    ]:
+        getattr(module, name)  # fails if the limit was renamed
+        setattr(module, name, value)
+
+
+def report_heap(path: str) -> None:
+    """Overwrite the file with the number of allocated objects, forever."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
+    while True:
+        os.pwrite(descriptor, b"%12d" % sys.getallocatedblocks(), 0)
+        time.sleep(REPORT_SECONDS)
+
+
+if __name__ == "__main__":
+    _, directory, _, main, *arguments = sys.argv
+    if main == NODE:
+        scale_down()
+    threading.Thread(target=report_heap, args=(f"{directory}/{os.getpid()}",), daemon=True).start()
+    sys.argv = [main, *arguments]
+    runpy.run_module(main, run_name="__main__", alter_sys=True)

@@ -1,0 +1,45 @@
+"""The kinds of measurements, and how much each may rise."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from soak.growth import Tolerance
+
+
+class Kind(NamedTuple):
+    unit: str
+    tolerance: Tolerance | None
+    """None if the series is only plotted."""
+
+
+KINDS = {
+    "data": Kind("KiB", Tolerance(64)),
+    "memory": Kind("MiB", Tolerance(1)),
+    "Python objects": Kind("", Tolerance(300)),
+    "file descriptors": Kind("", Tolerance(0.5)),
+    "threads": Kind("", Tolerance(0.5)),
+    "sessions": Kind("", Tolerance(20)),
+    "connections": Kind("", Tolerance(0.5)),
+    "files": Kind("", Tolerance(0.5)),
+    "file size": Kind("KiB", Tolerance(1, 0.02)),
+    # These two depend on what else the machine does.
+    "CPU": Kind("% of a core", None),
+    "p99": Kind("ms", Tolerance(20, 1.0)),
+}
+
+
+class Name(NamedTuple):
+    """Identifies a series."""
+
+    kind: str
+    owner: str
+    """A process or a load."""
+    part: str = ""
+    """For files, their path with `N` in place of each number."""
+
+    def __str__(self) -> str:
+        return " ".join(filter(None, [f"{self.kind} of {self.owner}", self.part]))
+
+
+Series = dict[Name, list[tuple[float, float]]]
