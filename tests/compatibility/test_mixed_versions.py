@@ -14,7 +14,7 @@ from balsadb.testing import LocalCluster
 from balsadb.version import __version__
 from compatibility.releases import serve_of, sources
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 
 def balsadb(cluster: LocalCluster, *words: str) -> str:

@@ -15,6 +15,8 @@ from balsadb.testing import LocalCluster
 from certificates import certificates, client_tls, server_settings
 from server.lone_node import lone_node
 
+pytestmark = pytest.mark.extra
+
 __all__ = ["certificates"]
 
 PROGRAM = Path(__file__).with_name("program_of_0_1_0.py")

@@ -24,7 +24,7 @@ from tiers import few
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src/balsadb"
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 
 def alone() -> dict[str, str]:

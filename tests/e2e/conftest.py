@@ -12,10 +12,12 @@ __all__ = ["browser", "certificates", "opened"]
 
 
 def pytest_collection_modifyitems(items):
-    """Everything here starts processes."""
+    """Everything here starts processes, and import and export are tools."""
     for item in items:
         if "e2e" in item.path.parts:
             item.add_marker(pytest.mark.slow)
+        if item.path.parent.match("e2e/migration"):
+            item.add_marker(pytest.mark.extra)
 
 
 @pytest.fixture(scope="module")

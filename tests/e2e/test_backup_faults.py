@@ -38,6 +38,8 @@ from balsadb.wire.frame import encode_transfer
 from balsadb.wire.transfer import CHUNK_BYTES_MAX
 from s3_server import variables_for
 
+pytestmark = pytest.mark.extra
+
 RECORDS = {b"key:%03d" % number: random.Random(number).randbytes(3000) for number in range(100)}
 """Two blocks of a backup, and two parts."""
 SIGNALS = ("SIGTERM", "SIGKILL")

@@ -17,6 +17,8 @@ from balsadb.testing import LocalCluster
 from e2e.buggy import buggy_command
 from e2e.test_bugs_in_commands import SECRET, assert_equal, at, logged, until
 
+pytestmark = pytest.mark.extra
+
 
 @pytest.fixture(scope="module")
 def command(tmp_path_factory):

@@ -23,6 +23,8 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.buggy import buggy_command
 
+pytestmark = pytest.mark.extra
+
 SECRET = b"a value that no log may show"
 
 

@@ -10,6 +10,8 @@ import redis
 from balsadb.testing import LocalCluster
 from e2e.browser import SOON_MS, expect
 
+pytestmark = pytest.mark.extra
+
 PASSWORD = "a password"
 EVIL = "<img src=x onerror=document.title=1>"
 

@@ -20,6 +20,8 @@ from balsadb.testing import LocalCluster
 from e2e.browser import SOON_MS, expect
 from e2e.test_dashboard_commands import EVIL, PASSWORD, client, enter, go, node
 
+pytestmark = pytest.mark.extra
+
 __all__ = ["client", "enter", "node"]
 
 

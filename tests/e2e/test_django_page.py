@@ -13,7 +13,7 @@ from e2e.network import Network
 from installed import require, require_package
 from operations_page import Block, read, steps
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 TEXT = (Path(__file__).parents[2] / "docs" / "django.md").read_text()
 PROGRAMS = {

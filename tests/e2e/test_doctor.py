@@ -8,6 +8,10 @@ import subprocess
 import sys
 import time
 
+import pytest
+
+pytestmark = pytest.mark.extra
+
 
 def doctor(cluster, *arguments: str) -> tuple[int, dict]:
     command = [sys.executable, "-m", "balsadb", "doctor", "--json", "--servers", ",".join(cluster.servers)]

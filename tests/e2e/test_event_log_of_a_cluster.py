@@ -15,6 +15,8 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.load import wait_until
 
+pytestmark = pytest.mark.extra
+
 STRANGERS = 300
 SECRET = "a value that nobody else may read"
 

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 import redis
 
 from e2e.migration.conftest import cluster, new, old
@@ -17,6 +18,8 @@ from e2e.test_shell import Terminal
 from installed import require
 from operations_page import Step, steps
 from real_redis import real_redis
+
+pytestmark = pytest.mark.extra
 
 __all__ = ["cluster", "new", "old"]
 

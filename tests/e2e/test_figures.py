@@ -13,6 +13,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 
+pytestmark = pytest.mark.extra
+
 
 def fetch(node, path: str) -> bytes:
     with urllib.request.urlopen(f"http://{node.http_address}{path}", timeout=5) as answer:

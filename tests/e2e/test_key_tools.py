@@ -12,6 +12,8 @@ from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from installed import require
 
+pytestmark = pytest.mark.extra
+
 
 @pytest.fixture(scope="module")
 def cluster():

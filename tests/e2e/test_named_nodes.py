@@ -15,7 +15,10 @@ import redis
 from balsadb.testing import EXIT_WITH_STDIN, free_ports
 from e2e.load import wait_until
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="binds several loopback addresses")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="binds several loopback addresses"),
+    pytest.mark.extra,
+]
 A, B, C, D = (f"127.0.0.{number}" for number in range(2, 6))
 CLEAN = {name: value for name, value in os.environ.items() if not name.startswith("BALSADB_")}
 BALSADB = [sys.executable, "-P", "-m", "balsadb"]

@@ -20,6 +20,8 @@ from balsadb.client.credentials import Credentials
 from balsadb.testing import LocalCluster
 from installed import require
 
+pytestmark = pytest.mark.extra
+
 PASSWORD = "hunter2 \u00e4"
 SECRET = PASSWORD.encode()
 

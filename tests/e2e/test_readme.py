@@ -25,6 +25,8 @@ from e2e.network import Namespace, Network
 from installed import lacks, require
 from operations_page import Block, read, steps
 
+pytestmark = pytest.mark.extra
+
 ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "README.md").read_text()
 RUN, TEST, INSTALL, SERVE, FIRST_GET, JOIN_TWO, JOIN_THREE, SECRETS, NODE, EXPORT, *CLIENTS = steps(TEXT)

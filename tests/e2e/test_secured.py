@@ -23,6 +23,8 @@ from certificates import client_tls, peer_settings, server_settings, sign
 from e2e.load import wait_until
 from installed import require
 
+pytestmark = pytest.mark.extra
+
 MIB = 1024 * 1024
 
 

@@ -15,6 +15,8 @@ from balsadb import BlockingClerk
 from balsadb.cli.main import app
 from balsadb.testing import LocalCluster
 
+pytestmark = pytest.mark.extra
+
 PATIENCE_SECONDS = 30.0
 
 

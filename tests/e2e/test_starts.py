@@ -11,6 +11,8 @@ import pytest
 
 from e2e.load import call, wait_until
 
+pytestmark = pytest.mark.extra
+
 OK = (b"OK", "OK")
 
 

@@ -15,6 +15,8 @@ from balsadb import BlockingClerk, ClerkOptions
 from balsadb.testing import LocalCluster
 from operations_page import Block, Step, read, steps
 
+pytestmark = pytest.mark.extra
+
 TEXT = (Path(__file__).parents[2] / "docs" / "tutorial.md").read_text()
 PROGRAMS = {"balsadb": [sys.executable, "-m", "balsadb"], "python": [sys.executable]}
 

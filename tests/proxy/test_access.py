@@ -11,7 +11,7 @@ from certificates import client_tls, server_settings
 from local_proxy import local_proxy
 from proxy.wire import Wire, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 OK = b"+OK\r\n"
 TLS_FILES = {"ca": "ca.pem", "cert": "client.pem", "key": "client.key"}
 

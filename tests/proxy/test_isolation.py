@@ -14,7 +14,7 @@ from certificates import client_tls, server_settings
 from local_proxy import local_proxy
 from proxy.wire import Wire, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 OK = b"+OK\r\n"
 COUNTING = b"redis.call('INCR', KEYS[1]) return redis.error_reply(ARGV[1])"
 

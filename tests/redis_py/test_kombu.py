@@ -19,7 +19,7 @@ from balsadb.redis import Redis, failover
 from e2e.load import wait_until
 from installed import require_package
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from balsadb.redis import Redis
 from installed import leave_out, require_package
 from operations_page import Block, read
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 PAGE = Path(__file__).parents[2] / "docs" / "redis-py.md"
 FIRST, ERRORS, CELERY, DJANGO, RQ = (

@@ -14,7 +14,7 @@ from server.lone_node import lone_node
 
 __all__ = ["certificates"]
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 
 def test_a_url_has_all_that_is_needed(tmp_path, certificates):

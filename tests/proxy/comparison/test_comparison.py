@@ -4,6 +4,7 @@ import pytest
 
 from proxy.comparison.rig import Rigs
 from proxy.comparison.seeds import run_seed
+from tiers import few
 
 pytestmark = pytest.mark.slow
 
@@ -14,7 +15,7 @@ def rigs():
         yield rigs
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", few(range(1, 7), 2))
 def test_the_proxy_cannot_be_told_from_a_node(rigs, seed):
     result = run_seed(rigs, seed)
     if result.failure is not None:
