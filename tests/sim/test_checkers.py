@@ -2,6 +2,7 @@
 
 import random
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -139,13 +140,13 @@ class TestMatching:
 
 
 class TestDurability:
-    def test_an_acknowledgement_needs_a_majority_of_disks(self):
+    def test_a_commit_needs_a_majority_of_disks(self):
         checker = Durability()
         checker.synced(1, [(1, 1, 7)])
         with pytest.raises(SafetyViolation, match="durability"):
-            checker.acknowledged(1, 1, [THREE])
+            checker.committed(1, 1, 1, THREE)
         checker.synced(2, [(1, 1, 7)])
-        checker.acknowledged(1, 1, [THREE])
+        checker.committed(1, 1, 1, THREE)
 
     def test_an_overwritten_entry_does_not_count(self):
         checker = Durability()
@@ -153,14 +154,47 @@ class TestDurability:
         checker.synced(2, [(1, 1, 7)])
         checker.synced(2, [(1, 2, 8)])
         with pytest.raises(SafetyViolation, match="durability"):
-            checker.acknowledged(1, 1, [THREE])
+            checker.committed(1, 1, 1, THREE)
 
-    def test_both_halves_of_a_joint_configuration_count(self):
+    @pytest.mark.parametrize(("one", "other"), [((1, 2, 3), (4, 5)), ((4, 5, 6), (1, 2))])
+    def test_both_halves_of_a_joint_configuration_count(self, one, other):
+        checker, joint = Durability(), Configuration(voters=(1, 2, 3), outgoing=(4, 5, 6))
+        for node in one:
+            checker.synced(node, [(1, 1, 7)])
+        with pytest.raises(SafetyViolation, match=r"of the voters \[1, 2, 3\] and \[4, 5, 6\] only"):
+            checker.committed(1, 1, 1, joint)
+        for node in other:
+            checker.synced(node, [(1, 1, 7)])
+        checker.committed(1, 1, 1, joint)
+
+    def test_a_quorum_of_another_leader_does_not_count(self):
+        checker = Durability()
+        for node in (1, 2):
+            checker.synced(node, [(1, 1, 7)])
+        checker.committed(1, 1, 1, THREE)
+        with pytest.raises(SafetyViolation, match="committed by server 2"):
+            checker.committed(2, 1, 1, Configuration(voters=(2, 3, 4)))
+
+    def test_an_acknowledgement_needs_a_commit(self):
         checker = Durability()
         for node in (1, 2, 3):
-            checker.synced(node, [(1, 1, 7)])
-        with pytest.raises(SafetyViolation, match="durability"):
-            checker.acknowledged(1, 1, [Configuration(voters=(1, 2, 3), outgoing=(4, 5, 6))])
+            checker.synced(node, [(1, 1, 7), (2, 1, 8), (3, 1, 9)])
+        checker.committed(1, 2, 1, THREE)
+        checker.acknowledged(1, 1)
+        checker.acknowledged(2, 1)
+        with pytest.raises(SafetyViolation, match="no leader has committed it"):
+            checker.acknowledged(3, 1)
+
+    def test_an_acknowledged_entry_is_still_on_the_quorum_that_committed_it(self):
+        checker = Durability()
+        for node in (1, 2, 4, 5):
+            checker.synced(node, [(1, 1, 7), (2, 1, 8)])
+        checker.committed(1, 1, 1, THREE)
+        checker.committed(4, 2, 1, Configuration(voters=(4, 5, 6)))
+        checker.synced(2, [(1, 2, 9)])
+        checker.acknowledged(2, 1)
+        with pytest.raises(SafetyViolation, match=r"only \[1\] have it"):
+            checker.acknowledged(1, 1)
 
     def test_a_synced_entry_is_there_after_a_restart(self):
         checker = Durability()
@@ -175,9 +209,9 @@ class TestDurability:
         checker.covered(1, 1)
         checker.recovered(1, [(2, 1, 8)])
         checker.covered(2, 1)
-        checker.acknowledged(1, 1, [THREE])
+        checker.committed(1, 1, 1, THREE)
         with pytest.raises(SafetyViolation, match=r"only \[1\] have it"):
-            checker.acknowledged(2, 1, [THREE])
+            checker.committed(1, 2, 1, THREE)
 
     def test_a_log_that_an_installed_state_does_not_continue_may_go(self):
         for replaced in (True, False):
@@ -261,6 +295,11 @@ class TestBounds:
             check_bounds(node)
 
 
+def leader_of_term_2() -> SimpleNamespace:
+    log = SimpleNamespace(term_at=lambda index: 2)
+    return SimpleNamespace(id=1, role=Role.LEADER, term=2, commit_index=0, configuration=THREE, log=log)
+
+
 class TestLog:
     """What is seen goes to every checker that it concerns."""
 
@@ -270,10 +309,23 @@ class TestLog:
         assert checker.newest == 1
         for node in (1, 2):
             checker.synced(node, [(1, 2, 7)])
-        checker.acknowledged(1, [THREE])
+        with checker.watching_commit(node := leader_of_term_2()):
+            node.commit_index = 1
+        checker.acknowledged(1)
         checker.synced(2, [(1, 3, 8)])
         with pytest.raises(SafetyViolation, match="durability"):
-            checker.acknowledged(1, [THREE])
+            checker.acknowledged(1)
+
+    def test_a_commit_counts_under_the_configuration_and_role_before_the_step(self):
+        checker, node = LogChecker(), leader_of_term_2()
+        checker.synced(1, [(1, 2, 7)])
+        with pytest.raises(SafetyViolation, match="committed by server 1"), checker.watching_commit(node):
+            node.commit_index, node.role, node.configuration = 1, Role.FOLLOWER, Configuration(voters=(1,))
+
+    def test_a_deposed_leader_may_learn_of_a_commit_under_another_configuration(self):
+        checker, node = LogChecker(), leader_of_term_2()
+        with checker.watching_commit(node):
+            node.commit_index, node.role, node.term = 1, Role.FOLLOWER, 3
 
     def test_entries_found_at_a_start_are_compared_with_those_of_others(self):
         checker = LogChecker()

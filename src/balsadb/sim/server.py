@@ -431,8 +431,7 @@ class Server:
             return
         self.paused = False
         buffered, self._buffered = self._buffered, []
-        assert self._driver is not None
-        self._loop.resume([partial(self._driver.receive, [message]) for message in buffered])
+        self._loop.resume([partial(self._step, message) for message in buffered])
 
     # -------------------------------------------------------------------- input
 
@@ -455,7 +454,12 @@ class Server:
         if self.paused:
             self._buffered.append(message)
         elif self._driver is not None:
-            self._loop.enter(self._driver.receive, [message])
+            self._loop.enter(self._step, message)
+
+    def _step(self, message: Message) -> None:
+        assert self._driver is not None
+        with self._world.log_checker.watching_commit(self._driver.replica.node):
+            self._driver.receive([message])
 
     def wake(self) -> None:
         """Run a turn soon."""
@@ -537,7 +541,9 @@ class Server:
             what += f" term {state.term} vote {state.vote} commit {state.commit}"
         self.durable = state
         world.note(what, self.id, first=first, last=last)
-        done(write)
+        assert self.replica is not None
+        with world.log_checker.watching_commit(self.replica.node):
+            done(write)
 
     # ---------------------------------------------------------------- snapshots
 

@@ -18,7 +18,6 @@ from balsadb.raft.core import Core
 from balsadb.raft.messages import Message
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term
-from balsadb.replica import Replica
 from balsadb.replica.incidents import Incident
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.bounds import check_bounds
@@ -98,8 +97,6 @@ class World:
         self.members = MemberWatch(self.configuration)
         self._digests = EqualDigests()
         self._log_time = LogTime()
-        self._led: dict[Term, tuple[Configuration, Index]] = {}
-        """For each term, the latest configuration and commit index of its leader."""
         self.servers: dict[NodeId, Server] = {}
         for node in voters:
             self.servers[node] = Server(self, node, self._fork(rng))
@@ -397,8 +394,6 @@ class World:
         assert server.replica is not None
         node = server.replica.node
         self.members.look(server.replica)
-        if node.role is Role.LEADER:
-            self._led[node.term] = node.configuration, node.commit_index
         self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
         if self.plan.small_caches:  # only runs with small caches can reach the memory limits
             check_bounds(node)
@@ -451,7 +446,7 @@ class World:
     def _acknowledged(self, server: Server) -> None:
         """Check that everything a client can learn from this server's state is durable on a quorum."""
         assert server.replica is not None
-        self.log_checker.acknowledged(server.replica.gate.reached, self._in_force(server.replica))
+        self.log_checker.acknowledged(server.replica.gate.reached)
 
     def finished(self, server: Server, request: Request) -> None:
         """Deliver a reply to its client, or record it if it answers a liveness probe."""
@@ -474,19 +469,6 @@ class World:
                     raise SafetyViolation("answers", f"get {key!r} was answered {reply!r}")
                 now = self.scheduler.now_us / 1e6
                 self._finals.append(Operation(-node, Action.GET, key, b"", reply, request.context, now))
-
-    def _in_force(self, replica: Replica) -> list[Configuration]:
-        """Return the configurations whose quorums may have committed the latest applied entry.
-
-        These are the configurations applied by this server and by those ahead of it, the newest one in each
-        running server's log, and the last one of each leader that committed the entry. A later leader may
-        have overwritten such a leader's configuration, so it may be in no log any more.
-        """
-        running = [server.replica for server in self.servers.values() if server.replica is not None]
-        later = [one.node.configuration for one in running]
-        later += [one.configuration for one in running if one.machine.applied_index > replica.gate.reached]
-        later += [led for led, commit in self._led.values() if commit >= replica.gate.reached]
-        return [replica.configuration, *(c for c in later if c != replica.configuration)]
 
     @property
     def leaders(self) -> list[NodeId]:

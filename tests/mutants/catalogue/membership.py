@@ -17,6 +17,24 @@ MEMBERSHIP = (
         ),
         focus=CHANGES,
     ),
+    mutant(
+        "a joint configuration counts for commits only once it is committed",
+        "M2",
+        20,
+        (
+            "raft.replication:maybe_commit",
+            "core.halves,",
+            "core.halves[-1:] if core.configurations.index > log.commit_index else core.halves,",
+        ),
+        focus=CHANGES,
+    ),
+    mutant(
+        "a joint configuration commits with a majority of the new voters",
+        "M2",
+        20,
+        ("raft.replication:maybe_commit", "agreed_number(core.halves,", "agreed_number(core.halves[:1],"),
+        focus=CHANGES,
+    ),
     scripted(
         "a change may leave fewer live voters than a quorum",
         "scenario 65",

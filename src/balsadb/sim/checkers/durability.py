@@ -1,4 +1,4 @@
-"""Durability: acknowledged entries are on the disks of a majority, and synced entries survive a restart.
+"""Durability: committed entries are on the disks of a quorum, and synced entries survive a restart.
 
 The checker tracks the contents of each disk itself, from completed syncs only. It never asks a server what it
 considers durable, because a wrong belief there is exactly the kind of bug to find.
@@ -6,6 +6,7 @@ considers durable, because a wrong belief there is exactly the kind of bug to fi
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
 
 from balsadb.raft.types import Configuration, Index, NodeId, Term
@@ -22,6 +23,8 @@ class Durability:
         """For each server, the last index that its durable checkpoint includes."""
         self._in_doubt: dict[NodeId, Index] = {}
         """For each server, the first index of the log write that its crash interrupted."""
+        self._commits: list[tuple[Index, Configuration]] = []
+        """Each new highest commit index, with the configuration of the leader that reached it."""
 
     def synced(self, node: NodeId, entries: Sequence[tuple[Index, Term, int]]) -> None:
         """Record that consecutive entries (index, term, checksum) were synced to a server's disk."""
@@ -65,18 +68,28 @@ class Durability:
         for behind in [held for held in book if held > index]:
             del book[behind]
 
-    def acknowledged(self, index: Index, term: Term, in_force: Sequence[Configuration]) -> None:
-        """Check that an entry is durable on a quorum when a client learns of its effects.
+    def committed(self, leader: NodeId, index: Index, term: Term, configuration: Configuration) -> None:
+        """Check that the entry that a leader commits is on a quorum of that leader's own configuration."""
+        self._check(index, term, configuration, f"is committed by server {leader}")
+        if not self._commits or index > self._commits[-1][0]:
+            self._commits.append((index, configuration))
 
-        During a membership change, a configuration that comes later in the log may have committed the entry.
-        A quorum of any configuration in `in_force` suffices.
-        """
-        if not any(self._decided(index, term, configuration) for configuration in in_force):
-            nodes = sorted({node for c in in_force for node in (*c.voters, *c.outgoing)})
-            holders = [node for node in nodes if self._holds(node, index, term)]
+    def acknowledged(self, index: Index, term: Term) -> None:
+        """Check that an entry whose effects a client learns of was committed, and is still on that quorum."""
+        first = bisect_left(self._commits, index, key=lambda commit: commit[0])
+        if first == len(self._commits):
+            what = f"entry {index} of term {term} is acknowledged, and no leader has committed it"
+            raise SafetyViolation("durability", what, index=index)
+        self._check(index, term, self._commits[first][1], "is acknowledged")
+
+    def _check(self, index: Index, term: Term, configuration: Configuration, event: str) -> None:
+        if not self._decided(index, term, configuration):
+            halves = [list(half) for half in (configuration.voters, configuration.outgoing) if half]
+            holders = sorted({node for half in halves for node in half if self._holds(node, index, term)})
             raise SafetyViolation(
                 "durability",
-                f"entry {index} of term {term} was acknowledged and only {holders} have it on disk",
+                f"entry {index} of term {term} {event}, and of the voters {' and '.join(map(str, halves))} "
+                f"only {holders} have it on disk",
                 index=index,
             )
 

@@ -6,10 +6,11 @@ another. Each invariant has its own module.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from balsadb.raft.node import Node, Role
-from balsadb.raft.types import Configuration, Index, NodeId, Term
+from balsadb.raft.types import Index, NodeId, Term
 from balsadb.sim.checkers.agreement import StateMachineSafety
 from balsadb.sim.checkers.completeness import check_new_leader
 from balsadb.sim.checkers.durability import Durability
@@ -55,6 +56,20 @@ class LogChecker:
         self._durability.synced(node, entries)
         self._matching.written(node, entries)
 
-    def acknowledged(self, index: Index, in_force: Sequence[Configuration]) -> None:
+    def acknowledged(self, index: Index) -> None:
         """Check that entry `index` is durable on a quorum, when a client may have seen its effects."""
-        self._durability.acknowledged(index, self._agreement.entries[index][0], in_force)
+        self._durability.acknowledged(index, self._agreement.entries[index][0])
+
+    @contextmanager
+    def watching_commit(self, node: Node) -> Iterator[None]:
+        """Check what a leader commits in one step, against the configuration that it had before the step.
+
+        The end of the turn would be too late: by then the leader may have appended the next configuration,
+        or have stepped down.
+        """
+        leads, term = node.role is Role.LEADER, node.term
+        before, configuration = node.commit_index, node.configuration
+        yield
+        index = node.commit_index
+        if leads and node.term == term and index > before:
+            self._durability.committed(node.id, index, node.log.term_at(index), configuration)
