@@ -69,6 +69,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Probability that a command of `workloads.prober` has a different result on one server."""
     slow_commands: float = 0.0
     """Probability that a command is delayed, and so suspended, each time it counts units of work."""
+    long_reads: float = 0.0
+    """Probability that a read counts as long, and so runs on a read view. Adds `workloads.long_reads`."""
     scaled_limits: bool = False
     """Scales down the limits at which entries, requests and reads are split (`sim.scaling`)."""
     election_ticks: int = 50
@@ -140,6 +142,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     proxy = aside.random() < 0.1
     proxy_cuts = aside.choice((0.0, 0.02, 0.1))
     proxy_pauses = aside.choice((0.0, 0.0, 10.0, 30.0))
+    long_reads = aside.choice((0.1, 0.5)) if aside.random() < 0.3 and not bulk else 0.0
     slow = rng.random() < 0.3
     return FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
@@ -186,6 +189,7 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         raises=raises,
         drifts=drifts,
         slow_commands=slow_commands,
+        long_reads=long_reads,
         scaled_limits=True,
     )
 
@@ -205,5 +209,6 @@ def draw_for_proxy(seed: int) -> FaultPlan:
         padding_bytes=0,
         raises=0.0,
         drifts=0.0,
+        long_reads=0.0,
         **dict.fromkeys(others, False),
     )

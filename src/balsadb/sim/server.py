@@ -46,12 +46,14 @@ from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.env.network import Network
 from balsadb.sim.env.scheduler import Scheduler
 from balsadb.sim.env.slow_commands import SlowCommands
+from balsadb.sim.env.slow_reads import SlowReads
 from balsadb.sim.env.snapshots import Received, SimulatedIncoming, SimulatedOutgoing
 from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.scaling import collected, scale_options
 from balsadb.sim.watched import Reference, WatchedMachine
+from balsadb.sim.workloads.long_reads import LongReadClient
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
@@ -289,7 +291,10 @@ class Server:
         self._loop = self._new_loop()
         loop = self._loop.for_asyncio
         driver = self._driver = Driver(replica, self._wal, self, loop, self._make_log_disk)
-        if self._world.plan.slow_commands:
+        plan = self._world.plan
+        if plan.long_reads:
+            SlowReads(replica, self._rng, self._long_chance)
+        if plan.slow_commands or plan.long_reads:
             SlowCommands(replica, self._loop, self._rng, self._slow_chance)
         else:
             replica.machine.meter.on_interval = None
@@ -321,6 +326,9 @@ class Server:
 
     def _slow_chance(self) -> float:
         return 0.0 if self._world.healthy else self._world.plan.slow_commands
+
+    def _long_chance(self) -> float:
+        return 0.0 if self._world.healthy else self._world.plan.long_reads
 
     def _new_loop(self) -> ProcessLoop:
         return ProcessLoop(self._world.scheduler, self._rng, self._stopped)
@@ -488,7 +496,7 @@ class Server:
 
     def _answer(self, requests: Sequence[Request]) -> None:
         for request in requests:
-            if request.progress is not None:
+            if request.progress is not None and not isinstance(request.order.owner, LongReadClient):
                 request.replies = [collected(reply) for reply in request.replies or []]
             self._world.finished(self, request)
 

@@ -8,7 +8,7 @@ from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.batch_types import Batch
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend
@@ -123,6 +123,23 @@ class WatchedMachine(StateMachine):
         """The commands of the large request that the last entry reassembled from parts; otherwise empty."""
         self._ran: list[list[bytes]] = []
         """The commands that the last entry has run."""
+        self.on_read: Callable[[], None] | None = None
+        """Called before each read on the live state."""
+        self.on_view: Callable[[StateMachine], None] | None = None
+        """Called with each new read view."""
+
+    def read(self, argv: list[bytes]) -> Reply:
+        """Call `on_read`, and answer a read."""
+        if self.on_read is not None:
+            self.on_read()
+        return super().read(argv)
+
+    def open_view(self, with_sessions: bool) -> StateMachine:
+        """Open a read view, and call `on_view`."""
+        view = super().open_view(with_sessions)
+        if self.on_view is not None:
+            self.on_view(view)
+        return view
 
     def restore(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None = None) -> None:
         """Restore the state from a checkpoint or a snapshot."""

@@ -48,6 +48,7 @@ from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.workloads.clients import Client
 from balsadb.sim.workloads.feeds import Feeds
 from balsadb.sim.workloads.gapless import GaplessClient
+from balsadb.sim.workloads.long_reads import LongReadClient
 from balsadb.sim.workloads.prober import Prober
 from balsadb.sim.workloads.proxy import ProxyProcess
 from balsadb.sim.workloads.sessions import SessionClient
@@ -67,6 +68,7 @@ PROBE_US = 5_000
 """Minimum interval between two liveness probes of a server."""
 TYPES_CLIENTS = 3
 CLERKS = 2
+LONG_READERS = 2
 DIGEST_EVERY = 16
 """State digests are compared once per this many log entries."""
 
@@ -131,6 +133,12 @@ class World:
             self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
         if self.plan.proxy and not self.plan.bulk:
             self.clients.append(ProxyProcess(self, random.Random(f"proxy of {seed}"), keys, self._rewrites))
+        first = len(self.clients) + 1
+        self._long_readers = [
+            LongReadClient(self, number, random.Random(f"long reads of {seed} {number}"))
+            for number in range(first, first + LONG_READERS * bool(self.plan.long_reads))
+        ]
+        self.clients += self._long_readers
         self._probes: dict[Request, NodeId] = {}
         self._probed: dict[NodeId, int] = {}
         """When each server was last probed."""
@@ -411,6 +419,9 @@ class World:
         replica = self.servers[node].replica
         assert replica is not None
         self.log_checker.applied(node, index, term, payload, replica.node.term)
+        if index > self.reference.applied_index:
+            for reader in self._long_readers:
+                reader.note_state()
         if index % DIGEST_EVERY == 1:
             self._compare_digest(self.servers[node])
 

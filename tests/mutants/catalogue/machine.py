@@ -1,6 +1,6 @@
 """The state machine: determinism, write budget, digest and work in steps (rules S4, S5, S8, P8, R6)."""
 
-from mutants.catalogue.mutant import mutant, scripted
+from mutants.catalogue.mutant import LONG_READS, mutant, scripted
 
 MACHINE = (
     mutant(
@@ -27,11 +27,39 @@ MACHINE = (
         60,
         ("kv.state.parts:Parts.freeze", "return changes", "return {}"),
     ),
-    scripted(
+    mutant(
         "a long read takes the last checkpoint, however old",
         "R6",
-        "replica/test_long_reads.py",
+        10,
         ("replica.long_reads:LongReads.open_views", " and job.index <= self._checkpoints.durable_index", ""),
+        focus=LONG_READS,
+    ),
+    mutant(
+        "a read view lacks the last applied entry",
+        "R6",
+        10,
+        ("replica.long_reads:LongReads.add_read", ".applied_index,", ".applied_index - 1,"),
+        focus=LONG_READS,
+    ),
+    mutant(
+        "a long read reuses the view of an earlier one",
+        "R6",
+        10,
+        (
+            "replica.long_reads:LongReads.open_views",
+            "job.view = self._machine.open_view(job.request is None)",
+            "job.view = vars(self).pop('spare', None) or vars(self).setdefault(\n"
+            "                'spare', self._machine.open_view(True)\n"
+            "            )",
+        ),
+        focus=LONG_READS,
+    ),
+    mutant(
+        "a read view sees later checkpoints",
+        "R6",
+        10,
+        ("kv.apply.machine:StateMachine.open_view", "self.store.base.view()", "self.store.base"),
+        focus=LONG_READS,
     ),
     scripted(
         "a digest does not cover the origins",

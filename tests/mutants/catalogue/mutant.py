@@ -40,9 +40,11 @@ def mutant(
 ) -> Mutant:
     """Describe a bug that the simulator finds within `seeds` seeds.
 
-    An edit is a function, a piece of its source, and the replacement.
+    An edit is a function, a piece of its source, and the replacement. Reads are made long only if `focus`
+    asks for it, since that slows a cluster down.
     """
-    return Mutant(name, rule, tuple(Edit(*edit) for edit in edits), seeds, focus or {}, "", first)
+    focus = {"long_reads": 0.0, **(focus or {})}
+    return Mutant(name, rule, tuple(Edit(*edit) for edit in edits), seeds, focus, "", first)
 
 
 def fuzzed(name: str, rule: str, seeds: int, *edits: tuple[str, str, str]) -> Mutant:
@@ -95,6 +97,8 @@ BULK = {"bulk": True, "types": False, "nodes": 3, "small_checkpoints": True}
 """Thousands of keys that are created, expired and deleted."""
 ANY_COMMAND = {"any_command": True, "types": False, "nodes": 1}
 """Any command of the command table, on a single node."""
+LONG_READS = {"long_reads": 0.5}
+"""Half of all reads run on read views."""
 PROXY = {
     "proxy": True,
     "proxy_only": True,
@@ -121,6 +125,7 @@ FOCUSES = {
     "feeds": FEEDS,
     "bulk": BULK,
     "any command": ANY_COMMAND,
+    "long reads": LONG_READS,
     "proxy": PROXY,
     "healthy proxy": HEALTHY_PROXY,
 }
