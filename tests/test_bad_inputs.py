@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.kv.protocol.limits import LEGACY
+from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.limits import CURRENT, LEGACY
 from balsadb.kv.rdb.payload import seal, write_length
 from kv.conftest import Fed
 
@@ -49,10 +50,9 @@ def compressed(size: int, claimed: int) -> bytes:
     return b"\xc3" + write_length(len(packed)) + write_length(claimed) + packed
 
 
-def restore(body: bytes) -> tuple[object, int]:
+def restore(body: bytes, fed: Fed) -> tuple[object, int]:
     """Return what RESTORE answers to a payload, and the most memory that it took."""
     command = [b"RESTORE", b"k", b"0", seal(body, 12)]
-    fed = Fed()
     tracemalloc.start()
     try:
         return fed.do(command), tracemalloc.get_traced_memory()[1]
@@ -60,22 +60,32 @@ def restore(body: bytes) -> tuple[object, int]:
         tracemalloc.stop()
 
 
-@pytest.mark.parametrize("claimed", [1_000, LEGACY.change_bytes + 1, 2**63])
+@pytest.mark.parametrize("claimed", [1_000, CURRENT.change_bytes + 1, 2**63])
 def test_a_compressed_string_is_not_unpacked_beyond_its_bound(claimed):
     """Bad input 45."""
     size = 1 + RUN_BYTES * 100
-    assert restore(b"\x00" + compressed(size, size))[0] == "+OK"
+    assert restore(b"\x00" + compressed(size, size), Fed())[0] == "+OK"
     size = 1 + RUN_BYTES * 30_000
-    reply, memory = restore(b"\x00" + compressed(size, claimed))
+    reply, memory = restore(b"\x00" + compressed(size, claimed), Fed())
     assert reply == "-ERR Bad data format"
     assert memory < size // 4
 
 
-def test_the_compressed_strings_of_a_payload_share_one_bound():
+@pytest.mark.parametrize("level", [TYPES, NEWEST])
+def test_the_compressed_strings_of_a_payload_share_one_bound(level):
     """Bad input 45: a list whose second element is true to its word, and too much with the first."""
+    fed = Fed(level)
+    fed.machine.scale_limits(LEGACY)  # the newest level's are too large for a quick test
     second = 1 + RUN_BYTES * (LEGACY.change_bytes // RUN_BYTES - 1)
     first = 1 + RUN_BYTES * 2
     assert second <= LEGACY.change_bytes < first + second
-    reply, memory = restore(b"\x01\x02" + compressed(first, first) + compressed(second, second))
+    reply, memory = restore(b"\x01\x02" + compressed(first, first) + compressed(second, second), fed)
     assert reply == "-ERR Bad data format"
     assert memory < second // 4
+
+
+def test_the_page_gives_the_bounds_of_the_newest_level():
+    """Bad input 45."""
+    page = (Path(__file__).parent.parent / "docs" / "bad-inputs.md").read_text()
+    payload, functions = CURRENT.change_bytes >> 30, CURRENT.libraries_bytes >> 20
+    assert f"may become {payload} GiB together, those of `FUNCTION RESTORE` {functions} MiB" in page

@@ -7,8 +7,11 @@ from typing import Any
 
 import pytest
 
-from balsadb.kv.apply.machine import Outcome, StateMachine
+from balsadb.kv.apply.machine import SEQUENCE_GAP, Outcome, StateMachine
+from balsadb.kv.commands.raft import RAISE_LEVEL, raise_level
 from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.batch_types import Caller
+from balsadb.kv.protocol.features import NEWEST, ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
 
 
@@ -38,12 +41,25 @@ def words(command: str | Sequence[bytes]) -> list[bytes]:
     return command.encode().split() if isinstance(command, str) else list(command)
 
 
-class Fed:
-    """A machine of the cluster 1, 2, 3 whose next entry holds what a test says."""
+def at_level(machine: StateMachine, level: int = NEWEST) -> StateMachine:
+    """Put an empty machine at a feature level, without spending a log entry on it."""
+    raise_level(machine._space, [RAISE_LEVEL, b"%d" % level])
+    if level >= ROBUST:
+        machine.databases.unmeasured = None  # as after a new cluster's RAFT.MEASURE
+    return machine
 
-    def __init__(self) -> None:
-        self.machine = StateMachine([1, 2, 3])
+
+class Fed:
+    """A machine of the cluster 1, 2, 3 whose next entry holds what a test says.
+
+    It is at the newest feature level, unless the test names an older one.
+    """
+
+    def __init__(self, level: int = NEWEST) -> None:
+        self.machine = at_level(StateMachine([1, 2, 3]), level)
         self.sequence = 0
+        self.may_end_early = False
+        """Whether an entry may leave commands out (rule S5). A test that does not expect it fails."""
 
     def apply(self, payload: bytes, reads: Sequence[tuple[int, list[bytes]]] = ()) -> Outcome:
         """Apply a payload as the next entry."""
@@ -54,10 +70,25 @@ class Fed:
         self, *commands: str | Sequence[bytes], reads: Sequence[tuple[int, str | Sequence[bytes]]] = ()
     ) -> list[Any]:
         """Run commands as node 1's next batch and return their replies in plain form."""
+        slots = [(position, words(read)) for position, read in reads]
+        return self.propose([words(command) for command in commands], slots)
+
+    def propose(
+        self,
+        commands: list[list[bytes]],
+        reads: Sequence[tuple[int, list[bytes]]] = (),
+        callers: Sequence[Caller] = (),
+    ) -> list[Any]:
+        """Do the same with argument vectors, perhaps of several users."""
         self.sequence += 1
-        payload = encode_batch(1, 1, self.sequence, [words(command) for command in commands])
-        outcome = self.apply(payload, [(position, words(read)) for position, read in reads])
+        level = self.machine.level
+        lower = [argv for argv in commands if argv[:1] == [RAISE_LEVEL] and int(argv[1]) < level]
+        assert callers or not lower, "a level never falls: start with Fed(level)"
+        outcome = self.apply(encode_batch(1, 1, self.sequence, commands, callers, level), reads)
         assert outcome.ran
+        if outcome.stop:
+            assert self.may_end_early, f"the entry ends after {outcome.stop} commands"
+            self.sequence += SEQUENCE_GAP
         return [plain(reply) for reply in outcome.replies]
 
     def do(self, command: str | Sequence[bytes]) -> Any:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.messages import Append, Heartbeat, Propose
 from balsadb.raft.node import Node, Options, Recovered, Role
@@ -15,6 +16,7 @@ from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.runtime.prefetch import read_rest
+from kv.conftest import at_level
 from kv.delta_model import write as write_checkpoint
 
 WALL_MS = 1_700_000_000_000
@@ -36,13 +38,13 @@ def write_of(key: str, value: str = "v") -> Request:
 class Rig:
     """A replica whose disk, state and peers are the test's own."""
 
-    def __init__(self, node_id: int, voters: tuple[int, ...], **options) -> None:
+    def __init__(self, node_id: int, voters: tuple[int, ...], level: int = NEWEST, **options) -> None:
         members = tuple(Member(node, f"h:{node}", f"c:{node}", STORE) for node in voters)
         configuration = Configuration(voters=voters, members=members, cluster_id=b"c")
         raft = Options(election_ticks=10, heartbeat_ticks=2)
         self.node = Node(node_id, configuration, Recovered(), raft, Random(1), WALL_MS, boot=BOOT)
         self.base = MemoryBackend()
-        self.machine = StateMachine(voters, self.base)
+        self.machine = at_level(StateMachine(voters, self.base), level)
         self.replica = Replica(
             self.node,
             self.machine,

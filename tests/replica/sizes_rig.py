@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import Limits
 from balsadb.replica import ConnectionOrder, Request, RequestKind
@@ -12,10 +11,9 @@ from replica.rig import Rig
 
 class SizesRig(Rig):
     def __init__(self, limits: Limits | None = None, level: int = NEWEST, **options) -> None:
-        super().__init__(1, (1,), **options)
+        super().__init__(1, (1,), level, **options)
         self.machine.scale_limits(limits or Limits())
         self.lead()
-        self.do([RAISE_LEVEL, b"%d" % level])
         self.tick(3)
 
     def ask(self, *commands, kind=RequestKind.WRITE, order=None, reads=(), answers=None) -> Request:

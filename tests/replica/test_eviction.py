@@ -24,7 +24,6 @@ class Leader(Rig):
     def __init__(self, **options):
         super().__init__(1, (1,), **options)
         self.lead()
-        self.do("RAFT.LEVEL 4")
 
     def do(self, *lines, database=0):
         return self._answer(self.request(*lines, database=database))
@@ -444,7 +443,7 @@ def test_an_entry_that_rewrites_a_string_with_keepttl_is_charged_for_it_about_on
 
 
 def test_a_new_cluster_counts_keys_with_a_ttl_from_its_first_write():
-    rig = Rig(1, (1,))
+    rig = Rig(1, (1,), level=0)
     rig.replica.levels[1] = NEWEST
     rig.lead()
     rig.replica.submit(Request(ConnectionOrder(), RequestKind.WRITE, [b"SET k v EX 9".split()], [], 1, 1))

@@ -272,7 +272,7 @@ def test_local_slots_stand_at_their_place_in_the_whole_batch(node, proposals):
 
 def test_a_new_kind_of_command_waits_until_the_log_says_that_all_members_know_it():
     """The leader's note of that may have to wait itself, and must not be forgotten meanwhile."""
-    rig = Rig(1, (1,), window_bytes_max=1)
+    rig = Rig(1, (1,), level=0, window_bytes_max=1)
     rig.lead()
     rig.prompt = False
     rig.submit("a")
@@ -290,7 +290,7 @@ def test_a_new_kind_of_command_waits_until_the_log_says_that_all_members_know_it
 
 
 def test_a_cluster_goes_to_the_highest_level_that_all_members_know():
-    rig = Rig(1, (1,))
+    rig = Rig(1, (1,), level=0)
     rig.lead()
     for known, level, state_version in (
         (2, 0, 3),
@@ -322,7 +322,7 @@ def test_a_node_that_stops_answers_commands_that_wait_until_all_members_know_the
 
 
 def test_a_new_kind_of_command_is_refused_while_a_member_may_not_know_it():
-    rig = Rig(1, (1,))
+    rig = Rig(1, (1,), level=0)
     rig.lead()
     push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
     rig.replica.submit(push)

@@ -62,7 +62,7 @@ def test_the_refusal_is_part_of_a_checkpoint(rig):
 
 
 def test_nothing_is_refused_while_older_nodes_may_be_members():
-    rig = Rig(1, (1,))
+    rig = Rig(1, (1,), level=0)
     rig.lead()
     note(rig, True)
     assert do(rig, "INCR key") == [1]

@@ -69,8 +69,8 @@ def test_an_element_wakes_one_wait_without_a_pop_and_stays(rig):
 
 
 def test_a_wait_without_a_pop_is_a_syntax_error_at_level_4():
-    fed = Fed()
-    fed.batch(f"RAFT.LEVEL {ROBUST}", "RPUSH q a")
+    fed = Fed(ROBUST)
+    fed.do("RPUSH q a")
     assert fed.do("BLMPOP 0 1 q RIGHT NOPOP") == "-ERR syntax error"
 
 

@@ -20,7 +20,7 @@ from balsadb.kv.store.metadata import (
     decode_metadata,
 )
 from kv.apply.test_machine_checkpoints import write_all
-from kv.conftest import Fed, plain, words
+from kv.conftest import Fed, at_level, plain, words
 
 SALT = b"s" * 16
 HASH = b"scrypt:" + b"0" * 32 + b":" + b"1" * 64
@@ -43,10 +43,7 @@ class Ruled(Fed):
             name, born = self.who(user)
             askers.append(Caller(len(commands), len(lines), name, born))
             commands += [words(line) for line in lines]
-        self.sequence += 1
-        outcome = self.apply(encode_batch(1, 1, self.sequence, commands, askers), reads)
-        assert outcome.ran
-        return [plain(reply) for reply in outcome.replies]
+        return self.propose(commands, reads, askers)
 
     def who(self, user: str) -> tuple[bytes, int]:
         account = self.machine.users.get(user.encode())
@@ -222,9 +219,16 @@ def test_a_session_is_there_for_its_user_alone(ruled):
             ruled.run("SESSION OPEN n 1000000", other)
             == "-ERR the session with this nonce belongs to another user"
         )
-        lives = "-ERR the session belongs to another user, and lives on"
-        assert ruled.run(f"SESSION CLOSE {id}", other) == lives
+    lives = "-ERR the session belongs to another user, and lives on"
+    assert ruled.run(f"SESSION CLOSE {id}", "bob") == lives
     assert ruled.run(f"ONCE {id} 1 1 INCR a") == 1
+
+
+def test_below_level_3_not_even_the_operator_closes_the_session_of_another():
+    ruled = Ruled(0)
+    ruled.set_user("alice", "on +@all ~*")
+    id = ruled.run("SESSION OPEN n 1000000").decode()
+    assert ruled.run(f"SESSION CLOSE {id}", "default").endswith("and lives on")
 
 
 # ------------------------------------------------------------------ what may be said of a user
@@ -326,8 +330,8 @@ def test_everything_about_users_is_bounded(monkeypatch):
 
 
 @pytest.mark.parametrize("rules", ["+incr", "+@all -once -session -set"])
-def test_sessions_need_no_permission_from_level_5_on(ruled, rules):
-    ruled.batch(f"RAFT.LEVEL {ROBUST}")
+def test_sessions_need_no_permission_from_level_5_on(rules):
+    ruled = Ruled(ROBUST)
     assert ruled.set_user("alice", f"on ~a* {rules}") == "+OK"
     assert ruled.run("SESSION OPEN n 1000000") == no("session|open")
     assert ruled.run("ONCE n 1 1 INCR a") == no("once")
@@ -367,13 +371,14 @@ def test_a_level_writes_its_own_formats_and_keeps_its_checksum(ruled, level, ver
     assert stored.checksum != 0
 
 
-def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled):
+@pytest.mark.parametrize(("level", "version"), [(0, STATE_VERSION_WITHOUT_TYPES), (TRANSPARENT, 8)])
+def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled, level, version):
     base = MemoryBackend()
-    machine = ruled.machine = StateMachine([1, 2, 3], base)
+    machine = ruled.machine = at_level(StateMachine([1, 2, 3], base), level)
     ruled.set_user("alice", "on +@all ~*")
     id = ruled.run("SESSION OPEN n 1000000").decode()
     ruled.run(f"ONCE {id} 1 1 INCR a")
-    assert machine.freeze().metadata.version == STATE_VERSION_WITHOUT_TYPES
+    assert machine.freeze().metadata.version == version
     write_all(machine, base)
     ruled.machine = StateMachine([1, 2, 3], base, decode_metadata(base.data))
     assert ruled.machine.digest() == machine.digest()
@@ -389,7 +394,8 @@ def test_a_digest_covers_the_users(ruled):
     assert ruled.machine.digest() != other.machine.digest()
 
 
-def test_older_nodes_can_read_everything_until_there_is_a_user(ruled):
+def test_older_nodes_can_read_everything_until_there_is_a_user():
+    ruled = Ruled(0)
     assert encode_batch(1, 1, 1, [[b"GET", b"a"]])[0] == 1
     assert ruled.machine.freeze().metadata.version == STATE_VERSION_WITHOUT_USERS
     asked = encode_batch(1, 1, 1, [[b"GET", b"a"]], [Caller(0, 1, b"alice", 5)])
@@ -402,7 +408,7 @@ def test_older_nodes_can_read_everything_until_there_is_a_user(ruled):
 
 
 def test_a_script_that_only_reads_has_the_rights_of_its_user(ruled):
-    ruled.batch(f"RAFT.LEVEL {NEWEST}", "SET b 1")
+    ruled.do("SET b 1")
     ruled.set_user("alice", "on +eval_ro +eval +get ~a*")
     script = "return{redis.acl_check_cmd('get','a'),redis.acl_check_cmd('set','a','1'),redis.call('get','b')}"
     for reply in ruled.run(f"EVAL {script} 0"), ruled.read_as(f"EVAL_RO {script} 0"):
@@ -416,7 +422,6 @@ def test_what_not_all_members_know_is_named_by_no_right_and_no_script(fed):
     assert Permissions(b"u", [b"+@all", b"-cluster"], []).refuse([b"SENTINEL", b"MASTERS"]) is not None
     assert is_known(b"cluster", NEWEST)
     assert not is_known(b"sentinel", NEWEST)
-    fed.do(f"RAFT.LEVEL {NEWEST}")
     script = b"return redis.pcall('sentinel', 'myid')"
     unknown = fed.do([b"EVAL", script.replace(b"sentinel", b"no-such-command"), b"0"])
     assert fed.do([b"EVAL", script, b"0"]) == unknown

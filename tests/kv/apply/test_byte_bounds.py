@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.features import AGREED, ROBUST
+from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX, LEGACY, Limits
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
@@ -15,13 +14,15 @@ from balsadb.kv.store.expiry_index import ExpiryIndex, make_expiry_entry
 from balsadb.kv.store.headers import Headers
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua.runtime import patterns
+from kv.conftest import Fed
 
 MIB = 1024 * 1024
 
 
-def at_level(fed, level: int) -> None:
+def with_small_limits(level: int = NEWEST) -> Fed:
+    fed = Fed(level)
     fed.machine.scale_limits(LEGACY)
-    fed.batch(*([RAISE_LEVEL, b"%d" % one] for one in AGREED if one <= level))
+    return fed
 
 
 def long_key(number: int, size: int = KEY_BYTES_MAX) -> bytes:
@@ -73,8 +74,8 @@ def test_repeated_clearing_of_few_large_values_has_to_wait_for_memory():
     assert store.discarded.bytes == 0
 
 
-def test_a_long_pattern_of_a_script_is_not_cached(fed):
-    at_level(fed, ROBUST)
+def test_a_long_pattern_of_a_script_is_not_cached():
+    fed = with_small_limits()
     patterns._read.cache_clear()
     for size, cached in ((1_000, 0), (10, 1)):
         assert fed.do([b"EVAL", b"return string.match('b', ARGV[1])", b"0", b"a." * size]) is None
@@ -85,23 +86,24 @@ def test_a_long_pattern_of_a_script_is_not_cached(fed):
 @pytest.mark.parametrize(
     "command", ["EXPIRE {} 100", "HSETNX {} other v", "RENAME {0} to{0}", "COPY {0} to{0}"]
 )
-def test_a_long_element_counts_in_an_entry_that_changes_its_record_from_level_4_on(fed, command, level):
-    at_level(fed, level)
+def test_a_long_element_counts_in_an_entry_that_changes_its_record_from_level_4_on(command, level):
+    fed = with_small_limits(level)
     value = bytes(MIB)
     for number in range(70):
         fed.do([b"HSET", b"%d" % number, b"field", value])
+    fed.may_end_early = True
     replies = fed.batch(*(command.format(number) for number in range(70)))
     assert len(replies) in ((63, 64) if level >= ROBUST else (70,))
 
 
-def test_it_counts_once_in_an_entry(fed):
-    at_level(fed, ROBUST)
+def test_it_counts_once_in_an_entry():
+    fed = with_small_limits()
     fed.do([b"HSET", b"h", b"field", bytes(MIB)])
     assert fed.batch(*["EXPIRE h 100"] * 100) == [1] * 100
 
 
-def test_an_element_is_moved_as_a_whole_or_not_at_all_when_its_budget_is_too_small(fed):
-    at_level(fed, ROBUST)
+def test_an_element_is_moved_as_a_whole_or_not_at_all_when_its_budget_is_too_small():
+    fed = with_small_limits()
     fed.do([b"RPUSH", b"from", bytes(MIB)])
     fed.machine.scale_limits(Limits(change_bytes=3 * MIB // 2))
     assert fed.do("LMOVE from to LEFT LEFT").startswith("-ERR command would change")
@@ -110,8 +112,8 @@ def test_an_element_is_moved_as_a_whole_or_not_at_all_when_its_budget_is_too_sma
 
 @pytest.mark.parametrize("level", AGREED)
 @pytest.mark.parametrize("command", ["HEXPIRE h 1000", "HPERSIST h"])
-def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(fed, command, level):
-    at_level(fed, level)
+def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(command, level):
+    fed = with_small_limits(level)
     fields, value = [str(number) for number in range(70)], bytes(MIB)
     for field in fields:
         fed.batch([b"HSET", b"h", field.encode(), value], f"HEXPIRE h 500 FIELDS 1 {field}")

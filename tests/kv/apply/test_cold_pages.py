@@ -11,12 +11,13 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.replica.prefetch import ROUNDS_MAX
+from kv.conftest import at_level
 
 
 @pytest.fixture(scope="module")
 def base() -> MemoryBackend:
     """Hold a hash and a sorted set of three levels, and a list."""
-    machine, base = StateMachine([1]), MemoryBackend()
+    machine, base = at_level(StateMachine([1])), MemoryBackend()
     fields = [word for number in range(20_000) for word in (b"f%07d" % number, b"value")]
     scores = [word for number in range(20_000) for word in (b"%d" % (number % 977), b"m%07d" % number)]
     commands = [

@@ -15,6 +15,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import FORMAT_VERSION, encode_batch
 from balsadb.kv.protocol.reply import ErrorReply
+from kv.conftest import at_level
 
 NAMES = st.sampled_from(
     [*COMMANDS, *[name.lower() for name in COMMANDS], b"gEt", b"Set", b"EXEC", b"EXEC", b"", b"NOSUCH"]
@@ -40,7 +41,7 @@ STRUCTURES = st.recursive(
 
 @given(st.binary(max_size=200))
 def test_no_payload_of_a_known_version_raises(data):
-    machine = StateMachine([1])
+    machine = at_level(StateMachine([1]))
     outcome = machine.apply_commands(1, 1, 1, bytes([FORMAT_VERSION]) + data)
     assert machine.applied_index == 1
     assert outcome.ran or len(machine) == 0
@@ -49,7 +50,7 @@ def test_no_payload_of_a_known_version_raises(data):
 @pytest.mark.slow
 @given(STRUCTURES, st.integers(0, 3))
 def test_no_structure_in_a_payload_raises(structure, wrapped):
-    machine = StateMachine([1])
+    machine = at_level(StateMachine([1]))
     value = [[structure], [1, 1, 1, structure], [1, 1, 1, [structure]], [1, 1, 1, [[b"SET", structure]]]][
         wrapped
     ]
@@ -71,7 +72,7 @@ def feed(machine: StateMachine, batches, with_slots: bool) -> list[object]:
 @settings(max_examples=300)
 @given(BATCHES)
 def test_machines_fed_the_same_entries_are_equal(batches):
-    machine, other = StateMachine([1]), StateMachine([1])
+    machine, other = at_level(StateMachine([1])), at_level(StateMachine([1]))
     replies = feed(machine, batches, with_slots=True)
     others = feed(other, batches, with_slots=False)
     assert machine.digest() == other.digest()
@@ -87,7 +88,7 @@ def records(machine: StateMachine) -> dict[bytes, object]:
 @settings(max_examples=300)
 @given(st.lists(VECTORS, max_size=30))
 def test_a_refused_command_changes_nothing(commands):
-    machine = StateMachine([1])
+    machine = at_level(StateMachine([1]))
     for index, argv in enumerate(commands, 1):
         before = records(machine)
         [reply] = machine.apply_commands(index, 1, 1, encode_batch(1, 1, index, [argv])).replies

@@ -15,15 +15,15 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
-from kv.conftest import Fed, plain, words
+from kv.conftest import Fed, at_level, plain, words
 from kv.delta_model import write
 
 
 class Timed(Fed):
     """A machine whose clock is in the hands of the test."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, level: int = NEWEST) -> None:
+        super().__init__(level)
         self.time_ms = 1_000_000
 
     def apply(self, payload, reads=()):
@@ -134,7 +134,6 @@ def test_a_deadline_that_has_passed_removes_the_key_at_once(timed, command):
 def test_dates_are_true_time_where_log_time_is_ahead_of_it_or_behind(timed, ahead_ms, unit_ms):
     """Rule S6: what a client names is what it is told, and what decides; spans stay spans."""
     p = "P" if unit_ms == 1 else ""
-    timed.do([b"RAFT.LEVEL", b"%d" % NEWEST])
     timed.do([b"RAFT.AHEAD", b"%d" % ahead_ms])
     timed.time_ms += 2 * abs(ahead_ms)
     true_ms = (timed.time_ms - ahead_ms) // 1_000 * 1_000 + 5_000
@@ -159,7 +158,6 @@ def test_dates_are_true_time_where_log_time_is_ahead_of_it_or_behind(timed, ahea
 
 @pytest.mark.parametrize("ahead_ms", [86_400_000, -30_000])
 def test_streams_and_scripts_tell_the_true_time(timed, ahead_ms):
-    timed.do([b"RAFT.LEVEL", b"%d" % NEWEST])
     timed.do([b"RAFT.AHEAD", b"%d" % ahead_ms])
     timed.time_ms += 2 * abs(ahead_ms)
     true_ms = timed.time_ms - ahead_ms
@@ -201,7 +199,6 @@ def test_an_overwritten_key_does_not_go_at_its_former_deadline(timed):
 
 @pytest.mark.parametrize("steps", [(100, 199, 1), (300,)])
 def test_a_deadline_that_was_put_off_gets_its_hint_when_the_former_one_is_due(timed, steps):
-    timed.do(f"RAFT.LEVEL {NEWEST}")
     timed.do("SET k v PX 100")
     timed.batch("PEXPIRE k 200", "PEXPIRE k 300")
     assert len(list(timed.machine.store.deadlines)) == 1
@@ -213,7 +210,6 @@ def test_a_deadline_that_was_put_off_gets_its_hint_when_the_former_one_is_due(ti
 
 
 def test_a_hint_at_which_no_field_is_due_does_not_change_the_hash(timed):
-    timed.do(f"RAFT.LEVEL {NEWEST}")
     timed.batch("HSET h a 1 b 2", "HPEXPIRE h 900 FIELDS 1 a", "PEXPIRE h 100", "PEXPIRE h 5000")
     revision = timed.machine.store.get(b"h")[1:]
     timed.clock(100)
@@ -222,7 +218,8 @@ def test_a_hint_at_which_no_field_is_due_does_not_change_the_hash(timed):
     assert timed.machine.store.get(b"h")[0].count == 1
 
 
-def test_beside_older_members_a_hint_moves_with_its_deadline(timed):
+def test_beside_older_members_a_hint_moves_with_its_deadline():
+    timed = Timed(0)
     timed.do("SET k v PX 100")
     timed.do("PEXPIRE k 300")
     assert timed.machine.next_deadline_ms == timed.time_ms + 300
@@ -345,7 +342,7 @@ class Model:
 @given(st.lists(STEPS, max_size=40), st.sampled_from([0, 300, 1_000_000]))
 def test_any_history_is_that_of_a_dict_that_looks_at_every_key(steps, cache_bytes):
     timed, model = Timed(), Model()
-    timed.machine = StateMachine([1, 2, 3], MemoryBackend(), None, cache_bytes)
+    timed.machine = at_level(StateMachine([1, 2, 3], MemoryBackend(), None, cache_bytes))
     for step in steps:
         if isinstance(step, int):
             timed.clock(step)
@@ -373,7 +370,7 @@ def test_any_history_is_that_of_a_dict_that_looks_at_every_key(steps, cache_byte
 def test_machines_that_checkpoint_at_different_entries_hold_the_same_after_each(seed):
     """Also while more is due than an entry removes: which keys those are must not depend on memory."""
     draw = random.Random(seed)
-    machines = [StateMachine([1], MemoryBackend(), None, cache) for cache in (0, 500, 1_000_000)]
+    machines = [at_level(StateMachine([1], MemoryBackend(), None, cache)) for cache in (0, 500, 1_000_000)]
     time_ms = 0
     for index in range(1, 150):
         time_ms += draw.choice([0, 0, 5, 60])
@@ -406,7 +403,7 @@ def test_a_hash_goes_with_its_last_field(fed):
 
 
 def test_the_clock_of_a_read_does_not_reach_a_script_in_the_log(timed):
-    timed.batch([b"RAFT.LEVEL", b"%d" % NEWEST], "SET k v PX 5000")
+    timed.do("SET k v PX 5000")
     script = [b"return {redis.call('TIME')[1], redis.call('PTTL', 'k')}", b"0"]
     timed.machine.tell_time(timed.time_ms + 2_000)
     assert timed.read([b"EVAL_RO", *script]) == [b"1002", 3_000]
@@ -415,5 +412,5 @@ def test_the_clock_of_a_read_does_not_reach_a_script_in_the_log(timed):
 
 @pytest.mark.parametrize("draw", [b"math.random(1000)", b"redis.call('SRANDMEMBER', 's')"])
 def test_a_script_that_only_reads_draws_anew_while_nothing_is_written(timed, draw):
-    timed.batch([b"RAFT.LEVEL", b"%d" % NEWEST], "SADD s a b c d e f g h")
+    timed.do("SADD s a b c d e f g h")
     assert len({timed.read([b"EVAL_RO", b"return " + draw, b"0"]) for _ in range(20)}) > 3

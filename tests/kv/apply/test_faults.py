@@ -9,6 +9,7 @@ from balsadb.kv.apply import runners
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands import scripting
 from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, FRAMES_MAX, EntryFailed, Fault
 from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.conftest import plain, words
@@ -34,7 +35,7 @@ class Log:
         self.base = MemoryBackend()
         self.machine = StateMachine([1], self.base)
         self.entries = []
-        self.run("RAFT.LEVEL 4")
+        self.run(f"RAFT.LEVEL {NEWEST}")
 
     def run(self, *commands: str, skips=(), reads=()):
         index = len(self.entries) + 1

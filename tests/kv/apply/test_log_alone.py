@@ -6,14 +6,15 @@ import sys
 
 import pytest
 
-from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.features import AGREED, ROBUST, TYPES
 from balsadb.lua import Script
-from kv.commands.test_memory_usage import at_level, restart
+from kv.commands.test_memory_usage import restart
+from kv.conftest import Fed
 
 
-@pytest.mark.parametrize("level", [TYPES, ROBUST])
+@pytest.mark.parametrize("level", AGREED)
 def test_a_script_that_was_only_tried_out_for_prefetching_is_not_known(level):
-    fed = at_level(level)
+    fed = Fed(level)
     fed.do("RPUSH key" + " x" * 200)
     restart(fed)
     fed.machine.store.cache_bytes_max = 2**20
@@ -36,7 +37,7 @@ def test_reads_that_ride_along_change_nothing():
     )
     results = []
     for riding in reads, []:
-        fed = at_level(ROBUST)
+        fed = Fed()
         fed.batch("SADD set " + " ".join(map(str, range(300))), "EXPIRE set 100")
         if riding:
             fed.machine.tell_time(50_000)
@@ -46,7 +47,7 @@ def test_reads_that_ride_along_change_nothing():
 
 
 def test_long_numbers_do_not_depend_on_how_many_digits_python_is_set_to_convert():
-    fed, before = at_level(ROBUST), sys.get_int_max_str_digits()
+    fed, before = Fed(), sys.get_int_max_str_digits()
     sys.set_int_max_str_digits(640)
     try:
         assert len(fed.do("INCRBYFLOAT a " + "3" * 2_000)) == 2_000
@@ -66,7 +67,7 @@ def test_a_library_that_was_loaded_before_the_upgrade_answers_alike_after_a_rest
     redis.register_function(name(), function () return 1 end)"""
     replies = []
     for restarts in False, True:
-        fed = at_level(TYPES)
+        fed = Fed(TYPES)
         assert fed.batch([b"FUNCTION", b"LOAD", source], "FCALL t 0") == [b"blame", 1]
         fed.do(f"RAFT.LEVEL {ROBUST}")
         if restarts:
@@ -77,7 +78,7 @@ def test_a_library_that_was_loaded_before_the_upgrade_answers_alike_after_a_rest
 
 
 def test_a_function_that_its_library_does_not_register_again_is_not_found():
-    fed = at_level(ROBUST)
+    fed = Fed()
     source = b"""#!lua name=moody
     local function name() return 'f' .. math.random(1e9) end
     redis.register_function(name(), function () end)"""
@@ -89,5 +90,5 @@ def test_a_function_that_its_library_does_not_register_again_is_not_found():
 @pytest.mark.parametrize("command", ["SCRIPT LOAD return", "FUNCTION FLUSH"])
 def test_scripts_and_libraries_are_out_of_the_reach_of_scripts_from_level_4_on(command):
     argv = [b"EVAL", b"redis.call(unpack(ARGV)) return 1", b"0", *command.encode().split()]
-    assert at_level(TYPES).do(argv) == 1
-    assert "not allowed from script" in at_level(ROBUST).do(argv)
+    assert Fed(TYPES).do(argv) == 1
+    assert "not allowed from script" in Fed().do(argv)

@@ -9,7 +9,9 @@ from hypothesis import strategies as st
 from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import UnknownFormat, encode_batch
-from balsadb.kv.protocol.limits import DIGESTS_KEPT, LEGACY
+from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.limits import DIGESTS_KEPT, LEGACY, Limits
+from kv.conftest import Fed, at_level
 
 BIG = b"v" * LEGACY.value_bytes
 TRY_AGAIN = "-TRYAGAIN one log entry can change no more, and others came first; nothing was done"
@@ -149,7 +151,7 @@ class TestLocalSlots:
         assert fed.read("EXISTS b") == 0
 
     def test_slots_do_not_touch_the_state(self, fed):
-        other = StateMachine([1, 2, 3])
+        other = at_level(StateMachine([1, 2, 3]))
         payload = encode_batch(1, 1, 1, [[b"INCR", b"n"], [b"SET", b"a", b"1"]])
         fed.apply(payload, [(0, [b"GET", b"n"]), (1, [b"GET", b"n"]), (2, [b"DBSIZE"])])
         other.apply_commands(1, 1, 1000, payload)
@@ -171,8 +173,15 @@ class TestTransactions:
         assert fed.read("MGET a b c") == [b"2", b"1", None]
         assert fed.read("DBSIZE") == 2
 
+    def test_time_is_that_of_the_entry_and_ping_answers(self, fed):
+        assert fed.batch("EXEC 2", "TIME", "PING") == [[[b"1", b"0"], "+PONG"]]
+
+    @pytest.mark.parametrize("command", ["TIME", "PING"])
+    def test_below_level_3_they_stay_outside(self, command):
+        assert Fed(0).batch("EXEC 1", command) == [[NOT_INSIDE]]
+
     def test_what_one_node_alone_knows_stays_outside(self, fed):
-        for command in ("TIME", "PING", "MULTI", "EXEC", "EXEC 1", "RAFT.DIGEST", "RAFT STATUS"):
+        for command in ("MULTI", "EXEC", "EXEC 1", "RAFT.DIGEST", "RAFT STATUS"):
             [[reply]] = fed.batch("EXEC 1", command)
             expected = "-ERR wrong number" if command == "EXEC 1" else NOT_INSIDE
             assert reply.startswith(expected)
@@ -195,7 +204,50 @@ class TestTransactions:
 
 
 class TestBudget:
-    """Rule S5: an entry changes at most 64 MiB."""
+    """Rule S5: a command has a write budget, and an entry ends early once it has done enough."""
+
+    @pytest.fixture
+    def fed(self) -> Fed:
+        fed = Fed()
+        fed.machine.scale_limits(Limits(change_bytes=2_000, entry_bytes=1_000))
+        fed.may_end_early = True
+        return fed
+
+    def test_an_entry_ends_after_the_command_that_passes_its_limit(self, fed):
+        assert fed.batch(*[f"SET {number} {'v' * 400}" for number in range(5)]) == ["+OK"] * 3
+        assert fed.read("DBSIZE") == 3
+        assert fed.do("SET small 1") == "+OK"
+
+    def test_a_transaction_runs_as_a_whole_although_it_passes_that_limit(self, fed):
+        block = ["EXEC 3", *[f"SET {number} {'v' * 600}" for number in range(3)]]
+        assert fed.batch(*block, "SET c 1") == [["+OK"] * 3]
+
+    def test_a_transaction_above_its_budget_changes_nothing(self, fed):
+        reply = fed.batch("EXEC 4", *[f"SET {number} {'v' * 600}" for number in range(4)])
+        assert reply == [TOO_LARGE.replace(str(LEGACY.change_bytes), "2000")]
+        assert fed.read("DBSIZE") == 0
+
+    def test_deletions_count_their_keys(self, fed):
+        keys = [letter * 600 for letter in "abc"]
+        for key in keys:
+            fed.do(f"SET {key} 1")
+        assert fed.batch(*[f"DEL {key}" for key in keys]) == [1, 1]
+
+    def test_replies_count(self, fed):
+        fed.do(f"SET k {'v' * 600}")
+        assert len(fed.batch(*["GETRANGE k 1 -1"] * 5)) == 2
+
+    def test_sums_of_enormous_numbers_count(self, fed):
+        fed.machine.scale_limits(Limits())
+        assert len(fed.batch(*["INCRBYFLOAT k 1e4900", "DEL k"] * 200)) < 400
+
+
+class TestBudgetBelowLevel4:
+    """Rule S5: the commands of an entry change at most 64 MiB together."""
+
+    @pytest.fixture
+    def fed(self) -> Fed:
+        return Fed(TYPES)
 
     def test_what_follows_the_command_without_room_is_refused_too(self, fed):
         commands = [[b"SET", b"%d" % number, BIG] for number in range(9)]
@@ -236,7 +288,7 @@ class TestDigest:
 
     def test_it_covers_its_whole_entry(self, fed):
         [[index, digest], reply] = fed.batch("RAFT.DIGEST", "SET a 1")
-        other = StateMachine([1, 2, 3])
+        other = at_level(StateMachine([1, 2, 3]))
         other.apply_commands(1, 1, 1000, encode_batch(1, 1, 1, [[b"NOSUCH"], [b"SET", b"a", b"1"]]))
         # The other machine's key has the same revision and its origin the same row.
         assert (index, digest, reply) == (1, other.digest(), "+OK")
@@ -294,8 +346,9 @@ def test_it_counts_and_lists_its_keys(fed):
     assert sorted(fed.machine.keys()) == [b"a", b"b"]
 
 
-def test_replies_count_against_what_one_entry_may_do(fed):
+def test_replies_count_against_what_one_entry_may_do_below_level_4():
     """Rule S5: a few bytes of log that ask for gigabytes would fill the memory of every replica."""
+    fed = Fed(TYPES)
     fed.do("SETRANGE k 8388607 x")
     replies = fed.batch(*["GETRANGE k 1 -1"] * 12)
     assert [len(reply) for reply in replies[:9]] == [LEGACY.value_bytes - 1] * 9, (
@@ -306,8 +359,9 @@ def test_replies_count_against_what_one_entry_may_do(fed):
 
 
 @pytest.mark.slow
-def test_sums_of_enormous_numbers_count_against_what_one_entry_may_do(fed):
+def test_sums_of_enormous_numbers_count_against_what_one_entry_may_do_below_level_4():
     """Each takes milliseconds, and an entry full of them would stop all nodes for longer than that."""
+    fed = Fed(TYPES)
     replies = fed.batch(*["INCRBYFLOAT k 1e4900", "DEL k"] * 200)
     assert replies[0] != TRY_AGAIN
     assert replies[-1] == TRY_AGAIN

@@ -78,7 +78,7 @@ def test_a_bit_that_is_set_already_is_no_change_for_watching_clients(fed):
 @pytest.mark.parametrize("sizes", [(70_000, 40_000, 5), (5, 70_000, 40_000)])
 def test_operations_on_the_first_string_and_the_rest_span_chunks(fed, operation, sizes):
     values = [random.Random(size).randbytes(size) for size in sizes]
-    fed.batch("RAFT.LEVEL 4", [b"MSET", b"a", values[0], b"b", values[1], b"c", values[2]])
+    fed.batch([b"MSET", b"a", values[0], b"b", values[1], b"c", values[2]])
     a, b, c = (int.from_bytes(value, "little") for value in values)
     rest = b | c
     expected = {"DIFF": a & ~rest, "DIFF1": ~a & rest, "ANDOR": a & rest, "ONE": (a ^ b ^ c) & ~(a & b & c)}

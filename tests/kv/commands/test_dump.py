@@ -12,6 +12,7 @@ from balsadb.kv.protocol.reply import Pairs
 from balsadb.kv.rdb.checksum import _TABLE, checksum
 from balsadb.kv.rdb.payload import seal, unseal
 from balsadb.util.doubles import shortest
+from kv.conftest import Fed
 from kv.dumped import LATER, LATER_FUNCTIONS, PAYLOADS, STREAM, STREAM_OF_5
 
 MAKING = [
@@ -60,10 +61,10 @@ def test_payloads_of_redis_are_read(fed, name):
 
 
 @pytest.mark.parametrize("name", LATER)
-def test_payloads_of_redis_8_and_valkey_9_are_read_from_level_4_on(fed, name):
+def test_payloads_of_redis_8_and_valkey_9_are_read_from_level_4_on(name):
+    fed = Fed(TYPES)
     text, reading, expected = LATER[name]
     payload = bytes.fromhex(text)
-    fed.do(f"RAFT.LEVEL {TYPES}")
     assert restore(fed, payload) == "-ERR DUMP payload version or checksum are wrong"
     if "stream" in name or name == "Valkey 9.1 hash with deadlines":  # forms that Redis 7.4 lacks
         assert restore(fed, seal(unseal(payload), 12)) == "-ERR Bad data format"
@@ -75,16 +76,15 @@ def test_payloads_of_redis_8_and_valkey_9_are_read_from_level_4_on(fed, name):
 
 
 @pytest.mark.parametrize("name", LATER_FUNCTIONS)
-def test_so_are_their_functions(fed, name):
+def test_so_are_their_functions(name):
+    fed = Fed(TYPES)
     command = [b"FUNCTION", b"RESTORE", bytes.fromhex(LATER_FUNCTIONS[name])]
-    fed.do(f"RAFT.LEVEL {TYPES}")
     assert fed.do(command) == "-ERR DUMP payload version or checksum are wrong"
     fed.do(f"RAFT.LEVEL {ROBUST}")
     assert (fed.do(command), fed.do("FCALL f 0")) == ("+OK", 7)
 
 
 def test_a_type_means_what_the_version_says(fed):
-    fed.do(f"RAFT.LEVEL {ROBUST}")
     for name, other in (("Valkey 9.1", 12), ("Redis 8.8", 80)):
         body = unseal(bytes.fromhex(LATER[f"{name} hash with deadlines"][0]))
         assert restore(fed, seal(body, other)) == "-ERR Bad data format"
@@ -99,8 +99,8 @@ def test_a_type_means_what_the_version_says(fed):
         (b"\xf3\x01kmet\x02\x05\x00" + b"\x00\x01v", "GET k", b"v"),  # a module's number before the type
     ],
 )
-def test_zipmaps_and_key_metadata_are_read_from_level_4_on(fed, body, reading, expected):
-    fed.do(f"RAFT.LEVEL {TYPES}")
+def test_zipmaps_and_key_metadata_are_read_from_level_4_on(body, reading, expected):
+    fed = Fed(TYPES)
     assert restore(fed, seal(body, 12)) == "-ERR Bad data format"
     fed.do(f"RAFT.LEVEL {ROBUST}")
     assert (restore(fed, seal(body, 12)), read(fed, reading)) == ("+OK", expected)

@@ -8,6 +8,7 @@ from balsadb.kv.apply import active_expiry
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from kv.conftest import at_level
 
 
 class ExpiryIndex:
@@ -28,7 +29,7 @@ class ExpiryIndex:
 
 
 def machine_with(*parts: ExpiryIndex) -> StateMachine:
-    machine = StateMachine([1])
+    machine = at_level(StateMachine([1]))
     machine._expiring = parts
     return machine
 

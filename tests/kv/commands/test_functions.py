@@ -10,7 +10,6 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import LEGACY, SCRIPTS_MAX
 from balsadb.kv.rdb.payload import seal, write_string
 from balsadb.kv.state.scripts import Scripts
@@ -26,13 +25,6 @@ GET = b"redis.register_function{function_name = 'read', flags = {'no-writes'}, c
     b"return redis.call('GET', keys[1]) end}"
 )
 SET = b"redis.register_function('write', function(keys, args) return redis.call('SET', keys[1], args[1]) end)"
-
-
-@pytest.fixture
-def fed(fed: Fed) -> Fed:
-    """Have all commands."""
-    fed.do(f"RAFT.LEVEL {NEWEST}")
-    return fed
 
 
 def load(fed: Fed, name: bytes, *functions: bytes, replace: bool = False) -> object:
@@ -108,7 +100,6 @@ def test_there_is_a_limit_for_all_together(fed):
 def test_they_are_in_checkpoints_and_digests(fed):
     other = Fed()
     for machine in fed, other:
-        machine.do(f"RAFT.LEVEL {NEWEST}")
         load(machine, b"mine", SET, GET if machine is fed else b"")
         machine.do("FCALL write 1 k v")
     digest = fed.machine.digest()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import NEWEST
 from balsadb.resp.encode import encode_reply
 from kv.conftest import Fed
 from lua.test_beside_redis import Redis, comparable
@@ -122,7 +121,6 @@ def commands() -> list[list[bytes]]:
 def test_functions_answer_as_in_redis(fed: Fed, redis_port: int) -> None:
     redis = Redis(redis_port)
     redis.ask(b"FUNCTION", b"FLUSH")
-    fed.do(f"RAFT.LEVEL {NEWEST}")
     for argv in commands():
         fed.sequence += 1
         [reply] = fed.apply(encode_batch(1, 1, fed.sequence, [argv])).replies

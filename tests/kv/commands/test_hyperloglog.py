@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.types.hyperloglog import REGISTERS, registers_of, sketch_of
+from kv.conftest import Fed
 
 OF_REDIS = b"HYLL\x01\x00\x00\x00" + b"\x00" * 7 + b"\x80" + b"`\xf3\x80P\xb1\x84K\xfb\x80BZ"
 """What `PFADD hll a b c` makes in Redis 7.4."""
@@ -52,7 +52,6 @@ def test_another_string_is_no_sketch(fed):
 
 @pytest.mark.parametrize("rank", [50, 51, 52, 63])
 def test_the_count_of_full_registers_is_the_greatest_integer(fed, rank):
-    fed.do([RAISE_LEVEL, b"%d" % NEWEST])
     fed.do([b"SET", b"hll", sketch_of(bytearray([rank]) * REGISTERS)])
     assert fed.read("PFCOUNT hll") == 2**63 - 1
     assert fed.batch("EXEC 2", "INCR views", "PFCOUNT hll other") == [[1, 2**63 - 1]]
@@ -63,7 +62,9 @@ def test_elements_added_one_by_one_give_the_same_bytes_as_all_at_once(fed):
     crowded = bytearray(random.Random(1).choices([0, 1, 1, 1, 1, 1, 2], k=3_000)).ljust(REGISTERS, b"\0")
     elements = [b"%d" % number for number in range(200)]
     fed.batch([b"SET", b"one", sketch_of(crowded)], "COPY one all")
-    fed.batch(*([b"PFADD", b"one", element] for element in elements), [b"PFADD", b"all", *elements])
+    for element in elements:
+        fed.do([b"PFADD", b"one", element])
+    fed.do([b"PFADD", b"all", *elements])
     assert fed.read("STRLEN one") < 3_000
     assert fed.read("GET one") == fed.read("GET all")
 
@@ -75,9 +76,9 @@ def test_a_sketch_with_needless_runs_is_encoded_anew(fed, runs):
     assert value == sketch_of(registers_of(value))
 
 
-@pytest.mark.parametrize(("level", "is_dense"), [(3, False), (4, True)])
-def test_a_dense_sketch_stays_dense_from_level_4_on(fed, level, is_dense):
-    fed.do([RAISE_LEVEL, b"%d" % level])
+@pytest.mark.parametrize(("level", "is_dense"), [(3, False), (4, True), (NEWEST, True)])
+def test_a_dense_sketch_stays_dense_from_level_4_on(level, is_dense):
+    fed = Fed(level)
     fed.batch([b"SET", b"hll", b"HYLL".ljust(12_304, b"\0")], "PFADD hll a b c")
     assert (fed.read("STRLEN hll") == 12_304) == is_dense
     assert fed.read("PFCOUNT hll") == 3

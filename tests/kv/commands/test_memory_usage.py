@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.store.pages import ITEM_BYTES, PAGE_BYTES, UNKNOWN, Collection, Leaf
@@ -20,12 +20,6 @@ ADD = {
     "set": lambda number, value: [b"SADD", b"key", b"%05d" % number + value],
     "stream": lambda number, value: [b"XADD", b"key", b"*", b"f", value],
 }
-
-
-def at_level(level: int) -> Fed:
-    fed = Fed()
-    fed.do(f"RAFT.LEVEL {level}")
-    return fed
 
 
 def fill(fed: Fed, kind: str, count: int = 3_000) -> None:
@@ -47,20 +41,20 @@ def restart(fed: Fed) -> None:
 
 
 @pytest.mark.parametrize("kind", ADD)
-@pytest.mark.parametrize("level", [TYPES, ROBUST])
+@pytest.mark.parametrize("level", AGREED)
 def test_few_large_elements_among_many_small_ones_count(kind, level):
-    fed = at_level(level)
+    fed = Fed(level)
     fill(fed, kind)
     usage = fed.read("MEMORY USAGE key")
     assert 3 * LARGE < item_bytes(fed) < fed.read("MEMORY USAGE key SAMPLES 0") < item_bytes(fed) + 1_000
     assert usage == pytest.approx(item_bytes(fed), rel=0.02)
-    fed.do(f"RAFT.LEVEL {ROBUST}")
+    fed.do(f"RAFT.LEVEL {NEWEST}")
     restart(fed)
     assert fed.do("MEMORY USAGE key") == fed.read("MEMORY USAGE key") == usage
 
 
 def test_the_count_follows_every_change():
-    fed = at_level(ROBUST)
+    fed = Fed()
     fields = " ".join(f"f{number} v" for number in range(500))
     large = "x" * 50_000
     for command in (
@@ -87,7 +81,7 @@ def test_the_count_follows_every_change():
 
 
 def test_older_members_get_the_figure_and_the_records_that_they_know():
-    fed = at_level(TYPES)
+    fed = Fed(TYPES)
     fed.batch(*[[b"RPUSH", b"key", b"x" * LARGE]] * 5)
     assert fed.do("MEMORY USAGE key") == 21_443
     assert len(fed.data()[b"key"][0].plain()) == 7
@@ -95,7 +89,7 @@ def test_older_members_get_the_figure_and_the_records_that_they_know():
 
 
 def test_a_collection_of_before_the_upgrade_is_counted_once_it_has_been_small():
-    fed = at_level(TYPES)
+    fed = Fed(TYPES)
     fill(fed, "list")
     fed.do(f"RAFT.LEVEL {ROBUST}")
     fill(fed, "list")
@@ -119,7 +113,7 @@ class CountingBase(MemoryBackend):
 )
 def test_it_reads_a_bounded_part_of_the_collection(monkeypatch, level, room, most):
     monkeypatch.setattr(sizes, "READ_BYTES_MAX", room)
-    fed, base = at_level(level), CountingBase()
+    fed, base = Fed(level), CountingBase()
     fed.batch(*[[b"RPUSH", b"key", b"x" * 10_000]] * 100)
     write_checkpoint(fed.machine, base)
     fed.machine, base.reads = StateMachine([1, 2, 3], base, decode_metadata(base.data)), 0

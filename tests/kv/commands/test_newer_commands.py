@@ -12,7 +12,7 @@ from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from kv.conftest import words
+from kv.conftest import Fed, words
 from kv.transcript import FOLDER, Machine, answered
 from replica.rig import Rig
 
@@ -44,7 +44,9 @@ def test_replies_and_events_are_those_of_the_real_server(name):
 
 
 @pytest.mark.parametrize("name", NEW_COMMANDS)
-def test_below_level_4_a_new_command_is_as_unknown_as_any_other(fed, name):
+def test_below_level_4_a_new_command_is_as_unknown_as_any_other(name):
+    fed = Fed(TYPES)
+
     def replies(name):
         call = [name, *[b"1"] * (abs(COMMANDS[known].arity) - 1)]
         return fed.batch(
@@ -56,7 +58,6 @@ def test_below_level_4_a_new_command_is_as_unknown_as_any_other(fed, name):
         )
 
     known = name
-    fed.do("RAFT.LEVEL 3")
     unknown = repr(replies(b"NOSUCH")).replace("NOSUCH", name.decode())
     assert repr(replies(name)) == unknown.replace("nosuch", name.decode().lower())
     fed.do("RAFT.LEVEL 4")
@@ -64,8 +65,9 @@ def test_below_level_4_a_new_command_is_as_unknown_as_any_other(fed, name):
 
 
 @pytest.mark.parametrize(("line", "legacy"), NEW_OPTIONS.items())
-def test_below_level_4_a_new_option_is_rejected_as_before(fed, line, legacy):
-    fed.batch("RAFT.LEVEL 3", "XGROUP CREATE s g 0 MKSTREAM")
+def test_below_level_4_a_new_option_is_rejected_as_before(line, legacy):
+    fed = Fed(TYPES)
+    fed.do("XGROUP CREATE s g 0 MKSTREAM")
     assert fed.do(line) == legacy
     fed.do("RAFT.LEVEL 4")
     assert not str(fed.do(line)).startswith("-")
@@ -78,7 +80,7 @@ def test_an_argument_that_looks_like_a_new_option_is_none(line):
 
 @pytest.mark.parametrize("line", [*NEW_OPTIONS, "HGETDEL h FIELDS 1 f", "ONCE id 1 1 BITOP ONE r a"])
 def test_a_client_is_told_that_a_member_is_too_old(line):
-    rig = Rig(1, (1,))
+    rig = Rig(1, (1,), level=0)
     rig.replica.levels[1] = 3
     rig.lead()
     rig.tick(3)
@@ -94,7 +96,7 @@ def test_the_keys_of_msetex_are_every_second_argument():
 
 
 def test_the_digest_of_a_long_edited_string_is_that_of_its_bytes(fed):
-    fed.batch("RAFT.LEVEL 4", "SETRANGE a 2500000 end", "SETRANGE a 5 start")
+    fed.batch("SETRANGE a 2500000 end", "SETRANGE a 5 start")
     assert fed.read("DIGEST a") == xxhash.xxh3_64_hexdigest(fed.read("GET a")).encode()
 
 

@@ -19,6 +19,7 @@ from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.apply.test_expiring_keys import Timed, write_checkpoints
+from kv.conftest import at_level
 
 
 def scan_all(asked, *words: bytes, count: bytes = b"3") -> list[bytes]:
@@ -113,7 +114,7 @@ def test_what_is_there_all_the_time_is_returned_whatever_else_changes(
     draw: random.Random, cache_bytes, count
 ):
     timed = Timed()
-    timed.machine = StateMachine([1, 2, 3], MemoryBackend(), None, cache_bytes)
+    timed.machine = at_level(StateMachine([1, 2, 3], MemoryBackend(), None, cache_bytes))
     constant = {b"c%d" % number for number in range(draw.randrange(1, 25))}
     timed.batch(*[[b"SET", key, b"v"] for key in sorted(constant)])
     changing = [b"%c%d" % (draw.choice(b"bcd"), number) for number in range(100, 120)]

@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua import Host, Library, Script
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
+from kv.conftest import Fed
 
 EMPTY = b"""local prefix, results, count = 'rq:job:', 'rq:results:', 0
 while true do
@@ -25,26 +27,27 @@ return count"""
 def test_the_budget_suffices_to_delete_a_queue_of_500_000_jobs(fed):
     """Steps grow linearly, so a five-hundredth of the jobs and of the budget will do."""
     ids = [b"%036d" % number for number in range(1_000)]
-    fed.batch("RAFT.LEVEL 4", f"CONFIG.SET script-max-steps {SCRIPT_STEPS // 500}", [b"RPUSH", b"q", *ids])
+    fed.batch(f"CONFIG.SET script-max-steps {SCRIPT_STEPS // 500}", [b"RPUSH", b"q", *ids])
     fed.batch(*([b"HSET", b"rq:job:" + one, b"status", b"queued"] for one in ids))
     assert fed.do([b"EVAL", EMPTY, b"1", b"q"]) == 1_000
 
 
-@pytest.mark.parametrize(("level", "reply"), [(3, "-ERR string exceeds maximum"), (4, "+OK")])
-def test_an_argument_may_be_as_long_as_a_value(fed, level, reply):
-    fed.do(f"RAFT.LEVEL {level}")
+@pytest.mark.parametrize(
+    ("level", "reply"), [(3, "-ERR string exceeds maximum"), (4, "+OK"), (NEWEST, "+OK")]
+)
+def test_an_argument_may_be_as_long_as_a_value(level, reply):
+    fed = Fed(level)
     assert fed.do([b"EVAL", b"return redis.call('SET', 'a', ('x'):rep(9e6))", b"0"]).startswith(reply)
 
 
 def test_a_reply_may_be_as_long_as_that_of_a_command(fed):
-    fed.do("RAFT.LEVEL 4")
     source = b"local s, t = ('x'):rep(1e6), {} for i = 1, 70 do t[i] = s end return t"
     assert len(fed.do([b"EVAL", source, b"0"])) == 70
 
 
-@pytest.mark.parametrize(("level", "kept"), [(3, 0), (4, 1)])
-def test_the_cache_holds_more_bytes_from_level_4_on(fed, level, kept):
-    fed.do(f"RAFT.LEVEL {level}")
+@pytest.mark.parametrize(("level", "kept"), [(3, 0), (4, 1), (NEWEST, 1)])
+def test_the_cache_holds_more_bytes_from_level_4_on(level, kept):
+    fed = Fed(level)
     first = fed.do([b"EVAL", b"return redis.sha1hex(ARGV[1])", b"0", b"return 1"])
     fed.batch(
         [b"EVAL", b"return 1", b"0"], *([b"EVAL", b"--%d" % n + b"x" * 100_000, b"0"] for n in range(12))
@@ -52,9 +55,9 @@ def test_the_cache_holds_more_bytes_from_level_4_on(fed, level, kept):
     assert fed.do([b"SCRIPT", b"EXISTS", first]) == [kept]
 
 
-def test_a_script_that_was_compiled_at_level_4_is_too_long_when_the_log_is_replayed_at_level_3(fed):
+def test_a_script_that_was_compiled_at_level_4_is_too_long_when_the_log_is_replayed_at_level_3():
+    fed = Fed(TYPES)
     script = [b"EVAL", b"return 1 --" + b"x" * 200_000, b"0"]
-    fed.do("RAFT.LEVEL 3")
     metadata, sequence = fed.machine.freeze().metadata, fed.sequence
     assert fed.batch("RAFT.LEVEL 4", script)[1] == 1
     fed.machine.restore(MemoryBackend(), metadata)
@@ -62,12 +65,12 @@ def test_a_script_that_was_compiled_at_level_4_is_too_long_when_the_log_is_repla
     assert "chunk has more than 131072 bytes" in fed.do(script)
 
 
-def test_a_long_branch_costs_nothing_unless_it_is_taken_from_level_4_on(fed):
+def test_a_long_branch_costs_nothing_unless_it_is_taken_from_level_4_on():
+    fed = Fed(TYPES)
     body = (
         b"if #redis.call('ECHO', '') > 0 then return {1, 2, 3, 4, 5, 6, 7, 8, 9} end return os.clock() * 5e6"
     )
     library = b"#!lua name=a\nredis.register_function('f', function () %b end)" % body
-    fed.do("RAFT.LEVEL 3")
     sha, _ = fed.batch([b"SCRIPT", b"LOAD", body], [b"FUNCTION", b"LOAD", library])
     calls = [b"EVALSHA", sha, b"0"], [b"EVAL", body, b"0"], "FCALL f 0"
     before = fed.batch(*calls)

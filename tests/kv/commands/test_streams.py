@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.store.pages import decode_page
+from kv.conftest import Fed
 
 INVALID = "-ERR Invalid stream ID specified as stream command argument"
 
@@ -180,17 +182,17 @@ def test_memory_usage_is_that_of_the_stream_as_it_is_read_from_disk(fed):
         ("XGROUP SETID s g 3-0 ENTRIESREAD 3", 2, 2),
     ],
 )
-def test_a_lag_is_never_negative_from_level_4_on(fed, change, lag, legacy):
+def test_a_lag_is_never_negative_from_level_4_on(change, lag, legacy):
+    fed = Fed(TYPES)
     fill(fed, "s", 5)
-    fed.batch("RAFT.LEVEL 3", "XGROUP CREATE s g 0", change)
+    fed.batch("XGROUP CREATE s g 0", change)
     assert fed.read("XINFO GROUPS s")[0][b"lag"] == legacy
     fed.do("RAFT.LEVEL 4")
     assert fed.read("XINFO GROUPS s")[0][b"lag"] == described(fed)[b"lag"] == lag
 
 
 def test_claiming_takes_the_longest_idle_entries_before_new_ones(fed):
-    fed.do("RAFT.LEVEL 4")  # each entry is a second later than the one before
-    fill(fed, "s", 5)
+    fill(fed, "s", 5)  # each entry is a second later than the one before
     fed.batch("XGROUP CREATE s g 0", "XREADGROUP GROUP g ann COUNT 3 STREAMS s >")
     fed.do("XCLAIM s g ann 0 1-0")
     fed.do("XCLAIM s g ann 0 2-0")
@@ -206,7 +208,6 @@ def test_claiming_takes_the_longest_idle_entries_before_new_ones(fed):
 
 @pytest.mark.parametrize("policy", ["ACKED", "DELREF"])
 def test_trimming_with_a_policy_across_pages(fed, policy):
-    fed.do("RAFT.LEVEL 4")
     fed.batch(*[f"XADD s {number}-0 f v" for number in range(1, 1_001)])
     fed.batch("XGROUP CREATE s g 0", "XREADGROUP GROUP g ann COUNT 900 STREAMS s >")
     fed.do("XACK s g " + " ".join(f"{number}-0" for number in range(302, 901, 2)))
@@ -219,7 +220,6 @@ def test_trimming_with_a_policy_across_pages(fed, policy):
 
 
 def test_an_idempotent_message_is_remembered_for_a_while_and_then_takes_no_room(fed):
-    fed.do("RAFT.LEVEL 4")
     fed.batch("XGROUP CREATE s g 0 MKSTREAM", "XCFGSET s IDMP-DURATION 3", "XGROUP CREATE s h 0")
     fed.do("XADD s MAXLEN 0 IDMP p first * f v")
     empty = fed.read("MEMORY USAGE s")

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
+from kv.conftest import Fed
 
 NOT_AN_INTEGER = "-ERR value is not an integer or out of range"
 OVERFLOW = "-ERR increment or decrement would overflow"
@@ -107,7 +109,10 @@ def test_keys_and_values_are_any_bytes(fed, value):
     assert fed.do([b"APPEND", value, value]) == 2 * len(value)
 
 
-def test_the_longest_key_and_value_and_one_byte_more(fed):
+@pytest.mark.parametrize("level", [TYPES, NEWEST])
+def test_the_longest_key_and_value_and_one_byte_more(level):
+    fed = Fed(level)
+    fed.machine.scale_limits(LEGACY)  # the newest level's are too large for a quick test
     key, value = b"k" * KEY_BYTES_MAX, b"v" * LEGACY.value_bytes
     too_long = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"
     key_too_long = f"-ERR key exceeds maximum allowed size of {KEY_BYTES_MAX} bytes"
@@ -123,7 +128,10 @@ def test_the_longest_key_and_value_and_one_byte_more(fed):
     assert fed.do([b"DEL", key + b"k"]) == 0
 
 
-def test_a_short_command_can_not_ask_for_a_huge_reply(fed):
+@pytest.mark.parametrize("level", [TYPES, NEWEST])
+def test_a_short_command_can_not_ask_for_a_huge_reply(level):
+    fed = Fed(level)
+    fed.machine.scale_limits(LEGACY)  # the newest level's are too large for a quick test
     fed.do([b"SET", b"a", b"v" * LEGACY.value_bytes])
     most = LEGACY.reply_bytes // LEGACY.value_bytes
     assert len(fed.read([b"MGET"] + [b"a"] * most)) == most

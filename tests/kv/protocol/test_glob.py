@@ -97,7 +97,7 @@ def test_any_pattern_has_an_answer(pattern, text):
         assert answer is (pattern == text)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_hostile_patterns_take_no_noticeable_time():
     """Bad input 36."""
     key = b"a" * 10_000

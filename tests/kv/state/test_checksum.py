@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.protocol.features import ROBUST, TYPES
 from kv.conftest import Fed
 
 LONG = "x" * 5_000
 SETUP = (
-    "RAFT.LEVEL 4",
     "MSET a 1 b 2",
     "RPUSH list" + " x" * 200,
     "HSET hash f 1 g 2",
@@ -46,8 +46,8 @@ PAIRS = [
 ]
 
 
-def checksum_after(*commands: str) -> int:
-    fed = Fed()
+def checksum_after(*commands: str, fed: Fed | None = None) -> int:
+    fed = fed or Fed()
     for command in (*SETUP, *commands):
         assert not str(fed.do(command)).startswith("-"), command
     return fed.machine.checksum
@@ -69,8 +69,8 @@ def test_reads_that_ride_along_change_nothing():
 
 
 def test_there_is_none_while_older_nodes_may_be_members():
-    fed = Fed()
-    fed.batch("RAFT.LEVEL 3", "SET a 1")
+    fed = Fed(TYPES)
+    fed.do("SET a 1")
     assert fed.machine.checksum == 0
 
 
@@ -79,7 +79,7 @@ def test_it_is_a_format_of_level_4_whatever_the_pages_are(leaf_items, monkeypatc
     """Nodes that disagree on this figure replace each other's state. A change needs a new feature level."""
     if leaf_items:
         monkeypatch.setattr("balsadb.kv.types.btree.LEAF_ITEMS", leaf_items)
-    assert (
-        checksum_after(*[right for right, _ in PAIRS if not right.startswith(("SWAPDB", "MOVE"))])
-        == 622987066
-    )
+    fed = Fed(TYPES)
+    fed.do(f"RAFT.LEVEL {ROBUST}")
+    commands = [right for right, _ in PAIRS if not right.startswith(("SWAPDB", "MOVE"))]
+    assert checksum_after(*commands, fed=fed) == 622987066

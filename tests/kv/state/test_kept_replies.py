@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import SESSION_BYTES_MAX
 from kv.conftest import words
@@ -12,19 +12,6 @@ from kv.state.test_sessions import Timed, reborn
 
 FULL = "-TRYAGAIN the sessions hold too many unacknowledged commands; nothing was done"
 LARGE = b"v" * 4 * SESSION_BYTES_MAX
-
-
-class Robust(Timed):
-    """A machine at feature level 4, whose origin skips sequence numbers after an entry that ended early."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.do(f"RAFT.LEVEL {ROBUST}")
-
-    def apply(self, payload, reads=()):
-        outcome = super().apply(payload, reads)
-        self.sequence += SEQUENCE_GAP if outcome.stop else 0
-        return outcome
 
 
 @pytest.mark.parametrize(
@@ -38,7 +25,7 @@ class Robust(Timed):
     ids=["pop", "blocking", "script", "transaction"],
 )
 def test_a_large_popped_element_survives_a_retry_and_a_restart(commands, reply):
-    timed = Robust()
+    timed = Timed()
     id = timed.open()
     timed.do([b"RPUSH", b"jobs", LARGE, b"next"])
     commands = [command.format(id=id) for command in commands]
@@ -47,7 +34,7 @@ def test_a_large_popped_element_survives_a_retry_and_a_restart(commands, reply):
 
 
 def test_a_large_kept_reply_triggers_no_checkpoint_at_each_command():
-    timed = Robust()
+    timed = Timed()
     id = timed.open()
     timed.do([b"SET", b"k", LARGE])
     timed.do(f"ONCE {id} 1 1 GET k")
@@ -57,8 +44,7 @@ def test_a_large_kept_reply_triggers_no_checkpoint_at_each_command():
 
 
 def test_keepalive_releases_replies_from_level_4_on():
-    timed = Timed()
-    timed.do(f"RAFT.LEVEL {TYPES}")
+    timed = Timed(level=TYPES)
     id = timed.open()
     timed.batch(f"ONCE {id} 1 1 INCR n", f"ONCE {id} 2 1 INCR n")
     assert timed.do(f"SESSION KEEPALIVE {id} 2").startswith("-ERR wrong number of arguments")
@@ -70,9 +56,10 @@ def test_keepalive_releases_replies_from_level_4_on():
 
 
 @pytest.fixture
-def crowded(monkeypatch) -> Robust:
+def crowded(monkeypatch) -> Timed:
     monkeypatch.setattr("balsadb.kv.state.sessions.KEPT_BYTES_MAX", 10_000)
-    timed = Robust()
+    timed = Timed()
+    timed.may_end_early = True
     timed.do([b"RPUSH", b"jobs", *[b"v" * 3_000] * 9])
     return timed
 

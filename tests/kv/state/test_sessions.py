@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.prefetch import cold_names
 from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.protocol.limits import (
     EXPIRED_PER_ENTRY_MAX,
     SESSION_BYTES_MAX,
@@ -20,10 +21,10 @@ from balsadb.kv.protocol.limits import (
     SESSION_WINDOW,
     Limits,
 )
-from balsadb.kv.state.sessions import round_up
+from balsadb.kv.state.sessions import SEQUENCE_BYTES, round_up
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
-from kv.conftest import Fed, plain, words
+from kv.conftest import Fed, at_level, plain, words
 from kv.delta_model import write
 
 EXPIRED = "-SESSIONEXPIRED there is no such session, or no more; this request did nothing"
@@ -37,8 +38,8 @@ TTL = 10_000
 class Timed(Fed):
     """A machine whose log time the test sets."""
 
-    def __init__(self, machine: StateMachine | None = None) -> None:
-        super().__init__()
+    def __init__(self, machine: StateMachine | None = None, level: int = NEWEST) -> None:
+        super().__init__(level)
         if machine is not None:
             self.machine = machine
             self.sequence = machine.origins[1].last
@@ -219,7 +220,8 @@ class TestOnce:
             assert timed.do(f"ONCE {id} 1 1 {other}") == REUSED
         assert timed.do(f"ONCE {id} 1 1 SET k ab") == "+OK"
 
-    def test_a_reply_too_large_to_keep_is_noted_as_done_and_never_runs_again(self, timed):
+    def test_a_reply_too_large_to_keep_is_noted_as_done_and_never_runs_again(self):
+        timed = Timed(level=TYPES)
         id = timed.open()
         timed.do([b"SET", b"k", b"v" * SESSION_BYTES_MAX])
         command = f"ONCE {id} 1 1 SET k x GET"
@@ -229,14 +231,16 @@ class TestOnce:
         assert Timed(reborn(timed.machine)).do(command) == DONE
         assert timed.read("GET k") == b"y"
 
-    def test_one_session_keeps_a_bounded_number_of_bytes(self, timed):
+    def test_one_session_keeps_a_bounded_number_of_bytes(self):
+        timed = Timed(level=TYPES)
         id = timed.open()
         timed.do([b"SET", b"k", b"v" * 100_000])
         replies = [timed.do(f"ONCE {id} {n} 1 GET k") for n in (1, 2, 3)]
         assert replies == [b"v" * 100_000] * 3
         assert [timed.do(f"ONCE {id} {n} 1 GET k") for n in (1, 2, 3)] == [*replies[:2], DONE]
 
-    def test_all_sessions_keep_a_bounded_number_of_bytes(self, timed, monkeypatch):
+    def test_all_sessions_keep_a_bounded_number_of_bytes(self, monkeypatch):
+        timed = Timed(level=TYPES)
         monkeypatch.setattr("balsadb.kv.state.sessions.REPLIES_BYTES_MAX", 2_000)
         monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_BYTES_MAX", 2_400)
         timed.do([b"SET", b"k", b"v" * 600])
@@ -248,7 +252,14 @@ class TestOnce:
         timed.do(f"ONCE {ids[0]} 2 2 INCR n")
         assert timed.do(f"ONCE {ids[-1]} 1 1 INCR n") == 2
 
-    def test_what_an_entry_has_no_room_for_leaves_its_number_free(self, timed):
+    def test_what_an_entry_leaves_out_leaves_its_number_free(self, timed):
+        timed.machine.scale_limits(Limits(entry_bytes=800))
+        timed.may_end_early, id = True, timed.open()
+        assert timed.batch([b"SET", b"k", b"v" * 900], f"ONCE {id} 1 1 APPEND k w") == ["+OK"]
+        assert timed.do(f"ONCE {id} 1 1 SET k w") == "+OK"
+
+    def test_what_an_entry_has_no_room_for_leaves_its_number_free(self):
+        timed = Timed(level=TYPES)
         timed.machine._space.limits = Limits(change_bytes=1_000)
         id = timed.open()
         first, second = timed.batch(
@@ -452,6 +463,13 @@ class TestCheckpoints:
     def test_sessions_make_a_checkpoint_due_as_keys_do(self, timed):
         id = timed.open()
         before = timed.machine.changed_bytes
+        timed.batch(*[f"ONCE {id} {number} 1 GET k" for number in range(1, 101)])
+        assert timed.machine.changed_bytes >= before + 100 * SEQUENCE_BYTES
+
+    def test_below_level_4_a_large_reply_counts_towards_a_checkpoint(self):
+        timed = Timed(level=TYPES)
+        id = timed.open()
+        before = timed.machine.changed_bytes
         timed.do([b"SET", b"k", b"v" * 10_000])
         timed.do(f"ONCE {id} 1 1 GET k")
         assert timed.machine.changed_bytes > before + 20_000
@@ -481,7 +499,7 @@ class TestColdKeys:
         ],
     )
     def test_a_command_in_a_session_names_its_keys(self, commands, keys):
-        machine = StateMachine([1])
+        machine = at_level(StateMachine([1]))
         machine.store.table.complete = False  # as if something were on the disk
         assert cold_names(machine._space, [words(command) for command in commands]) == keys
 
@@ -585,7 +603,7 @@ def test_whatever_is_sent_runs_as_in_the_model(steps):
 
 @pytest.mark.long
 def test_a_hundred_thousand_sessions_take_bounded_memory_and_their_checkpoints_bounded_work(capsys):
-    machine, count = StateMachine([1]), 100_000
+    machine, count = at_level(StateMachine([1])), 100_000
     tracemalloc.start()
     ids = []
     for number in range(100):
@@ -622,7 +640,8 @@ def test_a_session_whose_time_was_over_does_not_come_back_with_a_new_term(timed)
     assert timed.do("GET k") is None
 
 
-def test_a_refusal_is_repeated_word_for_word_where_nothing_else_is_kept_any_more(timed):
+def test_a_refusal_is_repeated_word_for_word_where_nothing_else_is_kept_any_more():
+    timed = Timed(level=TYPES)
     session = timed.open()
     timed.do(f"SET big {'x' * (SESSION_BYTES_MAX - 1_000)}")
     timed.do(f"ONCE {session} 1 1 GET big")

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.apply.test_acl import SALT, Ruled
 from kv.state.test_sessions import EXPIRED, reborn
@@ -18,8 +18,11 @@ TOO_LARGE = "-TRYAGAIN this user's sessions hold too many unacknowledged command
 
 @pytest.fixture
 def ruled() -> Ruled:
-    ruled = Ruled()
-    ruled.do(f"RAFT.LEVEL {TYPES}")
+    return with_users(NEWEST)
+
+
+def with_users(level: int) -> Ruled:
+    ruled = Ruled(level)
     for name in ("alice", "bob", "carol"):
         ruled.set_user(name, "on +@all ~*")
     return ruled
@@ -51,6 +54,22 @@ def test_every_user_may_have_one_session_as_long_as_there_is_room_at_all(ruled, 
 
 
 def test_a_user_takes_no_more_memory_for_answers_than_is_left_for_the_others(ruled, monkeypatch):
+    monkeypatch.setattr("balsadb.kv.state.sessions.KEPT_BYTES_MAX", 80_000)
+    ruled.may_end_early = True
+    ruled.do(f"SET large {'x' * 9_000}")
+
+    def fill(user: str) -> int:
+        for number in range(20):
+            id = ruled.run(f"SESSION OPEN {user}{number} {TTL}", user).decode()
+            if ruled.run(f"ONCE {id} 1 1 GET large", user) == TOO_LARGE:
+                return number
+        return 20
+
+    assert (fill("alice"), fill("bob")) == (4, 2)  # half of what is left of 60,000 bytes, rounded up
+
+
+def test_below_level_4_a_users_share_is_one_of_the_memory_for_large_replies(monkeypatch):
+    ruled = with_users(TYPES)
     monkeypatch.setattr("balsadb.kv.state.sessions.REPLIES_BYTES_MAX", 80_000)
     monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_BYTES_MAX", 160_000)
     ruled.do(f"SET large {'x' * 10_000}")
@@ -109,7 +128,7 @@ def test_the_operator_ends_any_session_and_others_only_their_own(ruled):
 
 def test_what_older_members_left_is_put_right_when_all_are_upgraded():
     """Until then a session belongs to the name, and outlives its user."""
-    ruled = Ruled()
+    ruled = Ruled(0)
     for name in ("alice", "bob"):
         ruled.set_user(name, "on +@all ~*")
         ruled.run(f"SESSION OPEN {name} {TTL}", name)
@@ -122,7 +141,7 @@ def test_what_older_members_left_is_put_right_when_all_are_upgraded():
 
 
 def test_no_right_is_given_to_a_command_that_older_members_do_not_know():
-    ruled = Ruled()
+    ruled = Ruled(0)
     unknown = "-ERR Error in ACL SETUSER modifier '+swapdb': Unknown command or category name in ACL"
     assert ruled.set_user("alice", "+swapdb") == unknown
     ruled.do(f"RAFT.LEVEL {TYPES}")

@@ -7,8 +7,7 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.store.edited_string import PIECE_BYTES, EditedString, edited, part_of
 from kv.apply.test_machine_checkpoints import write_all
 from kv.conftest import Fed
@@ -17,9 +16,8 @@ LONG = bytes(range(256)) * 4_096
 EDITS = ["SETBIT s 7 1", "APPEND s tail", "SETRANGE s 500000 middle", "BITFIELD s INCRBY i64 131070 -1"]
 
 
-def holding(level: int) -> Fed:
-    fed = Fed()
-    fed.batch([RAISE_LEVEL, b"%d" % level])
+def holding(level: int = NEWEST) -> Fed:
+    fed = Fed(level)
     fed.do([b"SET", b"s", LONG])
     return fed
 
@@ -47,7 +45,7 @@ def test_edits_equal_those_of_a_bytearray_and_leave_earlier_versions_alone(seed)
 
 @pytest.mark.parametrize("wrapper", [[], ["EXEC 8"]])
 def test_nothing_copies_the_whole_string(wrapper):
-    fed = holding(ROBUST)
+    fed = holding()
     tracemalloc.start()
     try:
         fed.batch(*wrapper, *EDITS, "GETBIT s 7", "STRLEN s", "GETRANGE s -4 -1", "BITCOUNT s")
@@ -58,7 +56,7 @@ def test_nothing_copies_the_whole_string(wrapper):
 
 
 def test_a_checkpoint_has_the_string_as_it_was_when_it_was_made():
-    fed = holding(ROBUST)
+    fed = holding()
     base = fed.machine.store.base
     fed.do("APPEND s one")
     fed.machine.freeze()
@@ -69,7 +67,7 @@ def test_a_checkpoint_has_the_string_as_it_was_when_it_was_made():
 
 
 def test_edits_count_once_towards_a_checkpoint():
-    fed = holding(ROBUST)
+    fed = holding()
     fed.batch(*EDITS * 10)
     assert len(LONG) < fed.machine.changed_bytes < len(LONG) + 1_000
 
@@ -91,7 +89,7 @@ def test_edits_count_once_towards_a_checkpoint():
     ],
 )
 def test_commands_answer_as_for_a_plain_string(commands):
-    pieces, whole = holding(ROBUST), holding(ROBUST)
+    pieces, whole = holding(), holding()
     pieces.batch(*EDITS)
     assert isinstance(pieces.machine.store.known(b"s"), EditedString)
     older = holding(TYPES)
@@ -102,7 +100,7 @@ def test_commands_answer_as_for_a_plain_string(commands):
 
 def test_the_checksum_covers_an_edit_but_not_whether_a_read_has_joined_the_string():
     def checksum(last: str, reads: bool) -> int:
-        fed = holding(ROBUST)
+        fed = holding()
         fed.batch(*EDITS)
         if reads:
             fed.read("GET s")
@@ -114,7 +112,7 @@ def test_the_checksum_covers_an_edit_but_not_whether_a_read_has_joined_the_strin
 
 @pytest.mark.parametrize("command", ["BITCOUNT s", "BITPOS zeros 1", "BITOP XOR t s s"])
 def test_a_pass_over_a_long_string_can_be_suspended(command):
-    fed, calls = holding(ROBUST), []
+    fed, calls = holding(), []
     fed.do(f"SETBIT zeros {8 * len(LONG)} 0")
     fed.machine.meter.on_interval = lambda: calls.append(1)
     fed.do(command)

@@ -10,12 +10,13 @@ from balsadb.kv.store.pages import HASH, ITEM_BYTES, LIST, UNKNOWN, Branch, Coll
 from balsadb.kv.store.records import decode_record, encode_record
 from balsadb.kv.types.btree import ABSENT, BRANCH_ITEMS, LEAF_ITEMS, Tree
 from balsadb.kv.types.sizes import size_of
+from kv.conftest import at_level
 
 KEY = b"key"
 
 
 def machine_and_space():
-    machine = StateMachine({1})
+    machine = at_level(StateMachine({1}))
     return machine, machine._space
 
 

@@ -132,8 +132,7 @@ def test_many_subscriptions_are_reported_in_bounded_pieces(nodes):
     ],
 )
 def test_no_client_publishes_a_sentinel_event_from_level_4_on(commands):
-    fed = Fed()
-    fed.do(f"RAFT.LEVEL {TYPES}")
+    fed = Fed(TYPES)
     fed.batch(*commands)
     fed.do(f"RAFT.LEVEL {ROBUST}")
     assert "only nodes publish" in str(fed.batch(*commands))
