@@ -33,11 +33,13 @@ COMPILED := $(addprefix tests/,e2e cli client proxy redis_py compatibility raft 
 	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py \
 	fuzz/commands)
 
+CRASHES := tests/sim/test_crash_points.py tests/storage
+
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
-.PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native test-all test-short \
-	test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries test-ecosystem \
-	check coverage docs site sim mutants programs suites fuzz soak dist native bench clean
+.PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
+	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
+	test-ecosystem check coverage docs site sim mutants programs suites fuzz soak dist native bench clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -88,29 +90,37 @@ test-promises: $(TOOLS)
 
 # The long tests that crash a node at every step of a write.
 test-crashes: $(TEST)
-	$(BIN)/python $(PYTEST) -n logical -m 'long and not alone' tests/sim/test_crash_points.py tests/storage
+	$(BIN)/python $(PYTEST) -n logical -m 'long and not alone' $(CRASHES)
 
 # The COMPILED subset of `make test`, and the simulator, on the compiled package.
 test-native: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(QUICKLY) -m '$(USUAL)' $(COMPILED)
 	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
 
-# Every test, plain and compiled. After a failure or Ctrl-C, the same command continues on the same commit.
-test-all:
-	@BALSADB_TEST_EVERYTHING=1 $(PYTHON) .ci/run_stages.py --resume build/test-all check test-short test-long mutants sim \
-		test-native test-native-long test-newest-python test-oldest-libraries test-alone test-native-alone
+ci:
+	.ci/run
 
-test-short: $(TOOLS)
-	$(BIN)/python $(PARALLEL) -m '$(SHORT)' --ignore=tests/mutants
+# CI, and then in its environments all that it leaves out. After a failure or Ctrl-C, the same command continues on the
+# same commit.
+test-all:
+	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
+		$(PYTHON) .ci/run_stages.py --resume build/test-all ci mutants test-alone test-native-alone test-newest-python \
+		test-oldest-libraries test-native-long test-long test-properties sim
+
+# The Hypothesis tests with 100 examples each instead of 20.
+test-properties: $(TOOLS)
+	$(BIN)/python $(PARALLEL) -m 'hypothesis and $(SHORT)'
 
 test-long: $(TOOLS)
-	$(BIN)/python $(PARALLEL) -m 'long and not alone' --ignore=tests/mutants
+	$(BIN)/python $(PARALLEL) -m 'long and not alone' $(addprefix --ignore=,tests/mutants $(CRASHES))
 
 test-alone: $(TOOLS)
 	$(BIN)/python $(PYTEST) -m alone
 
+# Without import, export and the dashboard, which are not compiled.
 test-native-long: $(NATIVE_READY)
-	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise) and not alone and not extra' $(COMPILED)
+	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise or extra) and not alone' $(COMPILED) \
+		--ignore=tests/e2e/migration --ignore-glob='*/test_dashboard*'
 
 test-native-alone: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
