@@ -6,6 +6,7 @@ as the process can tell, and needs no disk of its own.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import resource
 import shutil
@@ -26,6 +27,19 @@ KIB = 1024
 FULL_BYTES = 256 * KIB
 """No byte of any file behind this can be written any more; the log gets there soon."""
 VALUE = os.urandom(16 * KIB)
+
+FAILING_SYNCS = """
+import errno, os, runpy, sys
+
+def fdatasync(descriptor, real=os.fdatasync, flag=sys.argv.pop(1)):
+    if os.path.exists(flag):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    real(descriptor)
+
+os.fdatasync = fdatasync
+runpy.run_module("balsadb.cli.serve", run_name="__main__")
+"""
+"""A node whose syncs fail as soon as the file exists that the first argument names."""
 
 pytestmark = pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="Linux only")
 
@@ -109,6 +123,21 @@ def test_a_cluster_whose_disks_are_all_full_acknowledges_nothing_and_comes_back_
     for appender in appenders:
         (value,) = set(read_everywhere(cluster.servers, appender.key))
         assert (value or b"") in {expected(appender.acknowledged), expected(appender.acknowledged + 1)}
+
+
+@pytest.mark.promise
+def test_a_write_whose_sync_fails_is_not_acknowledged(tmp_path):
+    """Also shows that a real node syncs before it replies. SIGKILL can't, since it spares the page cache."""
+    command = [sys.executable, "-P", "-c", FAILING_SYNCS, str(tmp_path / "full")]
+    with LocalCluster(nodes=1, command=command) as cluster:
+        (node,) = cluster.nodes.values()
+        with contextlib.closing(Connection(node.client_address)) as connection:
+            assert connection.call(b"SET", b"k", b"1") == b"OK"
+            (tmp_path / "full").touch()
+            with contextlib.suppress(ConnectionError):
+                assert connection.call(b"SET", b"k", b"2") != b"OK", "acknowledged without a sync"
+        wait_until(lambda: not node.running, 30, "the end of the node")
+        assert "event=stopped status=3 " in node.log_tail()
 
 
 def may_mount() -> bool:

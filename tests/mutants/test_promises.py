@@ -31,6 +31,11 @@ BREACHES = {
         "was lost",
         (Edit("storage.wal.log:Wal.execute", "self._file.write(write.buffers, write.offset)", "pass"),),
     ),
+    "a write is not synced": Breach(
+        "tests/e2e/test_full_disk.py::test_a_write_whose_sync_fails_is_not_acknowledged",
+        "acknowledged without a sync",
+        (Edit("storage.io.os_file:OsFile.sync", "os.fdatasync(self._descriptor)", "pass"),),
+    ),
     "a write runs twice": Breach(
         "tests/e2e/test_exactly_once.py",
         "ran twice",

@@ -3,6 +3,7 @@
 import errno
 import os
 import resource
+import sys
 
 import pytest
 
@@ -25,6 +26,20 @@ def test_what_is_written_is_read_at_its_place(files, tmp_path):
     assert file.read(2, 4) == b"bc"
     assert file.read(5, 7) == b""
     file.close()
+
+
+@pytest.mark.skipif(sys.platform == "darwin", reason="macOS syncs a file with fcntl")
+def test_syncs_reach_the_kernel(files, tmp_path, monkeypatch):
+    """No other test would miss them: the simulator has its own files, and SIGKILL spares the page cache."""
+    synced = []
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+    file = files.open(str(tmp_path / "f"), create=True)
+    file.write([b"x"], 0)
+    file.sync()
+    file.close()
+    files.sync_directory(str(tmp_path))
+    assert synced == [(tmp_path / "f").stat().st_ino, tmp_path.stat().st_ino]
 
 
 def test_more_buffers_than_one_call_takes_are_still_one_write(files, tmp_path):
