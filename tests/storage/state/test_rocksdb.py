@@ -25,6 +25,7 @@ from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata, encode_metadata
 from balsadb.kv.store.records import encode_record
 from balsadb.storage.io.files import OsFiles
+from balsadb.storage.state import links
 from balsadb.storage.state import rocksdb as state_module
 from balsadb.storage.state.checkpoint_batch import RECORD
 from balsadb.storage.state.links import link_state
@@ -234,6 +235,31 @@ def test_a_copy_holds_every_checkpoint_written_so_far_and_none_after(store, tmp_
     assert copy.metadata == metadata(2)
     assert list(copy.sorted_items()) == [(b"a", (b"2", 2, 0)), (b"b", (b"2", 2, 0))]
     copy.close()
+
+
+def test_a_copy_follows_a_manifest_that_is_replaced_meanwhile(path, tmp_path, monkeypatch):
+    monkeypatch.setattr(state_module, "MANIFEST_BYTES_MAX", 1)
+    read, named, copy = links._read, [], tmp_path / "copy"
+
+    def read_and_replace(name: str) -> bytes:
+        data = read(name)
+        if name.endswith("CURRENT"):
+            named.append(data)
+            if len(named) == 1:
+                put(store, 2, a=b"2")
+                # RocksDB deletes the old manifest too, but in the background.
+                Path(path, data.decode().strip()).unlink(missing_ok=True)
+        return data
+
+    monkeypatch.setattr(links, "_read", read_and_replace)
+    copy.mkdir()
+    with contextlib.closing(StateStore(path)) as store:
+        put(store, 1, a=b"1")
+        link_state(path, str(copy), os.link)
+    assert len(set(named)) == 2
+    with contextlib.closing(StateStore(str(copy), read_only=True)) as reader:
+        assert reader.metadata == metadata(2)
+        assert reader.get(b"a") == (b"2", 2, 0)
 
 
 def content(directory: str) -> dict[str, bytes]:
