@@ -1,8 +1,8 @@
 """Keeps the logs of the servers of failed tests, in build/failed-tests/.
 
 Every `LocalCluster` that is closed during a test, also in a subprocess, copies its logs into a directory of
-that test. The directory is removed unless a test of the same file has failed: tests of a file may share a
-cluster, which is closed after the last of them.
+that test. It is kept if the test fails. So is that of the last test of a file with a failure, since a cluster
+that the file's tests share is closed after the last of them.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class FailedLogs:
         self._kept = kept
         self._scratch = tempfile.TemporaryDirectory(prefix="balsadb-logs-")
         self._logs = Path(self._scratch.name, "logs")
-        self._failed_files: set[Path] = set()
+        self._failed: list[pytest.Item] = []
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         if terminalreporter.stats.keys() & {"failed", "error"} and self._kept.exists():
@@ -43,12 +43,13 @@ class FailedLogs:
         self._scratch.cleanup()
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_protocol(self, item: pytest.Item):
+    def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None):
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv(KEEP_LOGS, str(self._logs))
             result = yield
         if self._logs.exists():
-            if item.path in self._failed_files:
+            is_last = nextitem is None or nextitem.path != item.path
+            if item in self._failed or (is_last and any(one.path == item.path for one in self._failed)):
                 shutil.copytree(self._logs, self._kept / directory_name(item.nodeid), dirs_exist_ok=True)
             shutil.rmtree(self._logs, ignore_errors=True)
         return result
@@ -57,7 +58,7 @@ class FailedLogs:
     def pytest_runtest_makereport(self, item: pytest.Item):
         report = yield
         if report.failed:
-            self._failed_files.add(item.path)
+            self._failed.append(item)
             own = (getattr(item, "funcargs", None) or {}).get("tmp_path")
             if own is not None:  # for servers that were started otherwise, or never closed
                 self._copy_logs_below(own)

@@ -21,7 +21,6 @@ REQUESTS = 250
 INCREMENTS = 40
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 @pytest.mark.parametrize("kind", [["sync"], ["gthread", "--threads", "4"]], ids=lambda kind: kind[0])
 def test_four_workers_count_to_ten_thousand(kind, tmp_path):

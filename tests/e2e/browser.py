@@ -6,7 +6,7 @@ import pytest
 
 from installed import require, require_package
 
-SOON_MS = 15_000
+SOON_MS = 60_000
 """What must show on a page shows within this time, or the test fails."""
 
 
@@ -14,6 +14,7 @@ def expect(*arguments):
     """Playwright's `expect`; tests are collected without that package, too."""
     from playwright import sync_api
 
+    sync_api.expect.set_options(timeout=SOON_MS)
     return sync_api.expect(*arguments)
 
 

@@ -55,7 +55,12 @@ class Nemesis:
     """One run on one cluster."""
 
     def __init__(
-        self, cluster: LocalCluster, links: Links, seed: int, faults: Iterable[Fault] | None = None
+        self,
+        cluster: LocalCluster,
+        links: Links,
+        seed: int,
+        faults: Iterable[Fault] | None = None,
+        at_once: int = FAULTS_MAX,
     ) -> None:
         self.cluster = cluster
         self.links = links
@@ -71,6 +76,8 @@ class Nemesis:
         self._paused_at: dict[int, float] = {}
         self._hold_seconds = 0.0
         self._faults = list(FAULTS.values() if faults is None else faults)
+        self._at_once = at_once
+        """The most faults of one round. One fault may hide what another would show."""
         self._deck: list[Fault] = []
         addresses = {node.id: node.client_address for node in cluster.nodes.values()}
         self.load = SharedLoad(addresses, CLIENTS, str(seed))
@@ -135,7 +142,7 @@ class Nemesis:
     def _strike(self) -> None:
         self._hold_seconds = self._rng.random() * self._rng.choice(HOLD_SECONDS_MAX)
         self._draw_fault()(self)
-        for _ in range(FAULTS_MAX - 1):
+        for _ in range(self._at_once - 1):
             # When no node is left there is nothing more to break.
             if self._up() and self._rng.random() < ANOTHER_FAULT_SHARE:
                 self._wait(self._rng.choice((0.0, 0.05, 0.5)) * self._rng.random())

@@ -34,7 +34,11 @@ class Scene:
 
     def __init__(self, cluster: LocalCluster, disks: list[Disk], directory: Path, mib: int) -> None:
         self.cluster, self.disks, self.directory, self.mib = cluster, disks, directory, mib
-        self.clients = [redis.Redis.from_url(f"redis://{server}") for server in cluster.servers]
+        # A node holds back large writes for longer than the 5 s that redis-py 8 waits by default.
+        self.clients = [
+            redis.Redis.from_url(f"redis://{server}", socket_timeout=SECONDS_MAX)
+            for server in cluster.servers
+        ]
         self.numbers = itertools.count()
 
     def fill(self) -> None:

@@ -104,7 +104,6 @@ async def write_under_faults(cluster: LocalCluster) -> tuple[list[Writer], int]:
 
 
 @pytest.mark.promise
-@pytest.mark.timeout(240)
 def test_each_write_runs_once_through_the_clerk_the_proxy_and_balsadb_redis():
     with contextlib.closing(LocalCluster(nodes=3)) as cluster:
         writers, replies_cut = asyncio.run(write_under_faults(cluster))

@@ -20,7 +20,7 @@ import pytest
 from balsadb.testing import LocalCluster
 from e2e import small_disk, small_disks
 from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
-from installed import leave_out
+from installed import lacks
 from tiers import few
 
 KIB = 1024
@@ -116,6 +116,9 @@ def test_a_cluster_whose_disks_are_all_full_acknowledges_nothing_and_comes_back_
     stop.set()
     for appender in appenders:
         appender.join(20)
+    wait_until(
+        lambda: any("event=stopped status=3 " in n.log_tail() for n in cluster.nodes.values()), 60, "a stop"
+    )
     cluster.kill()
     for node_id in cluster.nodes:
         cluster.start(node_id)
@@ -149,7 +152,7 @@ def may_mount() -> bool:
 def with_mounts(*words: object) -> subprocess.CompletedProcess[str]:
     """Run a script that may mount file systems."""
     if not may_mount():
-        leave_out("the permission to mount")
+        lacks("the permission to mount")
     search = os.pathsep.join([str(Path(__file__).parent.parent), *sys.path])
     return subprocess.run(
         ["unshare", "-rm", sys.executable, *map(str, words)],

@@ -98,7 +98,6 @@ class Life:
 
 
 @pytest.mark.alone
-@pytest.mark.timeout(180)
 def test_a_cluster_changes_all_its_members_under_load_and_clients_hardly_notice(tmp_path):
     with LocalCluster(nodes=3, directory=tmp_path) as cluster:
         life = Life(cluster)
@@ -170,7 +169,6 @@ def _judge(cluster: LocalCluster, life: Life) -> None:
     assert "DIFFERENT" not in told, told
 
 
-@pytest.mark.timeout(120)
 def test_a_node_that_was_dead_when_it_was_removed_learns_of_it_and_serves_no_client(cluster):
     leader = cluster.wait_leader()
     dead = next(node for node in cluster.nodes if node != leader)
@@ -194,7 +192,6 @@ def test_a_node_that_was_dead_when_it_was_removed_learns_of_it_and_serves_no_cli
     assert status_of(cluster, cluster.wait_leader())["term"] == term
 
 
-@pytest.mark.timeout(120)
 def test_a_wiped_directory_under_a_known_id_is_refused_and_does_no_harm(cluster):
     import shutil
 
@@ -211,7 +208,6 @@ def test_a_wiped_directory_under_a_known_id_is_refused_and_does_no_harm(cluster)
     assert voters(cluster) == [1, 2, 3, 5]
 
 
-@pytest.mark.timeout(120)
 def test_the_remedy_that_a_damaged_node_names_repairs_the_cluster(cluster):
     leader = cluster.wait_leader()
     damaged = next(node for node in cluster.nodes if node != leader)
@@ -233,7 +229,6 @@ def test_the_remedy_that_a_damaged_node_names_repairs_the_cluster(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 def test_a_rolling_restart_under_load_costs_no_client_an_error(cluster):
     import threading
 

@@ -19,9 +19,9 @@ ROUNDS = int(os.environ.get("BALSADB_NEMESIS_ROUNDS", "5"))
 SEEDS = [int(os.environ["BALSADB_NEMESIS_SEED"])] if "BALSADB_NEMESIS_SEED" in os.environ else [1, 2]
 
 
-def run(nodes, seed, rounds, directory, faults=None) -> None:
+def run(nodes, seed, rounds, directory, **options) -> None:
     with cluster_behind_proxies(nodes, directory=directory, settings=SETTINGS) as (cluster, links):
-        nemesis = Nemesis(cluster, links, seed, faults)
+        nemesis = Nemesis(cluster, links, seed, **options)
         nemesis.run(rounds)
     print(*nemesis.schedule, sep="\n")
     history = nemesis.load.history
@@ -30,10 +30,9 @@ def run(nodes, seed, rounds, directory, faults=None) -> None:
 
 
 @pytest.mark.promise
-@pytest.mark.timeout(300)
-def test_clients_see_one_correct_copy_through_one_fault_of_each_family(tmp_path):
-    faults = ("kill all", "pause the leader", "depose the leader", "isolate one")
-    run(3, 1, len(faults), tmp_path, [FAULTS[name] for name in faults])
+def test_clients_see_one_correct_copy_through_one_fault_at_a_time(tmp_path):
+    faults = ("kill all", "pause the leader", "isolate one", *["depose the leader"] * 3)
+    run(3, 1, len(faults), tmp_path, faults=[FAULTS[name] for name in faults], at_once=1)
 
 
 @pytest.mark.long
@@ -57,7 +56,6 @@ BUGS = {
 
 @pytest.mark.long
 @pytest.mark.patches
-@pytest.mark.timeout(150)
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_bug_on_purpose_is_found(bug, tmp_path):
     fault, finding = BUGS[bug]
@@ -66,4 +64,4 @@ def test_a_bug_on_purpose_is_found(bug, tmp_path):
         cluster_behind_proxies(3, directory=tmp_path, settings=SETTINGS, command=command) as (cluster, links),
         pytest.raises(AssertionError, match=finding),
     ):
-        Nemesis(cluster, links, seed=1, faults=[FAULTS[fault]]).run(rounds=4)
+        Nemesis(cluster, links, seed=1, faults=[FAULTS[fault]], at_once=1).run(rounds=4)

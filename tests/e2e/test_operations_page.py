@@ -161,7 +161,6 @@ def operator(tmp_path):
         operator.close()
 
 
-@pytest.mark.timeout(300)
 def test_every_command_of_the_page_does_what_it_says(operator):
     for step in steps(TEXT):
         operator.do(step)

@@ -208,7 +208,6 @@ def test_redis_benchmark(shared_cluster):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(150)
 def test_clients_for_node_js_get_the_replies_that_a_redis_gives(shared_cluster, tmp_path):
     """Hashes, lists, sets, sorted sets, streams and messages, in RESP2 and RESP3."""
     install = [
@@ -254,7 +253,6 @@ require (
 
 
 @pytest.mark.skipif("BALSADB_TEST_GO" not in os.environ, reason="BALSADB_TEST_GO=1 fetches modules for Go")
-@pytest.mark.timeout(300)
 def test_go_redis_gets_the_replies_that_a_redis_gives(shared_cluster, tmp_path):
     """All types, scripts and messages, in RESP2 and RESP3."""
     (tmp_path / "go.mod").write_text(GO_MODULES)

@@ -66,7 +66,6 @@ def check_served(servers, expected) -> None:
 
 
 @pytest.mark.promise
-@pytest.mark.timeout(180)
 def test_the_last_node_carries_the_cluster_on_and_the_old_ones_are_kept_out(cluster):
     session, expected = write_much(cluster)
     survivor, *lost = cluster.nodes.values()
@@ -135,7 +134,6 @@ def test_the_last_node_carries_the_cluster_on_and_the_old_ones_are_kept_out(clus
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 def test_of_two_survivors_of_five_the_further_one_is_found_and_nothing_of_its_log_is_lost(tmp_path):
     from balsadb.testing import LocalCluster
 

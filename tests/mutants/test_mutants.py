@@ -19,7 +19,10 @@ STOPS = ("AssertionError", "DataError", "EntriesLost", "InvariantError", "Protoc
 SAMPLE = {
     "a vote is given to a log that is behind",
     "a follower acknowledges before its disk is done",
+    "a leader reads without asking a quorum",
     "a follower reads without a read index",
+    "a long read reuses the view of an earlier one",
+    "a joint configuration commits with a majority of the new voters",
     "a duplicate payload runs again",
     "a restart forgets the sessions",
     "a repeated sequence number runs again",

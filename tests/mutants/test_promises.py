@@ -41,6 +41,11 @@ BREACHES = {
         "ran twice",
         (Edit("kv.state.sessions:Sessions.attempt", "noted = session.done.get(sequence)", "noted = None"),),
     ),
+    "a deposed leader serves reads": Breach(
+        "tests/e2e/test_nemesis.py",
+        "not linearizable",
+        (Edit("raft.reads:_arrive", "if is_quorum_of(core.halves, (core.id, read.source)):", "if True:"),),
+    ),
     # The header counts one key less, so that the file passes its own verification.
     "a backup omits a key": Breach(
         "tests/e2e/test_backup.py",

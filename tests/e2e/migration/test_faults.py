@@ -99,7 +99,6 @@ def start(cluster, url, *flags):
     return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     ("fault", "step"),
     [

@@ -46,7 +46,6 @@ def lost(judgement, cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_whatever_is_lost_a_recovery_keeps_what_it_promises_to_keep():
     kept, warned, losses = 0, 0, 0
     for seed in range(SEEDS):

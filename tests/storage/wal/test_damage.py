@@ -243,7 +243,6 @@ def run(
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_a_damaged_node_refuses_or_has_all_that_it_acknowledged(lives, tmp_path):
     counts = run(lives, tmp_path, DAMAGES, seed=1)
     for (kind, outcome), count in sorted(counts.items()):
@@ -282,7 +281,6 @@ WEAKNESSES = {
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("weakness", WEAKNESSES)
 def test_a_check_left_out_on_purpose_is_found(weakness, lives, tmp_path):
     kind, *edits = WEAKNESSES[weakness]
@@ -291,7 +289,6 @@ def test_a_check_left_out_on_purpose_is_found(weakness, lives, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("kind", ["flip", "truncate"])
 def test_flips_and_truncations_are_found_without_the_noted_end(kind, lives, tmp_path):
     """So it is the weakness that the test above finds, and not the defence that it takes away."""
