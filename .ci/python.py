@@ -1,6 +1,6 @@
 """Print the path of a Python that the server supports.
 
-    python3 .ci/python.py          this one, or the newest on the PATH, or one that uv fetches
+    python3 .ci/python.py          this one, or the newest on the PATH or in pyenv, or one that uv fetches
     python3 .ci/python.py --all    all of this machine, the oldest first
 
 It runs on unsupported versions too, from 3.8 on.
@@ -17,6 +17,8 @@ from pathlib import Path
 SUPPORTED = ("3.11", "3.12", "3.13", "3.14")
 """As `requires-python` in pyproject.toml."""
 FETCHED = "3.13"
+UV_PREFERENCES = ("UV_PYTHON_PREFERENCE", "UV_MANAGED_PYTHON", "UV_NO_MANAGED_PYTHON")
+"""uv refuses to start with more than one of these, or with one and the option of another."""
 ROOT = Path(__file__).resolve().parents[1]
 # Debian ships ensurepip, which `venv` needs, in a package of its own.
 PROBE = "import ensurepip, sys; print('%d.%d' % sys.version_info[:2], sys.executable)"
@@ -39,6 +41,12 @@ def on_path() -> list[str]:
     return [str(path) for path in paths if os.access(path, os.X_OK)]
 
 
+def of_pyenv() -> list[str]:
+    """Return the Pythons that pyenv has installed. Its shims on the PATH start only the active ones."""
+    root = Path(os.environ.get("PYENV_ROOT") or os.path.expanduser("~/.pyenv"))
+    return [str(path) for path in sorted(root.glob("versions/*/bin/python3"))]
+
+
 def supported(programs: list[str]) -> list[str]:
     """Return the first of the programs for each supported version, the oldest version first."""
     found: dict[str, str] = {}
@@ -48,32 +56,33 @@ def supported(programs: list[str]) -> list[str]:
 
 
 def fetch() -> str:
-    """Have uv download a Python. If uv is not on the PATH, it is installed into .venv-uv."""
+    """Have uv download a Python. If the PATH has no uv that starts, it is installed into .venv-uv."""
     wanted = f"Python {SUPPORTED[0]} to {SUPPORTED[-1]}"
     print(f"BalsaDB needs {wanted}, and the PATH has none: fetching {FETCHED} with uv", file=sys.stderr)
     uv = shutil.which("uv")
     try:
-        if uv is None:
+        if uv is None or subprocess.run([uv, "--version"], capture_output=True).returncode:
             programs = ROOT / ".venv-uv/bin"
             subprocess.run([sys.executable, "-m", "venv", programs.parent], stdout=sys.stderr, check=True)
             install = ["install", "--quiet", "--disable-pip-version-check", "uv"]
             subprocess.run([programs / "python", "-m", "pip", *install], stdout=sys.stderr, check=True)
             uv = str(programs / "uv")
-        run = [uv, "run", "--no-project", "--managed-python", "--python", FETCHED, "python", "-c", PROBE]
-        return subprocess.check_output(run, text=True).strip().partition(" ")[2]
+        environment = dict(os.environ)
+        if not any(name in environment for name in UV_PREFERENCES):
+            environment["UV_PYTHON_PREFERENCE"] = "only-managed"
+        run = [uv, "run", "--no-project", "--python", FETCHED, "python", "-c", PROBE]
+        return subprocess.check_output(run, env=environment, text=True).strip().partition(" ")[2]
     except subprocess.CalledProcessError:
         sys.exit(f"That failed. Install {wanted}, and put it on the PATH or run `make PYTHON=/its/path`.")
 
 
 def main() -> None:
     if sys.argv[1:] == ["--all"]:
-        pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
-        installed = [str(path) for path in sorted(pyenv.glob("versions/*/bin/python3"))]
-        print(*supported([sys.executable, *on_path(), *installed]), sep="\n")
+        print(*supported([sys.executable, *on_path(), *of_pyenv()]), sep="\n")
     elif "{}.{}".format(*sys.version_info) in SUPPORTED:
         print(sys.executable)
     else:
-        found = supported(on_path())
+        found = supported(on_path()) or supported(of_pyenv())
         print(found[-1] if found else fetch())
 
 
