@@ -15,9 +15,12 @@ import json
 import os
 import re
 import shlex
+import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -63,6 +66,25 @@ def file_name(stage: str) -> str:
     return re.sub(r"\W+", "-", stage)[:80] + ".log"
 
 
+@contextmanager
+def stops_left_to(process: subprocess.Popen[bytes]) -> Iterator[list[int]]:
+    """Let Ctrl-C and SIGTERM end a process instead of this one. Yields a list of the signals that came."""
+    stops: list[int] = []
+
+    def stop(number: int, _frame: object) -> None:
+        stops.append(number)
+        if number == signal.SIGTERM:  # the terminal has sent Ctrl-C to the process too
+            process.terminate()
+
+    heeded = [one for one in (signal.SIGINT, signal.SIGTERM) if signal.getsignal(one) != signal.SIG_IGN]
+    before = {number: signal.signal(number, stop) for number in heeded}
+    try:
+        yield stops
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
 def run(stage: str, log: Path) -> Result:
     """Run a stage, with its output in a log and on the terminal."""
     print(f"\n== make {stage}", flush=True)
@@ -71,16 +93,13 @@ def run(stage: str, log: Path) -> Result:
     # A file and not a pipe, which a process that a failed test has left behind would keep open.
     with open(log, "wb") as output, open(log, "rb") as written:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        try:
+        with stops_left_to(process) as stops:
             while process.poll() is None:
                 time.sleep(0.1)
                 sys.stdout.buffer.write(written.read())
                 sys.stdout.flush()
-            status = FAILED if process.returncode else PASSED
-        except KeyboardInterrupt:  # the terminal has sent it to make too
-            process.wait()
-            status = INTERRUPTED
         sys.stdout.buffer.write(written.read())
+    status = INTERRUPTED if stops else FAILED if process.returncode else PASSED
     return Result(status, time.monotonic() - began)
 
 

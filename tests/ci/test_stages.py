@@ -22,6 +22,10 @@ middle:
 \t@echo $@ >> build/ran; echo its complaint; test -e build/mended
 endless:
 \t@echo $@ >> build/ran; test -e build/mended || sleep 100
+stubborn:
+\t@trap 'echo signal >> build/ran' INT; echo $@ >> build/ran; until test -e build/mended; do sleep 0.1; done
+sleeper:
+\t@echo $$$$ >> build/ran; exec sleep 100
 """
 pytestmark = pytest.mark.slow
 
@@ -115,3 +119,21 @@ def test_ctrl_c_ends_with_the_table_and_the_run_continues_there(project):
     project.mend()
     assert project.run(*stages)[0] == 0
     assert project.ran == ["endless", "last"]
+
+
+def test_a_second_ctrl_c_still_ends_with_the_table(project):
+    process = project.start("stubborn", "last")
+    for count in 1, 2:
+        wait_until(lambda count=count: len(project.ran) == count, 60, "the stage to wait for a signal")
+        os.killpg(process.pid, signal.SIGINT)
+    project.mend()
+    assert re.search(r"\nstubborn +interrupted .*\nlast +not run", process.communicate()[0])
+
+
+def test_sigterm_ends_the_stage_too(project):
+    process = project.start("first", "sleeper", "last")
+    wait_until(lambda: len(project.ran) == 2, 60, "the second stage")
+    process.terminate()
+    assert re.search(r"\nsleeper +interrupted .*\nlast +not run", process.communicate()[0])
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(project.ran[1]), 0)
