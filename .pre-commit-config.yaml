@@ -6,7 +6,7 @@ repos:
         name: make check (ruff, mypy, import rules)
         entry: make --no-print-directory check
         language: system
-        files: \.(py|toml)$
+        always_run: true  # with `files`, a commit that only deletes a module would go unchecked
         pass_filenames: false
       - id: conflict-markers
         name: no conflict markers
