@@ -50,6 +50,20 @@ def outage(balsadb_cluster):
 def test_during_an_outage(outage, balsadb_cluster):
     assert not balsadb_cluster.running
 """
+MORE_FAILURES = """
+import redis
+
+def test_another_node_dies_too(balsadb_cluster, balsadb_kill_leader):
+    balsadb_cluster.kill(balsadb_kill_leader() % 3 + 1)
+    balsadb_kill_leader()
+
+def test_a_late_request(request):
+    killed = request.getfixturevalue("balsadb_kill_leader")()
+    request.getfixturevalue("balsadb_cluster").kill(killed % 3 + 1)
+
+def test_all_nodes_serve(balsadb_cluster):
+    assert [redis.Redis.from_url("redis://" + one).dbsize() for one in balsadb_cluster.servers] == [0, 0, 0]
+"""
 
 
 def run_pytest(directory: Path, *options: str) -> str:
@@ -89,4 +103,11 @@ def test_what_a_test_leaves_does_not_reach_the_next(chosen, count, tmp_path):
 @pytest.mark.slow
 def test_a_cluster_of_the_projects_own_is_isolated_too(tmp_path):
     (tmp_path / "test_own.py").write_text(OWN_CLUSTER)
+    assert "3 passed" in run_pytest(tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_test_may_kill_other_nodes_besides_the_leader(tmp_path):
+    (tmp_path / "test_failures.py").write_text(MORE_FAILURES)
     assert "3 passed" in run_pytest(tmp_path)

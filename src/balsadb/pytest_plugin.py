@@ -67,20 +67,24 @@ def balsadb_redis_url(balsadb_cluster: LocalCluster, balsadb_url: str) -> str:
 
 
 @pytest.fixture
-def balsadb_kill_leader(balsadb_cluster: LocalCluster) -> Iterator[Callable[[], int]]:
+def balsadb_kill_leader(
+    balsadb_cluster: LocalCluster, _balsadb_isolation: None
+) -> Iterator[Callable[[], int]]:
     """A function that kills the leader and returns its id. The next call or the test's end restarts it."""
     killed: list[int] = []
 
     def restart() -> None:
-        if killed:
-            balsadb_cluster.start(killed.pop())
-            balsadb_cluster.wait_ready()
+        if killed and (node := killed.pop()) in balsadb_cluster.nodes:
+            balsadb_cluster.start(node)
 
     def kill_leader() -> int:
-        restart()
+        if killed:
+            restart()
+            if len(balsadb_cluster.running) == len(balsadb_cluster.nodes):
+                balsadb_cluster.wait_ready()
         killed.append(balsadb_cluster.wait_leader())
         balsadb_cluster.kill(killed[0])
         return killed[0]
 
     yield kill_leader
-    restart()
+    restart()  # without waiting: the test may have killed or removed nodes, which the isolation undoes next
