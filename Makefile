@@ -46,18 +46,22 @@ setup: $(READY)
 
 setup-all: $(TOOLS)
 
-$(BIN)/pip:
-	python="$$($(PYTHON) .ci/python.py)" && "$$python" -m venv $(VENV)
+# An environment whose Python has been removed, as by an upgrade of the system, is made anew.
+BROKEN := $(if $(wildcard $(VENV)/pyvenv.cfg),$(if $(realpath $(BIN)/python),,$(BIN)/pip))
+.PHONY: $(BROKEN)
 
-$(READY): pyproject.toml $(LOCK) | $(BIN)/pip
+$(BIN)/pip:
+	python="$$($(PYTHON) .ci/python.py)" && "$$python" -m venv $(if $(BROKEN),--clear) $(VENV)
+
+$(READY): pyproject.toml $(LOCK) $(BROKEN) | $(BIN)/pip
 	$(INSTALL) .
 	@echo > $@
 
-$(TOOLS): pyproject.toml $(LOCK) | $(BIN)/pip
+$(TOOLS): pyproject.toml $(LOCK) $(BROKEN) | $(BIN)/pip
 	$(INSTALL) '.[compiler,check,test,dev]'
 	@echo > $@ && echo > $(CHECK) && echo > $(TEST) && echo > $(READY)
 
-$(VENV)/.with-%: pyproject.toml $(LOCK) | $(BIN)/pip
+$(VENV)/.with-%: pyproject.toml $(LOCK) $(BROKEN) | $(BIN)/pip
 	$(INSTALL) '.[$*]'
 	@echo > $@ && echo > $(READY)
 

@@ -265,6 +265,11 @@ def test_keys_with_a_prefix_are_one_row_and_are_not_all_read(enter, client):
     expect(page.locator("#found a")).to_have_text(["1:age", "1:name", "2:name", "zebra"], timeout=SOON_MS)
     page.get_by_label("Keys that begin with").fill("*:name")
     page.keyboard.press("Enter")
+    while True:  # a search pauses after 1.5 s
+        expect(page.locator("#said")).not_to_have_text("Looking…")
+        if not page.locator("#more").is_visible():
+            break
+        page.locator("#more").click()
     expect(page.locator("#found a")).to_have_text(["user:1:name", "user:2:name"], timeout=SOON_MS)
 
 

@@ -25,7 +25,7 @@ from mutants.planting import planted
 TESTS = Path(__file__).parent.parent
 PLAIN_RUNS = int(os.environ.get("BALSADB_PLAIN_RUNS", "0"))
 """Not 0: a bug is sought in so many runs of `balsadb sim --seed 0`, without its mixture of faults."""
-RARE_CLIENTS = {"feeds": False, "bulk": False, "any_command": False, "proxy": False}
+RARE_CLIENTS = {"feeds": False, "bulk": False, "any_command": False, "proxy": False, "long_reads": 0.0}
 """They are there only for the bugs that need them."""
 
 

@@ -40,11 +40,9 @@ def mutant(
 ) -> Mutant:
     """Describe a bug that the simulator finds within `seeds` seeds.
 
-    An edit is a function, a piece of its source, and the replacement. Reads are made long only if `focus`
-    asks for it, since that slows a cluster down.
+    An edit is a function, a piece of its source, and the replacement.
     """
-    focus = {"long_reads": 0.0, **(focus or {})}
-    return Mutant(name, rule, tuple(Edit(*edit) for edit in edits), seeds, focus, "", first)
+    return Mutant(name, rule, tuple(Edit(*edit) for edit in edits), seeds, focus or {}, "", first)
 
 
 def fuzzed(name: str, rule: str, seeds: int, *edits: tuple[str, str, str]) -> Mutant:
