@@ -25,8 +25,8 @@ def plot_all(series: Series, faults: Sequence[float], warm_up: float, directory:
         for place, (title, names) in enumerate(panels.items(), 1):
             axes = figure.add_subplot(rows, COLUMNS, place)
             axes.axvspan(0, warm_up / 60, color="0.95")
-            for seconds in faults:
-                axes.axvline(seconds / 60, color="0.85", linewidth=0.5)
+            minutes = [seconds / 60 for seconds in faults]
+            axes.vlines(minutes, 0, 1, transform=axes.get_xaxis_transform(), color="0.85", linewidth=0.5)
             for name in names:
                 times, values = zip(*series[name], strict=True)
                 axes.plot([seconds / 60 for seconds in times], values, linewidth=0.8, label=name.owner)

@@ -9,6 +9,7 @@ resident size does. The limits are patched, so the package must not be compiled.
 from __future__ import annotations
 
 import functools
+import gc
 import os
 import runpy
 import sys
@@ -17,11 +18,15 @@ import time
 
 KIB = 1024
 REPORT_SECONDS = 1.0
+COLLECTION_SECONDS = 60.0
 NODE = "balsadb.cli.serve"
 
 
 def scale_down() -> None:
     """Make a node reach, within minutes, the limits that take it hours or months."""
+    from balsadb.kv.apply import machine
+    from balsadb.kv.store import headers
+    from balsadb.replica import checksums
     from balsadb.server.peers import snapshots
     from balsadb.server.runtime import data
     from balsadb.server.status import history
@@ -33,6 +38,9 @@ def scale_down() -> None:
         (rocksdb, "INFO_LOG_BYTES_MAX", 256 * KIB),
         (rocksdb, "MANIFEST_BYTES_MAX", 32 * KIB),
         (snapshots, "KEEP_SECONDS", 20.0),
+        (machine, "ChangeFeed", functools.partial(machine.ChangeFeed, 2048 * KIB)),
+        (headers, "HEADERS_BYTES_MAX", 64 * KIB),
+        (checksums, "KEPT", 256),
         (history, "HOUR_MAX", 12),
     ]:
         getattr(module, name)  # fails if the limit was renamed
@@ -47,10 +55,26 @@ def report_heap(path: str) -> None:
         time.sleep(REPORT_SECONDS)
 
 
+def exit_with_parent(parent: int) -> None:
+    while os.getppid() == parent:
+        time.sleep(REPORT_SECONDS)
+    os._exit(1)
+
+
+def collect_garbage() -> None:
+    """Run the full collections that Python would run much more rarely. Nodes run none."""
+    while True:
+        time.sleep(COLLECTION_SECONDS)
+        gc.collect()
+
+
 if __name__ == "__main__":
     _, directory, _, main, *arguments = sys.argv
     if main == NODE:
         scale_down()
+    else:
+        threading.Thread(target=collect_garbage, daemon=True).start()
+    threading.Thread(target=exit_with_parent, args=(os.getppid(),), daemon=True).start()
     threading.Thread(target=report_heap, args=(f"{directory}/{os.getpid()}",), daemon=True).start()
     sys.argv = [main, *arguments]
     runpy.run_module(main, run_name="__main__", alter_sys=True)

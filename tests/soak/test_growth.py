@@ -27,7 +27,7 @@ LEAKS = {
     "under noise": lambda at: at / 50 + noise(at),
     "under a sawtooth": lambda at: at / 10 + at % 40,
     "in steps, one for each tenth fault": lambda at: 2 * (at // 200),
-    "that starts late": lambda at: max(0, at - 620) / 10,
+    "that starts late": lambda at: max(0, at - 520) / 10,
     "that faults hide now and then": lambda at: 0 if at % 20 == 0 else at / 10,
 }
 HARMLESS = {
