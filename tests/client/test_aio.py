@@ -144,3 +144,28 @@ def test_both_fronts_have_the_same_methods():
 
     only_asyncio = {"connection_made", "data_received", "connection_lost"}
     assert public(Clerk) - only_asyncio == public(BlockingClerk)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="there is no uvloop")
+def test_a_call_is_retried_if_its_connection_is_reset_just_before_it_is_sent():
+    """uvloop closes the socket at once, and raises at a write before it calls `connection_lost`."""
+    import uvloop
+
+    async def main(server):
+        loop, errors = asyncio.get_running_loop(), []
+        loop.set_exception_handler(lambda loop, context: errors.append(context))
+        async with Clerk(server.server, options=ALONE) as clerk:
+            await clerk.put("a", "1")
+            (connection,) = clerk._sockets._open.values()
+            connection.transport.set_protocol(asyncio.Protocol())  # holds `connection_lost` back
+            connection.transport.abort()
+            await asyncio.sleep(0)
+            read = asyncio.create_task(clerk.get("a"))
+            for _ in range(5):
+                await asyncio.sleep(0)
+            connection.connection_lost(ConnectionResetError())
+            assert await read == b"1"
+        assert not errors
+
+    with ScriptedServer() as server, asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(main(server))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from balsadb.errors import ViewClosed
 from balsadb.kv.protocol.reply import Streamed
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
@@ -51,3 +52,20 @@ def test_a_streamed_reply_of_short_elements_is_produced_a_chunk_at_a_time(monkey
         transport.read_all()
         rig.registry.flush()
     assert transport.sent == encode_reply(chunk * 100, False)
+
+
+def test_a_client_whose_read_view_is_closed_is_dropped_with_a_reason(capfd):
+    def chunks():
+        yield CHUNK
+        raise ViewClosed("the state was closed")
+
+    rig = Rig()
+    connection, transport = rig.connect()
+    connection.data_received(b"LRANGE l 0 -1\r\n")
+    rig.answer(Streamed([], 2_000, chunks()))
+    transport.read_all()
+    rig.registry.flush()
+    assert transport.closed
+    (line,) = capfd.readouterr().err.splitlines()
+    assert "event=client-closed" in line
+    assert "a snapshot has replaced the state" in line
