@@ -8,6 +8,7 @@ import pytest
 
 from balsadb.kv.apply import active_expiry, machine
 from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.store import expiry_index
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.entry import encode_entry
@@ -15,6 +16,7 @@ from balsadb.raft.types import EntryKind
 from balsadb.replica import prefetch
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import WALL_MS, Rig, write_of
+from replica.sizes_rig import SizesRig
 
 
 def read_of(*keys: str, order: ConnectionOrder | None = None) -> Request:
@@ -268,3 +270,23 @@ def test_a_key_that_was_read_before_all_were_removed_does_not_come_back(rig):
     rig.turn()
     settle(rig)
     assert late.replies == [None]
+
+
+def test_writes_do_not_prolong_the_prefetching_of_a_read_of_many_pages():
+    rig, elements = SizesRig(Limits()), [b"%04d" % number * 500 for number in range(200)]
+    cache = rig.machine.store.cache
+    rig.do([b"RPUSH", b"list", *elements])
+    rig.replica.take_snapshot()
+    rig.turn()
+    cache.bytes_max = 0
+    rig.write()
+    while cache.trim():
+        pass
+    rig.prompt_reads, cache.bytes_max = False, 2**30
+    read, rounds = rig.look("LRANGE list 0 -1"), 0
+    rig.turn()
+    while read.replies is None:
+        rig.submit_blindly("other")
+        rounds += answer(rig) != [b"other"]
+    assert read.replies == [elements]
+    assert rounds == prefetch.ROUNDS_MAX

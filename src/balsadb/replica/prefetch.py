@@ -69,6 +69,17 @@ class Prefetch:
         """The entries up to this index need nothing but these keys; 0 if that is not known."""
 
 
+class _Rounds:
+    """The prefetches so far for the next entries, or for the next reads."""
+
+    __slots__ = ("count", "size")
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.size = 0
+        """Bytes of the values that they have loaded."""
+
+
 class Prefetcher:
     """Decides what to prefetch next."""
 
@@ -84,10 +95,9 @@ class Prefetcher:
         """True if the prefetch in flight is for reads, False if it is for entries."""
         self._index = 0
         """Entries up to this index have been prefetched. Keys evicted since are read on demand."""
-        self._rounds = 0
-        """Prefetch rounds so far for the next entries or reads."""
-        self._bytes = 0
-        """Bytes of values prefetched so far for the next entries or reads."""
+        self._entry_rounds = _Rounds()
+        self._read_rounds = _Rounds()
+        """Counted apart, or a stream of entries would keep a read from ever reaching `ROUNDS_MAX`."""
         self._ends: list[int] = []
         """Cumulative key count for each entry or read in the current prefetch."""
         self._first_index = 0
@@ -123,19 +133,20 @@ class Prefetcher:
         if prefetch is not self.in_flight:
             return
         self.in_flight = None
+        rounds = self._read_rounds if self._for_reads else self._entry_rounds
         is_cached = self._machine.store.prefetched(prefetch.keys[: len(records)], records, prefetch.evictions)
         if len(records) < len(prefetch.keys) and self._ends:
             served = max(1, bisect_right(self._ends, len(records)))
-            self._rounds = 0
+            rounds.count = 0
             if self._for_reads:
                 self._reads = served
             else:
                 self._index = self._first_index + served - 1
         elif is_cached and prefetch.covers:
-            self._index, self._rounds = prefetch.covers, 0
+            self._index, rounds.count = prefetch.covers, 0
         for record in records:
             if record is not None and not is_header(record):
-                self._bytes += len(record[VALUE])
+                rounds.size += len(record[VALUE])
 
     def serve_entries(self, entries: deque[Entry], is_risky: Callable[[Index], bool]) -> bool:
         """Prefetch the keys of the next entries. Return True if the first entry may be applied now.
@@ -159,7 +170,8 @@ class Prefetcher:
                 return False
             self._machine.store.deadlines.refill()
         keys: Needs = {}
-        self._begin_round()
+        rounds = self._entry_rounds
+        self._begin_round(rounds)
         self._first_index = index
         count = size = time_ms = 0
         for entry in entries:
@@ -175,18 +187,18 @@ class Prefetcher:
             # Prefetch expired keys first, since applying an entry starts by deleting them.
             wanted, keys = len(keys), dict.fromkeys(due, Need.HEADER) | keys
             self._ends = [end + len(keys) - wanted for end in self._ends]
-        self._rounds += 1
+        rounds.count += 1
         covers = 0
-        if keys and self._rounds < ROUNDS_MAX:
+        if keys and rounds.count < ROUNDS_MAX:
             is_whole = self._index >= index and len(keys) <= self._options.prefetch_keys_max
             if is_whole and max(keys.values()) is Need.HEADER:
                 covers = self._index  # a header leads to no pages
             self._index = 0  # check these entries again: a loaded page may point to uncached children
         else:
             # Let the first entry run even if some of its keys are still uncached; it reads them on demand.
-            self._index, self._rounds = max(self._index, index), 0
+            self._index, rounds.count = max(self._index, index), 0
         self._for_reads = False
-        return self._read(keys, (), covers)
+        return self._read(rounds, keys, (), covers)
 
     def _add_cold_keys(self, entry: Entry, keys: Needs, keeps_batch: bool) -> None:
         payload = payload_of(entry)
@@ -207,7 +219,8 @@ class Prefetcher:
         if self.in_flight is not None:
             return False
         keys: Needs = {}
-        self._begin_round()
+        rounds = self._read_rounds
+        self._begin_round(rounds)
         slices: list[tuple[bytes, int]] = []
         count = 0
         for count, request in enumerate(due, 1):  # noqa: B007
@@ -216,27 +229,29 @@ class Prefetcher:
             slices += self._machine.cold_slices(request.commands)
             if len(keys) > self._options.prefetch_keys_max or slices:
                 break
-        self._rounds += 1
-        if keys and self._rounds < ROUNDS_MAX:
+        rounds.count += 1
+        if keys and rounds.count < ROUNDS_MAX:
             count = 0
         else:
-            self._rounds = 0
+            rounds.count = 0
         self._reads = count
         self._for_reads = True
-        return self._read(keys, tuple(slices[: self._options.prefetch_slices_max]))
+        return self._read(rounds, keys, tuple(slices[: self._options.prefetch_slices_max]))
 
-    def _begin_round(self) -> None:
+    def _begin_round(self, rounds: _Rounds) -> None:
         self._ends = []
-        if not self._rounds:
-            self._bytes = 0
+        if not rounds.count:
+            rounds.size = 0
 
-    def _read(self, keys: Needs, slices: tuple[tuple[bytes, int], ...], covers: Index = 0) -> bool:
+    def _read(
+        self, rounds: _Rounds, keys: Needs, slices: tuple[tuple[bytes, int], ...], covers: Index = 0
+    ) -> bool:
         if not keys and not slices:
             return True
         store = self._machine.store
         if len(keys) > self._options.prefetch_keys_max:
             keys = dict(list(keys.items())[: self._options.prefetch_keys_max])
-        room = self._options.prefetch_bytes_max - self._bytes
+        room = self._options.prefetch_bytes_max - rounds.size
         self.in_flight = self.wanted = Prefetch(keys, store.base, store.cache.evictions, room, None, slices)
         self.in_flight.covers = covers
         return False
