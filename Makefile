@@ -108,8 +108,8 @@ ci:
 # same commit.
 test-all:
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
-		$(PYTHON) .ci/run_stages.py --resume build/test-all ci mutants test-alone test-native-alone test-newest-python \
-		test-oldest-libraries test-native-long test-long test-properties sim
+		$(PYTHON) .ci/run_stages.py --resume build/test-all ci mutants sim test-properties test-newest-python \
+		test-oldest-libraries test-native-long test-long test-alone test-native-alone
 
 # The Hypothesis tests with 100 examples each instead of 20.
 test-properties: $(TOOLS)
