@@ -244,7 +244,7 @@ def stand_still_once(seconds, after):
     return act
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_at_a_fixed_rate_that_many_operations_are_begun(server):
     _, out, _ = finish(
         begin(server.server, "--operation", "set", "--rate", "100", "--seconds", "1", "--json")

@@ -56,7 +56,7 @@ def test_calls_in_the_middle_of_a_call():
         assert server.data == {b"outer": b"%d" % line, b"inner": b"%d" % (line - 1)}
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_closing_in_the_middle_of_a_call():
     def put(clerk):
         with suppress(NotApplied, OutcomeUnknown):
@@ -76,14 +76,14 @@ def test_closing_in_the_middle_of_a_call():
         assert line > 50
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.skipif(not hasattr(signal, "setitimer"), reason="there are no timers")
 def test_exceptions_of_signal_handlers_at_any_moment():
     with ScriptedServer() as server:
         run("interrupted", server)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no such signal")
 @pytest.mark.parametrize("threads", [1, 2])
 def test_a_signal_while_a_call_waits(threads):

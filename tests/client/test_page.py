@@ -18,8 +18,11 @@ PROGRAMS = [
     "\n".join(block.lines)
     for page in ("client.md", "recipes.md")
     for block in read((DOCS / page).read_text())
-    if isinstance(block, Block) and block.language == "python"
+    if isinstance(block, Block)
+    and block.language == "python"
+    and not any(line.startswith("def test_") for line in block.lines)
 ]
+"""tests/test_pytest_plugin.py runs the examples for pytest."""
 SERVERS = "127.0.0.1:7001-7003"
 
 

@@ -45,7 +45,7 @@ def until(condition):
         time.sleep(0.01)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_tasks_go_on_while_others_wait_longer_than_the_clerks_time(servers):
     async def run():
         async with Clerk(servers, timeout=0.5, options=SOON) as clerk:
@@ -63,7 +63,7 @@ def test_tasks_go_on_while_others_wait_longer_than_the_clerks_time(servers):
     asyncio.run(run())
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_threads_go_on_while_others_wait_longer_than_the_clerks_time(servers):
     with BlockingClerk(servers, timeout=0.5, options=SOON) as clerk, ThreadPoolExecutor() as threads:
         pops = [threads.submit(clerk.brpop, f"q{i}") for i in range(3)]
@@ -75,7 +75,7 @@ def test_threads_go_on_while_others_wait_longer_than_the_clerks_time(servers):
         assert [pop.result(5) for pop in pops] == [(b"q%d" % i, b"%d" % i) for i in range(3)]
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_wait_ends_with_its_time(make_clerk, servers):
     clerk = make_clerk(servers, wait_interval=0.2)
     for pop in (

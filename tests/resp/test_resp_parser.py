@@ -304,14 +304,14 @@ def test_one_byte_at_a_time_takes_linear_time():
     assert per_byte(500_000) < 5 * small + 1e-6
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_hundred_thousand_commands_in_one_piece_take_linear_time():
     command = encode_command([b"SET", b"key", b"value"])
     assert cpu_seconds([command * 100_000]) < 1.0
     assert len(CommandParser().feed(command * 100_000)) == 100_000
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_command_of_the_most_arguments_in_many_pieces_takes_linear_time():
     stream = encode_command([b"x"] * ARGUMENTS_MAX)
     assert cpu_seconds([stream[at : at + 7] for at in range(0, len(stream), 7)]) < 20

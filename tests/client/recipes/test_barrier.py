@@ -33,7 +33,7 @@ def test_one_that_gives_up_counts_no_more(clerk):
         clerk.barrier("b", 0)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_one_that_was_cancelled_or_has_died_counts_no_more(servers):
     async def run():
         async with Clerk(servers) as clerk, Clerk(servers) as dying:

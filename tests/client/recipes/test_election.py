@@ -26,7 +26,7 @@ def test_the_leader_is_known_and_followed_by_another(clerk, other):
         next.release()
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_leader_that_no_server_answers_is_told(clerk, started):
     over = threading.Event()
     election = clerk.election("e", ttl=0.6, on_lost=over.set)
@@ -39,7 +39,7 @@ def test_a_leader_that_no_server_answers_is_told(clerk, started):
         started.resume(1)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_the_task_of_a_leader_can_be_cancelled(servers):
     async def lead(clerk):
         async with clerk.election("e", "ada", ttl=0.6, on_lost=asyncio.current_task().cancel):

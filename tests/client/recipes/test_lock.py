@@ -24,7 +24,7 @@ def until(condition):
         time.sleep(0.01)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_one_holder_at_a_time_and_tokens_that_rise(clerk, other):
     with clerk.lock("l") as lock:
         first = lock.token
@@ -88,14 +88,14 @@ def test_a_client_that_takes_it_again_and_again_leaves_it_to_others(clerk, other
         taking.result(5)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_it_is_renewed_while_it_is_held(clerk, other):
     with clerk.lock("l", ttl=0.6):  # which nothing else refers to
         gc.collect()
         assert not other.lock("l").acquire(timeout=1.5)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_lease_that_is_not_renewed_ends_and_release_says_so(clerk, other):
     lock = clerk.lock("l", ttl=0.3, renew=False)
     lock.acquire()
@@ -117,7 +117,7 @@ def test_an_attempt_that_fails_leaves_nothing_behind(clerk, other):
     assert other.lock("l").acquire(blocking=False)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_extending_makes_a_lease_longer_and_never_shorter(clerk):
     lock = clerk.lock("l", ttl=0.5, renew=False)
     lock.acquire()
@@ -133,7 +133,7 @@ def test_extending_makes_a_lease_longer_and_never_shorter(clerk):
         lock.extend()
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_losing_it_is_told_at_once_and_at_the_end(clerk):
     lost = threading.Event()
     lock = clerk.lock("l", ttl=0.6, on_lost=lost.set)
@@ -173,7 +173,7 @@ def test_threads_may_share_one(clerk):
     assert most == 1
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_thread_whose_lease_was_lost_neither_has_nor_releases_that_of_the_next(clerk):
     lock = clerk.lock("l", ttl=0.3, renew=False)
     lock.acquire()
@@ -186,7 +186,7 @@ def test_a_thread_whose_lease_was_lost_neither_has_nor_releases_that_of_the_next
         lock.release()
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_one_that_is_dropped_without_release_ends(clerk, other):
     clerk.lock("l", ttl=0.5).acquire()
     gc.collect()
@@ -203,7 +203,7 @@ def test_wrong_use_gets_a_sentence(clerk, servers):
         pass
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_an_answer_that_comes_after_the_lease_is_asked_for_again(clerk, started):
     lock = clerk.lock("l", ttl=0.3)
     started.pause(1)
@@ -224,7 +224,7 @@ def test_names_that_are_no_text(servers):
         assert waiting.result(5)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_with_asyncio(servers):
     async def run():
         async with Clerk(servers, decode_responses=True) as clerk, Clerk(servers) as other:
@@ -335,7 +335,7 @@ def start(servers):
     return process, int(process.stdout.readline())
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_the_lock_of_a_process_that_dies_is_free_after_its_time(clerk, servers):
     process, token = start(servers)
     process.kill()
@@ -346,7 +346,7 @@ def test_the_lock_of_a_process_that_dies_is_free_after_its_time(clerk, servers):
         assert time.monotonic() - begin < 20
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_process_that_was_paused_past_its_lease_knows(clerk, servers):
     process, token = start(servers)
     process.send_signal(signal.SIGSTOP)
@@ -357,7 +357,7 @@ def test_a_process_that_was_paused_past_its_lease_knows(clerk, servers):
         lock.extend()
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 def test_a_child_has_locks_of_its_own(servers):
     """In a process of its own, since this one has threads."""
@@ -387,7 +387,7 @@ assert status == 0
     assert (done.returncode, done.stderr) == (0, "")
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_clerk_that_is_closed_with_a_lock(servers, other):
     with BlockingClerk(servers) as clerk:
         clerk.lock("l", ttl=0.5).acquire()

@@ -9,7 +9,7 @@ import pytest
 from balsadb import UsageError
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_it_admits_up_to_the_limit_and_says_when_again(clerk, other):
     limit = clerk.rate_limit("r", 3, per=1)
     assert [tuple(limit.hit()) for _ in range(3)] == [(True, 2, 0), (True, 1, 0), (True, 0, 0)]
@@ -21,7 +21,7 @@ def test_it_admits_up_to_the_limit_and_says_when_again(clerk, other):
     assert limit.hit()
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_window_that_slides(clerk):
     limit, admitted = clerk.rate_limit("r", 5, per=0.5), []
     end = time.monotonic() + 2

@@ -44,7 +44,7 @@ def test_a_consumer_waits_for_the_next_job(clerk, other):
         assert time.monotonic() - begin < 1
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_job_that_is_not_acknowledged_comes_again_and_then_among_the_dead_letters(clerk, other):
     queue = clerk.queue("q", visibility=0.3, attempts=2)
     queue.put("poison")
@@ -65,7 +65,7 @@ def test_a_job_that_is_not_acknowledged_comes_again_and_then_among_the_dead_lett
     assert clerk.queue("graves").get(timeout=0).value == b"x"
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_job_can_be_kept_given_back_and_put_off(clerk):
     queue = clerk.queue("q", visibility=0.3)
     queue.put("a")
@@ -85,7 +85,7 @@ def test_a_job_can_be_kept_given_back_and_put_off(clerk):
     assert time.monotonic() - begin > 0.2
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_job_may_take_longer_than_it_is_hidden(clerk, other):
     queue = clerk.queue("q", visibility=0.4)
     queue.put("long")
@@ -94,7 +94,7 @@ def test_a_job_may_take_longer_than_it_is_hidden(clerk, other):
     assert queue.qsize() == 0
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_job_whose_handling_fails_is_not_acknowledged(clerk):
     queue = clerk.queue("q", visibility=0.2)
     queue.put("a")
@@ -108,7 +108,7 @@ def test_a_job_whose_handling_fails_is_not_acknowledged(clerk):
     assert queue.get(timeout=3).attempt == 2
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_with_asyncio_and_consumers_that_are_cancelled(servers):
     async def run():
         async with Clerk(servers, decode_responses=True) as clerk, Clerk(servers) as other:

@@ -286,7 +286,7 @@ def test_a_client_that_sends_too_much_before_a_log_in_is_closed(play, monkeypatc
     play(test)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 def test_a_client_that_does_not_log_in_is_closed_after_a_while(play, monkeypatch):
     monkeypatch.setattr(preauth_connection, "LOGIN_SECONDS_MAX", 0.2)
 
