@@ -40,8 +40,8 @@ def run(*words: object, native: bool = False, **options) -> str:
     return done.stdout
 
 
-def build(source: Path, target: Path, kind: str, native: bool = False) -> Path:
-    run(sys.executable, "-m", "hatchling", "build", "-t", kind, "-d", target, cwd=source, native=native)
+def build(source: Path, target: Path, kind: str) -> Path:
+    run(sys.executable, "-m", "hatchling", "build", "-t", kind, "-d", target, cwd=source)
     (built,) = target.glob("*.whl" if kind == "wheel" else "*.tar.gz")
     return built
 
@@ -219,11 +219,13 @@ DATA = {
     "XLEN stream": ("XADD stream 1-1 field value", 1),
 }
 """A question about a key of each type, with what makes the key, and the answer."""
-COMPILED = pytest.param(True, id="compiled", marks=[pytest.mark.long, pytest.mark.timeout(1200)])
+COMPILED = pytest.param("sdist", True, marks=[pytest.mark.long, pytest.mark.timeout(1800)])
+"""Compiling takes minutes. The sdist has the fewest files to build from, and `make native` builds a wheel."""
 
 
-@pytest.mark.parametrize("native", [pytest.param(False, id="plain"), COMPILED])
-@pytest.mark.parametrize("source", few(["wheel", "sdist", "git"]))
+@pytest.mark.parametrize(
+    ("source", "native"), [*few([("wheel", False), ("sdist", False), ("git", False)]), COMPILED]
+)
 def test_an_installed_package_serves_imports_a_file_and_makes_a_backup(source, native, request, tmp_path):
     if native:
         require("gcc")
@@ -231,8 +233,6 @@ def test_an_installed_package_serves_imports_a_file_and_makes_a_backup(source, n
     if source != "wheel":
         what = repository() if source == "git" else request.getfixturevalue("sdist")
         programs = install(what, tmp_path / "venv", native)
-    elif native:
-        programs = install(build(ROOT, tmp_path, "wheel", native), tmp_path / "venv")
     else:
         programs = request.getfixturevalue("programs")
 
