@@ -25,6 +25,8 @@ settings.load_profile("full")
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 ID_LENGTH_MAX = 200
+LAST = ("tests/client/recipes/", "tests/proxy/", "tests/redis_py/")
+"""Their clusters run until the end of the session, and even an idle node takes CPU time from later tests."""
 LEFT_OUT = "balsadb/left-out"
 """Key in pytest's cache: the tests that the last run skipped for lack of something."""
 
@@ -67,6 +69,7 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    items.sort(key=lambda item: item.nodeid.startswith(LAST))
     if config.getoption("--rest"):
         wanted = set(config.cache.get(LEFT_OUT, []))
         items[:] = [item for item in items if item.nodeid in wanted or item.get_closest_marker("extra")]
