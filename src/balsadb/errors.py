@@ -45,10 +45,6 @@ class StorageError(LocalFault):
     """A write, sync, rename or read of a file failed. The node acknowledges nothing more (rule W4)."""
 
 
-class ViewClosed(LocalFault):
-    """A read view was used after its state was closed, as when a snapshot has replaced that state."""
-
-
 class DataError(LocalFault):
     """Data on disk is corrupt or can't be trusted.
 

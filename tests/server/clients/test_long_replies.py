@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from balsadb.errors import ViewClosed
 from balsadb.kv.protocol.reply import Streamed
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.net import memory_limit, scheduler
+from balsadb.storage.state.reading import ViewClosed
 from server.client_rig import Rig
 
 CHUNK = [b"x" * 100] * 1_000

@@ -340,7 +340,9 @@ def test_one_that_is_closed_keeps_its_place_until_it_is_gone(play):
             [stranger] = strangers._connections
             real = stranger._transport
             # As with TLS, where the other end is waited for.
-            stranger._transport = SimpleNamespace(write=real.write, close=lambda: None, abort=real.abort)
+            stranger._transport = SimpleNamespace(
+                write=real.write, close=lambda: None, abort=real.abort, is_closing=real.is_closing
+            )
             writer.write(b"QUIT\r\nPING\r\n")
             assert await reader.readline() == b"+OK\r\n"
             assert len(strangers) == 1

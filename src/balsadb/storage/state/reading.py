@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from rocksdict import RdictIter, Snapshot
 
-from balsadb.errors import LocalFault, ViewClosed
+from balsadb.errors import LocalFault
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
@@ -173,6 +173,10 @@ class StateReader:
 
     def _refusal(self, what: str, error: Exception) -> LocalFault:
         return state_failure(what, self._name, str(error).replace(self.path, self._name))
+
+
+class ViewClosed(LocalFault):
+    """A read view was used after its state was closed, as when a snapshot has replaced that state."""
 
 
 class StateView(StateReader):

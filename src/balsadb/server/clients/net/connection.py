@@ -16,7 +16,6 @@ from __future__ import annotations
 import asyncio
 from typing import Final, cast
 
-from balsadb.errors import ViewClosed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import Attempt
@@ -39,6 +38,7 @@ from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
 from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.state.reading import ViewClosed
 
 INPUT_SLICE_BYTES: Final = 16 * 1024
 """A larger chunk of input is parsed in slices of this size. One socket read can return 256 KiB, and parsing
