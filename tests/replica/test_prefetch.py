@@ -290,3 +290,11 @@ def test_writes_do_not_prolong_the_prefetching_of_a_read_of_many_pages():
         rounds += answer(rig) != [b"other"]
     assert read.replies == [elements]
     assert rounds == prefetch.ROUNDS_MAX
+
+
+def test_no_decoded_batch_stays_behind_when_own_entries_are_applied_together(rig):
+    writes = rig.submit("a", "b", "c")
+    while rig.prefetches:
+        answer(rig)
+    assert all(write.replies for write in writes)
+    assert rig.replica._executor.prefetcher._batches == {}

@@ -330,7 +330,9 @@ class Executor:
         """Apply a COMMANDS entry. If this process proposed it, answer its clients and return True."""
         payload, index, stopwatch = payload_of(entry), entry.index, self.stopwatch
         own = self._proposals.find(payload)
-        slots, batch = ([], self.prefetcher.take_batch(index)) if own is None else (own.reads, own.batch)
+        # Take it in any case: an own payload was decoded too if an older one was in flight at the time.
+        decoded = self.prefetcher.take_batch(index)
+        slots, batch = ([], decoded) if own is None else (own.reads, own.batch)
         is_timed = stopwatch is not None and (own is not None or stopwatch.of_all_nodes)
         self._observed.stopwatch = stopwatch if is_timed else None
         foreign = stopwatch if is_timed and own is None else None
