@@ -8,6 +8,7 @@ import gc
 import os
 import random
 import sys
+import weakref
 from pathlib import Path
 
 import pytest
@@ -297,6 +298,22 @@ def test_a_copy_is_not_made_over_something_else(store, tmp_path):
     (tmp_path / "copy" / "something").touch()
     with pytest.raises(StorageError, match="could not copy the state"):
         store.copy_to(str(tmp_path / "copy"))
+
+
+def test_a_closed_state_frees_its_block_cache_and_needs_no_garbage_collection(path):
+    store = StateStore(path)
+    put(store, 1, a=bytes(100_000))
+    store.get(b"a")
+    cache, alive = store._block_cache, weakref.ref(store)
+    assert cache.get_usage() > 100_000
+    gc.disable()
+    try:
+        store.close()
+        assert cache.get_usage() < 10_000
+        del store
+        assert alive() is None
+    finally:
+        gc.enable()
 
 
 def test_a_state_in_use_is_refused_as_such(store, path):

@@ -208,7 +208,8 @@ class StateStore(StateReader):
         access = AccessType.read_only() if read_only else AccessType.read_write()
         # Pass the options for the default column family explicitly. Otherwise, for an existing database,
         # rocksdict loads them from a file that includes neither the block cache nor the Bloom filters.
-        self._options = options = _options(block_cache_bytes)
+        self._block_cache = Cache(block_cache_bytes)
+        self._options = options = _options(self._block_cache)
         options.set_disable_auto_compactions(paused)
         self._compaction = Compaction.PAUSED if paused else Compaction.LAZY
         self._nudges = 0
@@ -388,8 +389,10 @@ class StateStore(StateReader):
             view.close()
         if self._writeback is not None:
             self._writeback.close()
+            self._writeback = None  # it refers to this store, and a server frees no reference cycles
         if self._whole:
             self._database.close()
+        self._block_cache.set_capacity(0)  # this store may still be referred to
         if self._space is not None:
             self._space.close()
 
@@ -426,7 +429,7 @@ def _lower_thread_priority() -> None:
                     os.setpriority(os.PRIO_PROCESS, int(thread), nice)
 
 
-def _options(block_cache_bytes: int) -> Options:
+def _options(block_cache: Cache) -> Options:
     options = Options(raw_mode=True)
     options.create_if_missing(True)
     options.set_paranoid_checks(True)
@@ -450,7 +453,7 @@ def _options(block_cache_bytes: int) -> Options:
     table = BlockBasedOptions()
     table.set_format_version(TABLE_FORMAT)
     table.set_bloom_filter(BLOOM_BITS, False)
-    table.set_block_cache(Cache(block_cache_bytes))
+    table.set_block_cache(block_cache)
     # Keep index and filter blocks outside the block cache, where data blocks would evict them: with a million
     # keys an uncached lookup took 7 us with them inside and 4 us outside. They take about 2 bytes per key.
     table.set_cache_index_and_filter_blocks(False)
