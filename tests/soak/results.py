@@ -61,8 +61,12 @@ class InOrder:
         self._may_skip = False
 
     def allow_gap(self) -> None:
-        """Let the next number skip some, as after a disconnection."""
+        """Let the next number skip some."""
         self._may_skip = True
+
+    def restart(self) -> None:
+        """Accept any number next, even one that has arrived before."""
+        self.last, self._may_skip = -1, True
 
     def add(self, number: int) -> None:
         last, may_skip = self.last, self._may_skip
