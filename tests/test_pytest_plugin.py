@@ -76,6 +76,7 @@ def run_pytest(directory: Path, *options: str) -> str:
     return done.stdout
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_the_example_of_the_manual_passes(tmp_path):
     text = (ROOT / "docs" / "client.md").read_text()
@@ -90,6 +91,7 @@ def test_a_run_without_our_fixtures_imports_neither_client_nor_server(tmp_path):
     assert "2 passed" in run_pytest(tmp_path)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(

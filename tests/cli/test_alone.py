@@ -80,6 +80,7 @@ def test_the_data_is_where_the_system_expects_that_of_a_service(monkeypatch, use
     assert state_directory() == directory
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_it_says_where_it_is_keeps_what_it_has_and_lets_others_join(tmp_path):
     # Other ports than the usual ones, which tests beside this one may have.

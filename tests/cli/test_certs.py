@@ -49,6 +49,7 @@ def test_a_node_gets_its_names_and_its_id_and_no_key_of_a_ca(root):
     assert {stat.S_IMODE(file.stat().st_mode) for file in root.glob("*/*")} == {0o600}
 
 
+@pytest.mark.extra
 def test_a_named_node_needs_a_certificate_for_any_id(root, tmp_path):
     done = balsadb(
         "serve", "--name", "db1", "--peers", "db1", "--data-dir", tmp_path, "--certs", root / "db1"
@@ -76,6 +77,7 @@ def test_nothing_is_overwritten(root, words, said):
     assert {file: file.read_bytes() for file in root.glob("*/*")} == before
 
 
+@pytest.mark.extra
 def test_a_node_serves_with_one_flag_answers_health_checks_and_takes_a_renewal(root):
     password, ca = (root / "client/password").read_text().strip(), str(root / "client/ca.pem")
     cluster = LocalCluster(nodes=1, settings={"certs": str(root / "db1")}, password=password, tls=Tls(ca))

@@ -6,7 +6,7 @@ import redis
 from balsadb.testing import LocalCluster
 from proxy.wire import eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 LIMIT = 200_000
 
 

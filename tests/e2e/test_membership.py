@@ -18,6 +18,8 @@ from balsadb.util.address import parse_address
 from e2e.load import Connection, start_appenders
 from e2e.shared_load import SharedLoad
 
+pytestmark = pytest.mark.extra
+
 GAP_SECONDS_MAX = 1.0
 """Longest time in which no client may have a success while the members change."""
 WAIT_SECONDS = 30.0

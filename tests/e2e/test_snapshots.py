@@ -107,6 +107,7 @@ def compacted_beyond(cluster, index: int, without) -> None:
     wait_until(lambda: all(facts(n)["raft_first_index"] > index + 1 for n in others), 30, "compaction")
 
 
+@pytest.mark.extra
 def test_a_follower_that_was_away_too_long_comes_back_by_a_snapshot_while_writes_go_on(cluster):
     away = follower_of(cluster)
     others = [node for node in cluster.nodes.values() if node is not away]

@@ -65,6 +65,7 @@ def test_counts_of_runs_add_up_and_are_told():
     )
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_run_tells_what_it_has_seen():
     outcome, _ = run_seed(1, FaultPlan(nodes=3, changes=120.0, transfers=60.0))

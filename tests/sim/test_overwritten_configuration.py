@@ -9,6 +9,7 @@ from balsadb.sim.faults import draw
 from balsadb.sim.world import World
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_entries_that_it_has_committed_count_as_durable():
     """The leader leaves a joint configuration and commits with the new majority; its successor is joint."""

@@ -43,6 +43,7 @@ def test_a_fresh_process_with_another_hash_seed_gives_the_same_run():
     assert run("1") == run("2")
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_many_seeds_run_in_other_processes_and_are_all_reported():
     outcomes = list(run_many(100, 4, None, 2))

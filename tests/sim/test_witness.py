@@ -119,6 +119,7 @@ def test_deletions_are_told_apart_by_their_marks():
     assert not explains(operations, [A, (b"k", b"second"), (b"k", b"first")])
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_the_log_spares_the_search_whatever_the_faults_were():
     for seed in (17, 109):  # histories with many unanswered calls, which took the search a long time

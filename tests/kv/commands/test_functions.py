@@ -137,6 +137,7 @@ def test_a_script_waits_for_nothing(fed):
     )
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_script_pays_for_what_its_commands_look_at(fed):
     fed.do("CONFIG.SET script-max-steps 20000000")

@@ -241,6 +241,7 @@ def test_a_node_puts_backups_into_a_bucket_and_says_why_it_can_not(tmp_path, mon
         asyncio.run(run(variables))
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_node_puts_backups_into_its_directory(tmp_path, monkeypatch):
     (tmp_path / "backups").mkdir()

@@ -9,6 +9,8 @@ import pytest
 from sim.lab.calls import Call, Fate
 from sim.lab.cluster import ELECTION_MS, LabCluster
 
+pytestmark = pytest.mark.extra
+
 QUIET_MS = 2 * ELECTION_MS
 """How long nothing may commit without a quorum."""
 

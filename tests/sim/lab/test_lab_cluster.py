@@ -8,6 +8,8 @@ from sim.lab.calls import Fate
 from sim.lab.clerks import Clerk
 from sim.lab.cluster import KEY, LabCluster
 
+pytestmark = pytest.mark.extra
+
 
 def started(servers: int, **options) -> LabCluster:
     """Return a cluster with a leader, whose end is not judged."""

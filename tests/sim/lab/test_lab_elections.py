@@ -4,6 +4,8 @@ import pytest
 
 from sim.lab.cluster import ELECTION_MS, LabCluster
 
+pytestmark = pytest.mark.extra
+
 
 def test_initial_election_gives_one_leader_and_a_term_that_stays(seed):
     """InitialElection. The original only warns when the term changes without a failure."""

@@ -14,6 +14,8 @@ from sim.lab.clerks import Clerk
 from sim.lab.cluster import ELECTION_MS, LabCluster
 from sim.lab.generic import LOSSY, run_generic
 
+pytestmark = pytest.mark.extra
+
 SPEED_MS = 1_000 * 100 / 3
 """1,000 operations, three per heartbeat of 100 ms."""
 

@@ -11,6 +11,8 @@ from balsadb.sim.history import Action
 from sim.lab.calls import Call, Fate
 from sim.lab.cluster import AGREEMENT_MS, ELECTION_MS, KEY, LabCluster
 
+pytestmark = pytest.mark.extra
+
 
 def test_persist_1_all_then_the_leader_then_a_follower_restart(seed):
     """Persist1: 6 commits."""

@@ -5,10 +5,14 @@ so an operation that is lost, doubled or confused with another one shows. `Submi
 that leads.
 """
 
+import pytest
+
 from balsadb.raft.types import NodeId
 from balsadb.sim.history import Action
 from sim.lab.calls import Call, Fate
 from sim.lab.cluster import KEY, LabCluster
+
+pytestmark = pytest.mark.extra
 
 RECORD_BYTES = 7
 """Length of each record."""

@@ -9,6 +9,8 @@ import pytest
 
 from sim.lab.cluster import AGREEMENT_MS, ELECTION_MS, LabCluster
 
+pytestmark = pytest.mark.extra
+
 ITERATIONS = 30
 INTERVAL = 10
 """Entries after which the testers take a snapshot."""
