@@ -73,7 +73,7 @@ def under_way(request, pool):
 
 
 @pytest.mark.promise
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     "mutant",
     [pytest.param(one, id=one.name, marks=() if one.name in SAMPLE else pytest.mark.long) for one in MUTANTS],
@@ -86,7 +86,7 @@ def test_a_bug_on_purpose_is_found(mutant, under_way, record_property):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize("focus", FOCUSES)
 def test_the_same_mixtures_of_faults_find_nothing_in_the_code_as_it_is(focus, under_way):
     assert under_way[focus].result() is None

@@ -53,10 +53,10 @@ ELECTION = (
             "core.outbox.append(_response(",
         ),
     ),
-    mutant(
+    scripted(  # the simulator needs hundreds of seeds for it
         "a candidate asks before its own vote is durable",
-        "paper figure 2",
-        400,
+        "scenario 6",
+        "raft/test_scenarios.py::test_6_a_candidate_asks_for_votes_only_when_its_own_is_on_disk",
         ("raft.election:_request_votes", "core.hold(request)", "core.outbox.append(request)"),
         (
             "raft.election:_request_votes",
@@ -69,7 +69,6 @@ ELECTION = (
             "if core.disk.term != core.term:",
             "if False:",
         ),
-        first=346,
     ),
     mutant(
         "an append clears the vote",
