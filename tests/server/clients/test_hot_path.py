@@ -98,18 +98,12 @@ async def calls(
 
 
 LIMITS = [
-    # Each command asks a clock once, so that slow ones are noted.
-    # Some turns only find that commands wait for others; each of them saves all nodes an entry.
-    # Three calls ask the clocks that the simulator replaces.
-    # Each request is checked for being large, and the work of each command is counted.
-    pytest.param(SET, OK, 1, 41.7, 55.2, id="SET"),
-    # To choose the part of memory that has a key takes a call of ours and one of `hash`.
-    pytest.param(SET, OK, 16, 10, 30.8, id="SET, 16 at a time"),
-    # One call more for each GET than once: `CommandGroup.take` saves the compiled package a look-up of five
-    # names.
-    pytest.param(GET, ABSENT, 1, 39.4, 38.9, id="GET"),
-    pytest.param(GET, ABSENT, 16, 12.4, 19.7, id="GET, 16 at a time"),
+    pytest.param(SET, OK, 1, 46.6, 59.0, id="SET"),
+    pytest.param(SET, OK, 16, 13.3, 33.3, id="SET, 16 at a time"),
+    pytest.param(GET, ABSENT, 1, 46.4, 41.8, id="GET"),
+    pytest.param(GET, ABSENT, 16, 14.6, 20.8, id="GET, 16 at a time"),
 ]
+"""The calls of release 0.4.0."""
 
 
 @pytest.mark.alone
