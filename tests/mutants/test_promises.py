@@ -12,7 +12,7 @@ from typing import NamedTuple
 import pytest
 
 import balsadb
-from mutants.planting import Edit, plant_in_files, planted
+from mutants.planting import Edit, plant_in_files
 
 ROOT = Path(__file__).parents[2]
 
@@ -29,6 +29,17 @@ BREACHES = {
     "a write is lost": Breach(
         "tests/e2e/test_exactly_once.py",
         "was lost",
+        (
+            Edit(
+                "kv.commands.strings:append",
+                'return overwrite(space, argv[1], former, size, argv[2], b"append") or',
+                'return (size != 50 and overwrite(space, argv[1], former, size, argv[2], b"append")) or',
+            ),
+        ),
+    ),
+    "the log is not written": Breach(
+        "tests/e2e/test_exactly_once.py",
+        "exited with status 3",  # a node notices that itself, when it restarts
         (Edit("storage.wal.log:Wal.execute", "self._file.write(write.buffers, write.offset)", "pass"),),
     ),
     "a write is not synced": Breach(
@@ -62,10 +73,15 @@ BREACHES = {
 }
 
 
-@pytest.mark.parametrize("name", BREACHES)
-def test_a_breach_finds_its_place(name):
-    with planted(BREACHES[name].edits):
-        pass
+def copy_package(target: Path) -> Path:
+    return shutil.copytree(Path(balsadb.__file__).parent, target / "balsadb")
+
+
+@pytest.mark.slow
+def test_every_breach_finds_its_place(tmp_path):
+    plant_in_files(
+        tuple(edit for breach in BREACHES.values() for edit in breach.edits), copy_package(tmp_path)
+    )
 
 
 @pytest.mark.long
@@ -73,8 +89,7 @@ def test_a_breach_finds_its_place(name):
 @pytest.mark.parametrize("name", BREACHES)
 def test_a_breach_fails_the_tests_of_its_promise(name, tmp_path):
     tests, finding, edits = BREACHES[name]
-    package = shutil.copytree(Path(balsadb.__file__).parent, tmp_path / "balsadb")
-    plant_in_files(edits, package)
+    plant_in_files(edits, copy_package(tmp_path))
     options = ["-m", "promise", "--tb=short", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/tests"]
     done = subprocess.run(
         [sys.executable, "-m", "pytest", *options, f"--failed-logs={tmp_path}/logs", tests],
@@ -84,5 +99,5 @@ def test_a_breach_fails_the_tests_of_its_promise(name, tmp_path):
         text=True,
     )
     assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
-    errors = [line for line in done.stdout.splitlines() if "AssertionError: " in line]
+    errors = [line for line in done.stdout.splitlines() if "Error: " in line]
     assert any(finding in line for line in errors), done.stdout
