@@ -113,7 +113,7 @@ def table(results: dict[str, Result], earlier: dict[str, Result], directory: Pat
         remark = "in an earlier run" if stage in earlier else ""
         if status == FAILED:
             remark = str(directory / file_name(stage))
-        rows.append(row(stage[:28], status, seconds, remark))
+        rows.append(row(stage.split()[0] if len(stage) > 28 else stage, status, seconds, remark))
     passed = sum(result.status == PASSED for result in results.values())
     rows.append(row("total", f"{passed} of {len(results)}", sum(one.seconds for one in results.values())))
     return "\n".join(rows)
