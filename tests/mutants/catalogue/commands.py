@@ -15,7 +15,12 @@ COMMANDS = (
     ),
     fuzzed("a blocking read after a transaction loops forever", "S5", 100, _SPINNING_READ),
     mutant(
-        "a blocking read after a transaction hangs its node", "S5", 300, _SPINNING_READ, focus=ANY_COMMAND
+        "a blocking read after a transaction hangs its node",
+        "S5",
+        300,
+        _SPINNING_READ,
+        focus=ANY_COMMAND,
+        first=211,
     ),
     fuzzed(
         "a new consumer counts in the size of its stream only after a restart",

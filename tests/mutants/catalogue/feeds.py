@@ -35,6 +35,7 @@ FEED_BUGS = (
         40,
         ("replica.waiters:Waiters.forget", "None if waiter.retrying else waiter.reply", "waiter.reply"),
         focus=CALM,
+        first=15,
     ),
     mutant(
         "a blocking command never times out",

@@ -41,6 +41,7 @@ PROXY_BUGS = (
         100,
         ("client.core:ClerkCore._answer", "and reply in NULLS", "and False"),
         focus=HEALTHY_PROXY,
+        first=45,
     ),
     mutant(
         "a node does not renew the session of a blocked command",

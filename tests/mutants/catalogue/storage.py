@@ -38,7 +38,7 @@ STORAGE = (
         300,
         ("storage.wal.log:Wal._make_certain", "file.sync()", "pass"),
         focus=RELAPSES,
-        first=405,
+        first=441,
     ),
     mutant(
         "the hard state is missing from a segment's header",
