@@ -61,12 +61,8 @@ class InOrder:
         self._may_skip = False
 
     def allow_gap(self) -> None:
-        """Let the next number skip some."""
+        """Let the next number skip some, as after a disconnection."""
         self._may_skip = True
-
-    def restart(self) -> None:
-        """Accept any number next, even one that has arrived before."""
-        self.last, self._may_skip = -1, True
 
     def add(self, number: int) -> None:
         last, may_skip = self.last, self._may_skip

@@ -28,7 +28,7 @@ def test_a_message_out_of_order_is_flagged_once(number, words):
     order.add(order.last + 1)
 
 
-def test_an_allowed_gap_excuses_one_gap_and_no_repetition():
+def test_a_disconnection_excuses_one_gap_and_no_repetition():
     order = InOrder()
     order.allow_gap()
     order.add(5)
@@ -37,15 +37,6 @@ def test_an_allowed_gap_excuses_one_gap_and_no_repetition():
     order.allow_gap()
     with pytest.raises(WrongResult, match="doubled"):
         order.add(7)
-
-
-def test_after_a_restart_the_order_holds_from_the_next_number_on():
-    order = InOrder()
-    order.add(0)
-    order.restart()
-    order.add(0)
-    with pytest.raises(WrongResult, match="doubled"):
-        order.add(0)
 
 
 @pytest.mark.parametrize(

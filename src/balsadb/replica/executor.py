@@ -266,6 +266,9 @@ class Executor:
             if index <= self._loaded_index:
                 # The entry was committed before this process started, so don't deliver its Pub/Sub messages.
                 observed.messages.clear()
+            elif observed.messages:
+                for message in observed.messages[self._published :]:
+                    message.index = index
             if skips:
                 self.incidents.append(Skipped(index, skips))
             self._proposals.discard_dead(entry.term)

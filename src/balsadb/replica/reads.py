@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from balsadb.raft.node import Node
 from balsadb.raft.ready import ReadState
@@ -24,7 +25,9 @@ from balsadb.raft.types import Index, Term
 from balsadb.replica.batching.reads import ReadBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import Request
+from balsadb.replica.request import Request, RequestKind
+
+_READ_INDEX: Final = RequestKind.READ_INDEX
 
 
 class ReadIndexBatch:
@@ -109,12 +112,15 @@ class Reads:
         else:
             self._waiting = requests
 
-    def confirm(self, states: Iterable[ReadState]) -> None:
+    def confirm(self, states: Iterable[ReadState]) -> list[tuple[Request, Index]]:
         """Handle ReadIndex responses, ignoring those to abandoned requests.
 
         A response also confirms all older requests, since its index was taken after their reads began. So the
         reads of one connection never run out of order (rule P6).
+
+        Returns the requests that asked for nothing but the read index, each with its index.
         """
+        answered: list[tuple[Request, Index]] = []
         for state in states:
             newest, clock_ms = state.context, state.clock_ms
             if newest not in self._asked:
@@ -123,8 +129,11 @@ class Reads:
                 batch = self._asked.pop(context)
                 for request in batch.requests:
                     request.clock_ms = clock_ms
+                    if request.kind is _READ_INDEX and request.replies is None:
+                        answered.append((request, state.index))
                 self._confirmed.append((state.index, state.term, batch))
                 self._batching.answered(len(batch.requests), len(self._waiting))
+        return answered
 
     def drop(self, contexts: Iterable[int]) -> None:
         """Requeue the reads of lost ReadIndex requests, and of all later requests to keep order (rule P6)."""

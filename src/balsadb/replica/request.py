@@ -34,6 +34,8 @@ class RequestKind(IntEnum):
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6
     """Used only as `ConnectionOrder.kind`, so that no write overtakes a slow script or a large request."""
+    READ_INDEX = 7
+    """No command. The one reply is a read index, which need not be applied yet; 0 if there is none to get."""
 
 
 class Progress:

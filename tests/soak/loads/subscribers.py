@@ -73,7 +73,7 @@ class Subscriber(Listener):
             if self._subscription is None:
                 self._subscription = self._client.pubsub()
                 self._subscription.subscribe(CHANNEL)
-                self.order.restart()  # a node that is behind also delivers earlier messages
+                self.order.allow_gap()
             message = self._subscription.get_message(timeout=POLL_SECONDS)
             if message and message["type"] == "message":
                 self.received(int(message["data"]))
@@ -95,7 +95,7 @@ class NodeSubscriber(Subscriber):
 
 
 class ProxySubscriber(Subscriber):
-    """Counts as disconnected whenever the proxy has just moved connections to another node."""
+    """May also miss the messages of a time in which the proxy moved connections to another node."""
 
     def prepare(self) -> None:
         self.address = self.deployment.proxy_address
@@ -104,9 +104,9 @@ class ProxySubscriber(Subscriber):
         """Recent values of the proxy's counter, with their times."""
 
     def received(self, number: int) -> None:
-        if number != self.order.last + 1 and self._count_moves() > self._moves[0][1]:
+        if number > self.order.last + 1 and self._count_moves() > self._moves[0][1]:
             self.cut_off += 1
-            self.order.restart()
+            self.order.allow_gap()
         now = time.monotonic()
         if now - self._moves[-1][0] > MOVE_SECONDS / 3:
             self._moves.append((now, self._count_moves()))

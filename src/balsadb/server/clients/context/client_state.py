@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from enum import Enum
 
+from balsadb.replica.request import Request
+
 
 class Replies(Enum):
     """Which replies a client wants, as set by CLIENT REPLY."""
@@ -87,6 +89,7 @@ class ClientState:
         "subcommand",
         "subscribed",
         "subscribed_bytes",
+        "subscribed_since",
         "tag",
         "tracking",
         "user",
@@ -133,6 +136,8 @@ class ClientState:
         """Subscribed channels and patterns, by `subscriptions.Kind`."""
         self.subscribed_bytes = 0
         """Memory of the client's subscriptions."""
+        self.subscribed_since: Request | None = None
+        """The request for the read index at which the client's first subscription begins."""
         self.tracking: TrackingState | None = None
         """The options of CLIENT TRACKING; None while tracking is off."""
         self.monitoring = False

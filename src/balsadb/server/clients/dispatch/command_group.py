@@ -57,6 +57,15 @@ class UserChange:
         self.argv = argv
 
 
+class FirstSubscription:
+    """A connection's first subscription, whose confirmation waits for a read index."""
+
+    __slots__ = ("client",)
+
+    def __init__(self, client: ClientState) -> None:
+        self.client = client
+
+
 class LocalReplies:
     """The replies to those commands of a group that the node answers without the replica."""
 
@@ -128,7 +137,7 @@ class CommandGroup:
         """Commands for the log, with transactions flattened as in `kv.protocol.batch`."""
         self.reads: list[tuple[int, list[bytes]]] = []
         """The reads, each preceded by its position: the number of `writes` before it."""
-        self.special: ReadTransaction | ClusterCommand | UserChange | Login | None = None
+        self.special: ReadTransaction | ClusterCommand | UserChange | Login | FirstSubscription | None = None
         """A command that needs special handling and is in neither `writes` nor `reads`. Except for a
         `ReadTransaction`, it is the only command of its group."""
         self.local: LocalReplies | None = None
@@ -220,6 +229,12 @@ class CommandGroup:
             return
         self.local_replies().add(self.answers, tagged(reply, state.tag) if state.tag else reply, state.resp3)
 
+    def confirm_after_read_index(self, state: ClientState) -> None:
+        """Hold back the group's local replies until the replica has a read index, which is not sent."""
+        local = self.local_replies()
+        local.literals = [(1, literal) for _, literal in local.literals]
+        self.special, self.answers, self.silent = FirstSubscription(state), 1, True
+
     def stands_alone(self) -> bool:
         """End the group, and return whether the latest command is its only command.
 
@@ -274,6 +289,9 @@ class CommandGroup:
         if isinstance(special, ReadTransaction):
             kind = RequestKind.STALE_READ if readonly else _ASK
             return Request(order, kind, special.commands, (), 1, self.size, transaction=True)
+        if isinstance(special, FirstSubscription):
+            special.client.subscribed_since = request = Request(order, RequestKind.READ_INDEX, [], (), 1, 0)
+            return request
         # `ClientConnection` builds the requests for a `Login` or `UserChange`.
         assert isinstance(special, ClusterCommand)
         kind = RequestKind.WAIT if self.waits else RequestKind.CHANGE

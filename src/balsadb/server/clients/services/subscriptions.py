@@ -3,6 +3,10 @@
 Every node delivers a message when it applies the log entry that publishes it. So the subscribers of all nodes
 get the same messages in the same order. Messages published in a transaction are delivered if and only if it
 commits.
+
+A node may be behind when a client subscribes, as after a restart. So a connection's first subscription is
+confirmed only after a ReadIndex request, and the connection gets no message from the entries up to that
+index. A client that reconnects to another node therefore gets no message twice.
 """
 
 from __future__ import annotations
@@ -120,6 +124,7 @@ class Subscriptions:
             for name in names:
                 self._forget(client, Kind(kind), name)
         client.subscribed.clear()
+        client.subscribed_since = None
 
     def _forget(self, client: ClientState, kind: Kind, name: bytes) -> None:
         clients = self._clients[kind][name]
@@ -138,21 +143,21 @@ class Subscriptions:
         """Deliver published messages to this node's subscribers, and count each message's receivers."""
         for message in messages:
             kind = Kind.SHARD if message.shard else Kind.CHANNEL
-            if listeners := self._listeners(kind, message.channel):
+            if listeners := self._listeners(kind, message.channel, message.index):
                 self._send(listeners, [WORDS[kind][2], message.channel, message.content])
                 message.receivers += len(listeners)
             if message.shard:
                 continue
             for pattern, glob in list(self._globs.items()):
                 if glob.matches(message.channel):
-                    listeners = self._listeners(Kind.PATTERN, pattern)
+                    listeners = self._listeners(Kind.PATTERN, pattern, message.index)
                     self._send(listeners, [b"pmessage", pattern, message.channel, message.content])
                     message.receivers += len(listeners)
 
-    def _listeners(self, kind: Kind, name: bytes) -> list[ClientState]:
-        """Return the subscribers of a channel or pattern that still have the ACL permission for it."""
-        command = [WORDS[kind][0], name]
-        return [client for client in [*self._clients[kind].get(name, ())] if self._may_hear(client, command)]
+    def _listeners(self, kind: Kind, name: bytes, index: int) -> list[ClientState]:
+        """Return the subscribers of a channel or pattern that get a message of the entry at `index`."""
+        command, clients = [WORDS[kind][0], name], [*self._clients[kind].get(name, ())]
+        return [client for client in clients if _is_new(client, index) and self._may_hear(client, command)]
 
     def _send(self, clients: Iterable[ClientState], items: list[Reply]) -> None:
         encoded: dict[bool, bytes] = {}
@@ -175,6 +180,15 @@ class Subscriptions:
     def listeners(self, kind: Kind, name: bytes) -> int:
         """Return how many clients listen to a channel."""
         return len(self._clients[kind].get(name, ()))
+
+
+def _is_new(client: ClientState, index: int) -> bool:
+    """Tell whether the entry at `index` follows a client's first subscription."""
+    since = client.subscribed_since
+    if since is None or not index:
+        return True
+    read_index = None if since.replies is None else since.replies[0]
+    return isinstance(read_index, int) and index > read_index
 
 
 def count(client: ClientState, kind: Kind) -> int:
