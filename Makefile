@@ -28,10 +28,13 @@ QUICKLY := $(PARALLEL) --hypothesis-profile=quick
 SHORT := not long and not alone
 USUAL := $(SHORT) and not promise and not extra
 # The tests of the compiled package. The other folders replace compiled classes with test doubles.
-COMPILED := $(addprefix tests/,e2e cli client proxy redis_py compatibility raft wire resp lua kv/*/test_*against_redis.py \
+COMPILED_CORE := $(addprefix tests/,compatibility raft wire resp lua kv/*/test_*against_redis.py \
 	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
-	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py \
-	fuzz/commands)
+	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py fuzz/commands)
+COMPILED := $(addprefix tests/,e2e cli client proxy redis_py) $(COMPILED_CORE)
+# Of the long tests with real processes, those whose subject is the node rather than a tool or a client.
+COMPILED_LONG := $(COMPILED_CORE) $(patsubst %,tests/e2e/test_%.py,nemesis exactly_once bugs_in_commands attacks \
+	hostile_input large_collections snapshots secured failures recover)
 
 CRASHES := tests/sim/test_crash_points.py tests/storage
 
@@ -121,10 +124,8 @@ test-long: $(TOOLS)
 test-alone: $(TOOLS)
 	$(BIN)/python $(PYTEST) -m alone
 
-# Without import, export and the dashboard, which are not compiled.
 test-native-long: $(NATIVE_READY)
-	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise or extra) and not alone' $(COMPILED) \
-		--ignore=tests/e2e/migration --ignore-glob='*/test_dashboard*'
+	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise or extra) and not alone' $(COMPILED_LONG)
 
 test-native-alone: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
