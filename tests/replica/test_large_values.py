@@ -193,7 +193,7 @@ def test_one_command_goes_through_more_values_than_there_is_room_for():
 
 def test_mget_ends_where_its_reply_is_too_long():
     rig = on_disk(b"SET", VALUE)
-    rig.machine._space.limits = Limits(reply_bytes=ROOM)
+    rig.machine._space.features.limits = Limits(reply_bytes=ROOM)
     with in_little_memory(rig, prefetched=False):
         assert read(rig, [b"MGET", *KEYS]) == [reply_too_long(ROOM)]
 

@@ -22,7 +22,6 @@ from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.commands.raft import DIGEST_PENDING
 from balsadb.kv.protocol.errors import NO_ROOM_IN_SESSIONS, TOO_MUCH
 from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
@@ -488,7 +487,7 @@ class Executor:
             self._observed.reads = []
         if replies is None or request.replies is not None:
             return  # the request continues later, or a stopping or removed node has already refused it
-        if replies and replies[-1] is _NOT_KEPT and machine.level >= TYPES and self._own_entries.idle:
+        if replies and replies[-1] is _NOT_KEPT and machine.features.change_feed and self._own_entries.idle:
             self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.events | FOLLOWED)])
         if request.waits:
             self.blocked.answer(request, replies, self._now_ms)

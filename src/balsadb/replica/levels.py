@@ -8,7 +8,7 @@ from typing import Final
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.options import OPTIONS_MAX
-from balsadb.kv.commands.table import COMMANDS, lookup
+from balsadb.kv.commands.table import NEWEST_COMMAND, lookup
 from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.protocol.reply import ErrorReply
@@ -21,7 +21,7 @@ from balsadb.replica.proposals import Proposals
 from balsadb.replica.refusals import too_new
 from balsadb.replica.request import Request
 
-NEEDED_MAX: Final = max(ROBUST, *(one.level for one in COMMANDS.values() if one.level != UNSHARED))
+NEEDED_MAX: Final = max(ROBUST, NEWEST_COMMAND)
 """The highest feature level that a request can need. From this level on, requests are not checked."""
 
 
@@ -103,7 +103,7 @@ class FeatureLevels:
             if self._large.holds(request.order):
                 break  # don't overtake this connection's unanswered large request
             del self._early[0]
-            if level >= ROBUST and self._large.is_large(request):
+            if self._machine.features.large_requests and self._large.is_large(request):
                 self._large.add(request)
             else:
                 proposals.add(request)

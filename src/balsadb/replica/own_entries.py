@@ -8,7 +8,7 @@ from balsadb.kv.apply.eviction import MEASURE
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.state.cluster_settings import FLAGS_APPLIED
 from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
@@ -98,7 +98,7 @@ class OwnEntries:
         Flags that were applied before are not applied again, so a later CONFIG SET survives a restart.
         """
         machine = self._machine
-        if machine.level < ROBUST or not self.idle:
+        if not machine.features.cluster_settings or not self.idle:
             return
         if self._settings and machine.settings.shown[FLAGS_APPLIED] != self._checksum:
             self.write([CONFIG_SET, FLAGS_APPLIED, self._checksum, *self._settings])
@@ -108,7 +108,7 @@ class OwnEntries:
     def say_full(self, is_full: bool) -> None:
         """As leader, record whether the disks are full, if the state says otherwise."""
         machine = self._machine
-        is_current = machine.level >= ROBUST and machine.applied_term == self._node.term
+        is_current = machine.features.cluster_settings and machine.applied_term == self._node.term
         is_saying = self._saying is not None and self._saying.replies is None
         if is_full != machine.settings.disks_full and is_current and not is_saying:
             # This waits neither for other internal commands nor for the queued writes, which may be more than
@@ -124,7 +124,7 @@ class OwnEntries:
         """
         node, machine = self._node, self._machine
         ahead_ms = lead_to_record(machine.ahead_ms, node.ahead_ms)
-        if ahead_ms != machine.ahead_ms and machine.level >= TYPES and self.idle:
+        if ahead_ms != machine.ahead_ms and machine.features.log_time_offset and self.idle:
             self.write([SAY_AHEAD, b"%d" % ahead_ms])
         if node.last_index != machine.applied_index:
             return

@@ -12,7 +12,6 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.faults import Fault
 from balsadb.raft.messages import ApplyReport
@@ -252,7 +251,7 @@ class Repair:
         }
         failed, index = majority_failed(asking, node.core.halves), node.last_index + 1
         may_force = failed > 0 and self._may_force(failed, reports)
-        if gate.latest is None and self._machine.level < ROBUST and not may_force:
+        if gate.latest is None and not self._machine.features.verdicts and not may_force:
             return
         current = gate.latest or Appliers(index)
         silent = [one.node for one in current.admitted if self.reports.is_silent(one.node)]
@@ -266,7 +265,7 @@ class Repair:
         node = self._node
         members = node.configuration.everyone()
         forced = [one for one, report in reports.items() if report.forced and report.failed == failed]
-        if self._gate.latest is None and self._machine.level < ROBUST:
+        if self._gate.latest is None and not self._machine.features.verdicts:
             # Below feature level 4, require `--skip-entry` on every member: one that does not report the flag
             # may run a version that can't read a verdict.
             return all(one in forced for one in members)

@@ -7,7 +7,6 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.side_effects import Stopwatch
@@ -353,7 +352,7 @@ class Replica:
         return refusal is not None
 
     def _dispatch_large(self, request: Request) -> None:
-        if self.machine.level >= ROBUST and self._large.is_large(request):
+        if self.machine.features.large_requests and self._large.is_large(request):
             self._large.add(request)
         elif request.size > ENTRY_REQUEST_BYTES_MAX:
             self.requests.refuse(request, BLOCKING_TOO_LARGE)

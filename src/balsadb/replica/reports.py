@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import features_at
 from balsadb.raft.messages import ApplyReport, Message
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, NodeId
@@ -150,7 +150,7 @@ class Reports:
         self._sequence, self._sent = self._sequence + 1, node.core.now
         reports: list[Message] = []
         for one in sorted({*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}):
-            if self._levels.get(one, 0) >= ROBUST:
+            if features_at(self._levels.get(one, 0)).verdicts:
                 # Send the checksums since the last report or, to a lagging node, since its applied index.
                 known = None if self.is_silent(one) else self._newest.get(one)
                 first = self._applied if known is None else min(self._applied, known.applied)

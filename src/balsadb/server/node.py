@@ -18,7 +18,6 @@ from types import TracebackType
 from typing import Self
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.node import Role
@@ -499,7 +498,7 @@ class Node:
         The script must be known to be fast, and the cluster must be at feature level 4 or above.
         """
         machine = self.replica.machine
-        return machine.level >= ROBUST and not machine.takes_long([argv])
+        return machine.features.early_end and not machine.takes_long([argv])
 
     @property
     def events(self) -> int:

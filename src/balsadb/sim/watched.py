@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.batch_types import Batch
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.state.faults import ALL_COMMANDS
@@ -159,7 +158,7 @@ class WatchedMachine(StateMachine):
         if position is not None and ALL_COMMANDS not in space.skips:
             space.position = position
             raise PlantedError
-        if self.level >= ROBUST and self._bugs.drifts(self._ran):
+        if self.features.checksums and self._bugs.drifts(self._ran):
             self._reference.drifted = True
             # No command uses this key. Otherwise its size could end an entry early on this server alone.
             space.write(b"drifted", b"another value")

@@ -53,7 +53,7 @@ def filled(level: int) -> Machine:
 )
 def test_any_number_of_elements_is_removed(command, question, left):
     old, new = filled(3), filled(4)
-    old.machine._space.limits = new.machine._space.limits = Limits(items=50)
+    old.machine._space.features.limits = new.machine._space.features.limits = Limits(items=50)
     assert old.do(command).text.startswith(b"ERR %b would have to look at" % command.split()[0].encode())
     assert not isinstance(new.do(command), ErrorReply)
     assert new.do(question) == left

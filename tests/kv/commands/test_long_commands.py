@@ -182,7 +182,7 @@ def test_restore_takes_more_elements_from_level_4_on():
 
 def test_restore_limits_compact_and_compressed_values_too():
     machine = Machine(4)
-    machine.machine._space.limits = Limits(items=2, value_bytes=100)
+    machine.machine._space.features.limits = Limits(items=2, value_bytes=100)
     intset = b"\x02\0\0\0\x03\0\0\0\x01\0\x02\0\x03\0"
     payload = seal(b"\x0b" + write_length(len(intset)) + intset, 9)
     assert machine.do([b"RESTORE", b"s", b"0", payload]).text.startswith(b"ERR RESTORE would have to look at")

@@ -204,7 +204,7 @@ def test_the_table_of_cursors_is_bounded_and_a_long_scan_evicts_no_other(monkeyp
 
 
 def test_keys_answers_all_or_refuses(timed, monkeypatch):
-    timed.machine._space.limits = Limits(items=50)
+    timed.machine._space.features.limits = Limits(items=50)
     keys = fill(timed, 50)
     assert timed.read("KEYS *") == keys
     assert timed.read("KEYS key:0000?") == keys[:10]

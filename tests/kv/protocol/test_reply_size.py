@@ -74,7 +74,7 @@ def test_an_unread_reply_of_xread_counts_with_its_entries(fed):
 @pytest.mark.parametrize("level", AGREED)
 def test_empty_items_count_in_a_transaction_from_level_4_on(level):
     fed = Fed(level)
-    fed.machine._space.limits = Limits(reply_bytes=10_000)
+    fed.machine._space.features.limits = Limits(reply_bytes=10_000)
     fed.do([b"RPUSH", b"l", *[b""] * 100])
     [reply] = fed.batch("EXEC 10", *["LRANGE l 0 -1"] * 10)
     assert isinstance(reply, str) == (level >= ROBUST)

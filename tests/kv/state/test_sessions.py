@@ -260,7 +260,7 @@ class TestOnce:
 
     def test_what_an_entry_has_no_room_for_leaves_its_number_free(self):
         timed = Timed(level=TYPES)
-        timed.machine._space.limits = Limits(change_bytes=1_000)
+        timed.machine._space.features.limits = Limits(change_bytes=1_000)
         id = timed.open()
         first, second = timed.batch(
             [b"SET", b"k", b"v" * 900], [b"ONCE", id.encode(), b"1", b"1", b"APPEND", b"k", b"w" * 99]

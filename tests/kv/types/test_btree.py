@@ -169,7 +169,7 @@ def test_extending_gives_the_pages_steps_and_effects_of_single_inserts(kind):
     found = []
     for at_once in (True, False):
         machine, space = machine_and_space()
-        space.set_level(ROBUST)
+        space.features.set_level(ROBUST)
         tree = Tree(space, space.own(KEY, kind))
         if at_once:
             tree.extend(keys[:70], values[:70])
@@ -188,7 +188,7 @@ def test_ranges_of_any_length_are_removed(kind, value_bytes, monkeypatch):
     rng = random.Random(2)
     for _ in range(4):
         _, space = machine_and_space()
-        space.set_level(ROBUST)
+        space.features.set_level(ROBUST)
         collection = space.own(KEY, kind)
         tree = Tree(space, collection)
         model = [b"%04d" % number + bytes(value_bytes) for number in range(400)]
@@ -209,7 +209,7 @@ def test_ranges_of_any_length_are_removed(kind, value_bytes, monkeypatch):
 
 def test_a_long_removal_does_not_read_the_leaves_that_it_drops():
     _, space = machine_and_space()
-    space.set_level(ROBUST)
+    space.features.set_level(ROBUST)
     collection = space.own(KEY, LIST)
     tree = Tree(space, collection)
     tree.extend([], [b"%d" % number for number in range(30_000)])

@@ -11,7 +11,7 @@ USERS = (
         20,
         (
             "kv.apply.execution:_run_for",
-            "account.refuse(argv, space.level) if account is not None and checked else None",
+            "account.refuse(argv, space.features.level) if account is not None and checked else None",
             "None",
         ),
         focus=WITH_USERS,

@@ -31,7 +31,7 @@ from balsadb.kv.protocol.errors import (
     bad_modifier,
     shown,
 )
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST, features_at
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
 from balsadb.kv.protocol.limits import (
     USER_NAME_BYTES_MAX,
@@ -291,7 +291,7 @@ class Draft:
         return None
 
     def _channel(self, glob: bytes) -> bytes | None:
-        if self._level < TYPES or glob in self._channels:
+        if not features_at(self._level).channel_permissions or glob in self._channels:
             return None  # below `features.TYPES` channel rules are ignored, as older versions do
         if b"*" in self._channels:
             return (

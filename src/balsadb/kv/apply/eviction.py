@@ -10,7 +10,6 @@ from typing import Final
 from balsadb.kv.commands.config import set_for_cluster
 from balsadb.kv.commands.raft import raise_level
 from balsadb.kv.protocol.event_classes import EVICTED
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -26,7 +25,7 @@ MEASURED_BYTES_MAX: Final = 4 * 1024 * 1024
 def measure(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run RAFT.MEASURE, which adds the next uncounted keys to their databases' counts (`kv.store.usage`)."""
     unmeasured = space.databases.unmeasured
-    if space.level >= ROBUST and unmeasured is not None:
+    if space.features.key_sizes and unmeasured is not None:
         space.databases.unmeasured = _count_from(space, unmeasured)
         space.select(space.database)  # whether SET must read the old record may have changed
         space.check_memory()

@@ -38,7 +38,6 @@ from balsadb.kv.protocol.errors import (
     transaction_too_large,
     undone,
 )
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray, Reply, Status
@@ -55,7 +54,6 @@ _OVER_BUDGET: Final = OVER_BUDGET  # module-level aliases: mypyc looks up an imp
 _STATUS: Final = Status
 _ERROR: Final = ErrorReply
 _LOGGED: Final = LOGGED
-_ROBUST: Final = ROBUST
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_BYTES: Final = UNIT_BYTES
 
@@ -80,7 +78,7 @@ def run_batch(
     space.spent = space.read_bytes = space.looked = space.tree_looked = 0
     space.spent_max, space.stop = space.limits.change_bytes, len(commands)
     space.halted, space.entry_sizes = False, space.databases.sizes.copy()
-    space.work_max = space.limits.entry_work + size if space.level >= _ROBUST else 0
+    space.work_max = space.limits.entry_work + size if space.features.early_end else 0
     replies: list[Reply] = []
     position = 0
     observed = space.observed
@@ -136,7 +134,7 @@ def _run_for(
             checked = (
                 account is not None and not (argv and argv[0] in HEADERS) and not _skips(space, position)
             )
-            refusal = account.refuse(argv, space.level) if account is not None and checked else None
+            refusal = account.refuse(argv, space.features.level) if account is not None and checked else None
             if refusal is None:
                 start, position = position, _run(space, commands, position, position + 1, replies)
                 if account is not None and type(replies[-1]) is not Status:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.side_effects import UNOWNED
@@ -60,7 +59,7 @@ class ExpiringKeys:
     def _expire_key(self, name: bytes, record: Record, deadline_ms: int, now_ms: int) -> bool:
         """Remove a key and return True if it has expired. If its TTL was extended, index the new time."""
         space, own_ms = self._space, deadline_of(record)
-        is_later = own_ms > deadline_ms and space.level >= TYPES
+        is_later = own_ms > deadline_ms and space.features.lazy_expiry_index
         if own_ms == deadline_ms or (is_later and own_ms <= now_ms):
             space.remove(name, record)
             space.observed.expired += 1

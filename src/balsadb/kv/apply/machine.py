@@ -24,7 +24,7 @@ from balsadb.kv.commands.key_scans import place
 from balsadb.kv.protocol.batch import RUN_AS, SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.features import ROBUST, features_at
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX, Limits
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Reply
@@ -53,7 +53,6 @@ from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 
 _READS: Final = READS  # module-level aliases: mypyc looks up an imported name on every use
-_ROBUST: Final = ROBUST
 
 _END_OF_ENTRY: Final = 2**32
 """A position in a batch that is greater than that of any command."""
@@ -99,7 +98,7 @@ _MALFORMED: Final = Outcome(0, 0, 0, False, [])
 
 def load_sessions(base: Backend, metadata: StateMetadata) -> Sessions:
     """Load the sessions from a storage backend; safe to call in a worker thread."""
-    by_user = metadata.level >= TYPES
+    by_user = features_at(metadata.level).user_sessions
     return Sessions.load(base.sessions(), metadata.log_time_ms, metadata.term_time_ms, by_user)
 
 
@@ -167,7 +166,7 @@ class StateMachine:
             ExpiringKeys(self.store, self._space),
         )
         """Sessions and keys, in the order in which active expiry processes them."""
-        self.meter = self._space.meter
+        self.meter, self.features = self._space.meter, self._space.features
         self.cursors = self._space.cursors
         self._space.inside = run_inside
         self._space.history = ChangeFeed()
@@ -224,7 +223,7 @@ class StateMachine:
         self.origins = {node: Origin(boot, last) for node, boot, last in metadata.origins}
         self.digests.load(metadata.digests)
         self._users.load(metadata.users)
-        self._space.set_level(metadata.level)
+        self._space.features.set_level(metadata.level)
         self._space.ahead_ms = metadata.ahead_ms
         self._space.scripts.load(metadata.scripts)
         self._space.libraries = Libraries(metadata.libraries)
@@ -247,8 +246,8 @@ class StateMachine:
 
     def scale_limits(self, limits: Limits) -> None:
         """Override the newest feature level's command limits, for tests. All replicas need equal values."""
-        self._space.newest_limits = limits
-        self._space.set_level(self.level)
+        self._space.features.newest_limits = limits
+        self._space.features.set_level(self.level)
 
     def freeze(self) -> Checkpoint:
         """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""
@@ -289,7 +288,7 @@ class StateMachine:
             appliers=self.appliers,
             expiry_paused_ms=self._expiry_paused_ms,
             settings=self.settings.changed,
-            usage=databases.usage() if level >= ROBUST else None,
+            usage=databases.usage() if features_at(level).key_sizes else None,
         )
 
     @property
@@ -331,7 +330,7 @@ class StateMachine:
     @property
     def level(self) -> int:
         """The feature level on which the members have agreed (`kv.protocol.features`)."""
-        return self._space.level
+        return self._space.features.level
 
     @property
     def events(self) -> int:
@@ -440,7 +439,7 @@ class StateMachine:
         space, commands = self._space, batch.commands
         space.origin, size = batch.node, len(payload)
         in_parts = len(commands) == 1 and len(commands[0]) == 3 and commands[0][0] == WHOLE
-        if in_parts and space.level >= _ROBUST:
+        if in_parts and space.features.large_requests:
             commands = self._running = self._join_parts(commands[0])
             self.sessions.newest.enter(b"", commands)
         else:
@@ -488,7 +487,7 @@ class StateMachine:
         """Finish an entry: add its changes to the running checksum, and compute a requested digest."""
         space, sessions = self._space, self.sessions
         try:
-            if space.level >= _ROBUST:
+            if space.features.checksums:
                 # Sessions, scripts and users enter the checksum only by their counts and sizes.
                 programs = len(space.scripts), len(space.libraries.kept), len(self._users.data)
                 space.effects.append(
@@ -735,7 +734,7 @@ class StateMachine:
         """Return a machine on a read view of the last written checkpoint, for one long read (rule R6)."""
         base = self.store.base.view()
         view = StateMachine((), None, None, VIEW_CACHE_BYTES)
-        view._space.newest_limits, view._space.streams = self._space.newest_limits, True
+        view._space.features.newest_limits, view._space.streams = self._space.features.newest_limits, True
         view.restore(base, self._written, None if with_sessions else Sessions())
         view._space.random_reads = self._space.random_reads
         view._space.events = 0  # `keymiss` was published before the read moved to this read view
@@ -775,7 +774,7 @@ class StateMachine:
         if self.events:
             header = (*header, self.events)
         header = (*header, *self.settings.changed)
-        if self.level >= ROBUST:
+        if self.features.key_sizes:
             self._space.settle_ttls()  # `len(self.store)` has checked all blind writes
             header = (*header, self._space.databases.usage())
         if parts := self._space.parts.counts():

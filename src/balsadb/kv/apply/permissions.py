@@ -14,7 +14,7 @@ from balsadb.kv.commands.spec import CATEGORIES, Command
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE
 from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT, TYPES, UNSHARED
+from balsadb.kv.protocol.features import NEWEST, UNSHARED, features_at
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -114,7 +114,7 @@ def is_known(rule: bytes, level: int) -> bool:
     if is_too_new(rule, level):
         return False
     names = commands_of(rule)
-    return bool(names) if level >= TYPES else not BEFORE_TYPES.isdisjoint(names)
+    return bool(names) if features_at(level).databases_and_types else not BEFORE_TYPES.isdisjoint(names)
 
 
 def commands_of(rule: bytes) -> frozenset[bytes]:
@@ -174,7 +174,7 @@ class Permissions:
                 return None
             if command.name in (b"HEARTBEAT", b"CLERK"):  # our clients send these for every user
                 return None
-            if command.name in SESSION_COMMANDS and level >= TRANSPARENT:
+            if command.name in SESSION_COMMANDS and features_at(level).free_sessions:
                 # The state machine checks the command inside a ONCE, but never an EXEC.
                 is_exec = command.name == ONCE and argv[HEADER_ARGUMENTS][: len(EXEC) + 1].upper() == EXEC
                 return self.refuse([EXEC], level) if is_exec else None
@@ -213,7 +213,7 @@ class Permissions:
 
     def find_closed_key(self, command: Command, argv: Sequence[bytes], level: int = NEWEST) -> bytes | None:
         """Return a command's first key that the user's key patterns forbid; None if all are allowed."""
-        reading = _READING_OPTIONS if level >= ROBUST else _LEGACY_READING_OPTIONS
+        reading = _READING_OPTIONS if features_at(level).reading_options else _LEGACY_READING_OPTIONS
         for spec in command.specs:
             if b"not_key" in spec.access:
                 continue

@@ -12,7 +12,7 @@ from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL, add_part, say_ahead, say_full
 from balsadb.kv.commands.spec import Command, Handler, Kind
-from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
+from balsadb.kv.commands.table import COMMANDS, NEWEST_COMMAND, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.errors import (
     NOT_IN_SCRIPT,
@@ -24,7 +24,7 @@ from balsadb.kv.protocol.errors import (
     unknown_command,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import ROBUST, TYPES, UNSHARED
+from balsadb.kv.protocol.features import TYPES, UNSHARED
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
@@ -37,8 +37,7 @@ _Runner: TypeAlias = tuple[Handler, int, int]
 
 _ONCE: Final = COMMANDS[b"ONCE"]
 _STATUS: Final = Status  # module-level aliases: mypyc looks up an imported name on every use
-_TYPES: Final = TYPES
-_ROBUST: Final = ROBUST
+_NEWEST_COMMAND: Final = NEWEST_COMMAND
 _SCRIPTING: Final = b"scripting"
 ANY_COUNT: Final = 2**61
 """The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
@@ -138,8 +137,8 @@ def name_of(argv: list[bytes]) -> str:
 
 def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply:
     """Run one command of a transaction, script or ONCE; return `refusal` if it is not allowed there."""
-    runners = INSIDE if refusal is NOT_ONCE else _WITH_SCANS if space.level >= ROBUST else _TRANSACTED
-    if space.level < TYPES:
+    runners = INSIDE if refusal is NOT_ONCE else _WITH_SCANS if space.features.scans_inside else _TRANSACTED
+    if not space.features.databases_and_types:
         # Older versions don't check the command inside a ONCE before logging it, so the log may hold a
         # command that they don't know. Below feature level 3, reject such a command as unknown, so that all
         # replicas agree.
@@ -147,9 +146,9 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
         command = lookup(argv[0]) if argv else None
         if command is not None and command.level >= TYPES:
             return unknown_command(argv)
-    if space.level < _ROBUST and argv and is_too_new(argv[0], space.level):
+    if space.features.level < _NEWEST_COMMAND and argv and is_too_new(argv[0], space.features.level):
         return UNKNOWN_IN_SCRIPT if space.scripting else unknown_command(argv)
-    if space.caller is not None and (denied := space.caller.refuse(argv, space.level)) is not None:
+    if space.caller is not None and (denied := space.caller.refuse(argv, space.features.level)) is not None:
         return denied
     if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
         return denied
@@ -228,9 +227,12 @@ def charged_size(space: Keyspace, reply: Reply) -> int:
     """Return the bytes charged for a reply against the write budget and the reply size limit (rule S5)."""
     if isinstance(reply, bytes):
         return len(reply)
-    if space.level < _TYPES:  # older versions size an array reply by its top-level strings only
+    if (
+        not space.features.nested_reply_sizes
+    ):  # older versions size an array reply by its top-level strings only
         return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
     if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
         return 0
-    # From feature level `ROBUST` on, a reply's size also includes a fixed overhead per element.
-    return value_bytes(reply) if space.level < ROBUST else reply_bytes(reply, space.meter.end_interval)
+    return (
+        reply_bytes(reply, space.meter.end_interval) if space.features.exact_charges else value_bytes(reply)
+    )

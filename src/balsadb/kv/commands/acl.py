@@ -23,7 +23,7 @@ _server = Family("server", level=PLAIN)
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.SETUSER salt name [modifier ...]`, which creates or changes a user."""
     name = argv[2]
-    refusal = space.users.change(name, argv[3:], argv[1], space.index, space.level)
+    refusal = space.users.change(name, argv[3:], argv[1], space.index, space.features.level)
     account = space.users.get(name)
     if account is not None and account.user.born == space.index:
         # Below `features.TYPES`, deleting a user does not end its sessions. End them now, so that a new user
@@ -105,7 +105,7 @@ def user_names(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def dry_run(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.DRYRUN name command [argument ...]`."""
-    return space.users.dry_run(argv[1], argv[2:], space.level)
+    return space.users.dry_run(argv[1], argv[2:], space.features.level)
 
 
 WRITES: Final[dict[bytes, tuple[Handler, int]]] = {

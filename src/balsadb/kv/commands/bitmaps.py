@@ -12,7 +12,6 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import LOOKED_BYTES
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -178,7 +177,7 @@ def _find_bit(space: Keyspace, value: String, bit: int, first: int, behind: int)
 def bitop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Store the result of a bitwise operation on several strings, and return its length."""
     operation = argv[1].upper()
-    is_new = space.level >= ROBUST and (operation == b"ONE" or operation in _FIRST_AND_REST)
+    is_new = space.features.newer_options and (operation == b"ONE" or operation in _FIRST_AND_REST)
     if operation not in (b"AND", b"OR", b"XOR", b"NOT") and not is_new:
         return SYNTAX_ERROR
     if operation in _FIRST_AND_REST and len(argv) < 5:

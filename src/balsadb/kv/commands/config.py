@@ -6,7 +6,6 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
 from balsadb.kv.protocol.event_classes import parse_classes
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS
@@ -18,7 +17,7 @@ EVENTS: Final = b"notify-keyspace-events"
 
 def set_for_cluster(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `CONFIG.SET name value [name value ...]`, which changes all of the settings or none."""
-    if space.level < ROBUST:
+    if not space.features.cluster_settings:
         return unknown_command(argv)
     if len(argv) % 2 == 0:
         return SYNTAX_ERROR

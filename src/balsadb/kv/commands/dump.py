@@ -11,7 +11,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, invalid_expire_time
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
@@ -148,7 +147,7 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
     if ttl < 0:
         return _BAD_TTL
     try:
-        content = load_payload(payload, space.level, space.limits, space.meter)
+        content = load_payload(payload, space.features.level, space.limits, space.meter)
     except BadPayloadError:
         return _BAD_FORMAT
     deadline = 0
@@ -229,7 +228,7 @@ def _store_elements(space: Keyspace, key: bytes, content: Elements) -> None:
     tree = Tree(space, space.own(key, content.kind))
     if content.kind == LIST:
         tree.extend([], content.elements)
-    elif space.level >= ROBUST:
+    elif space.features.bulk_changes:
         content.elements = sort(space.meter, content.elements)
         tree.extend(content.elements, [])
     else:
@@ -240,7 +239,7 @@ def _store_elements(space: Keyspace, key: bytes, content: Elements) -> None:
 
 def _store_hash(space: Keyspace, key: bytes, content: Fields) -> None:
     found = Hash(space, space.own(key, HASH))
-    if space.level >= ROBUST and not content.deadlines:
+    if space.features.bulk_changes and not content.deadlines:
         content.pairs = sort(space.meter, content.pairs, BY_MEMBER)
         found.tree.fill(content.pairs)
         return

@@ -120,7 +120,7 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
     if policy not in (b"FLUSH", b"APPEND", b"REPLACE"):
         return _BAD_POLICY
     most = space.limits.libraries_bytes
-    reader = Reader(unseal(argv[2], space.level), Limits(change_bytes=most))
+    reader = Reader(unseal(argv[2], space.features.level), Limits(change_bytes=most))
     found: list[Library] = []
     size = 0
     while not reader.at_end:

@@ -16,7 +16,6 @@ from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, invalid_expire_time
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -350,7 +349,7 @@ def take_deadline(space: Keyspace, word: bytes, unit_ms: int, relative: bool, co
 
 def _spend_values(space: Keyspace, found: Hash, fields: list[bytes]) -> None:
     """Charge the fields' values to the write budget, since setting a field's expiry time rewrites it."""
-    if space.level >= ROBUST:
+    if space.features.exact_charges:
         for field in fields:
             space.spend(len(found.get(field) or b""))
 

@@ -7,7 +7,6 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -55,7 +54,7 @@ def pfadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add elements to a HyperLogLog; return 1 if the estimate may have changed."""
     former = _find(space, argv[1])
     old = None if former is None else former[VALUE]
-    new = add_all(old, argv[2:], space.level >= ROBUST, space.meter)
+    new = add_all(old, argv[2:], space.features.dense_sketches, space.meter)
     if new is None:
         return _CORRUPTED
     return 0 if new is old else update_string(space, argv[1], new, former, b"pfadd") or 1

@@ -17,7 +17,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, CommandFailed
-from balsadb.kv.protocol.features import PLAIN, ROBUST
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
@@ -109,7 +109,7 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
     if len(argv[1]) > PATTERN_BYTES_MAX:
         return PATTERN_TOO_LONG
     glob = Glob(argv[1])
-    if space.scripting and space.level < ROBUST:
+    if space.scripting and not space.features.scans_inside:
         return _legacy_keys(space, glob)
     if space.streams:
         return _streamed_matches(space, glob)

@@ -12,7 +12,6 @@ from balsadb.kv.commands.prefetch import ListEnd, Positions
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST
@@ -324,7 +323,7 @@ def _move_or_wait(space: Keyspace, argv: list[bytes], from_left: bool, to_left: 
 def blmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Pop elements from the first non-empty list, blocking until one of the lists has an element."""
     timeout_ms = take_timeout(argv[1])
-    only_waits = space.level >= TRANSPARENT and argv[-1].upper() == b"NOPOP"
+    only_waits = space.features.nopop and argv[-1].upper() == b"NOPOP"
     found = _find_non_empty(space, argv[1:-1]) if only_waits else lmpop(space, argv[1:])
     return space.block(timeout_ms, found) if isinstance(found, NullArray) else found
 
@@ -427,7 +426,7 @@ def _few(tree: Tree, start: int, count: int) -> list[bytes]:
     """Return a range of elements, or an empty list if the range is too large for one command to rewrite."""
     space = tree.space
     try:
-        most = SLICE_ITEMS if space.level >= ROBUST else space.limits.items
+        most = SLICE_ITEMS if space.features.bulk_changes else space.limits.items
         return tree.value_range(start, count) if count <= most else []
     except CommandFailed:
         return []
@@ -444,7 +443,7 @@ def _places(tree: Tree, element: bytes, most: int, backwards: bool, passed: int)
     found: list[int] = []
     size = len(tree)
     passed = min(passed, size)
-    if backwards and tree.space.level >= ROBUST:
+    if backwards and tree.space.features.bulk_changes:
         return _last_places(tree, element, most, size - passed)
     start = size - passed if backwards else 0
     for _, values in tree.chunks(start, passed):
@@ -489,7 +488,7 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
     tree = find(space, argv[1])
     if tree is None:
         return 0
-    if space.level < ROBUST:
+    if not space.features.large_limits:
         _check_passed(space, len(tree), b"LREM", b"a shorter list")
     places = _places(tree, argv[3], abs(count) or len(tree), count < 0, len(tree))
     removed = len(places)
@@ -507,7 +506,7 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _remove_places(tree: Tree, places: list[int]) -> None:
     """Remove the elements at the indexes `places`, which must be ascending. Leaves `places` empty."""
-    longest = SLICE_ITEMS if tree.space.level >= ROBUST else 1
+    longest = SLICE_ITEMS if tree.space.features.bulk_changes else 1
     while places:
         place, count = places.pop(), 1
         while count < longest and places and places[-1] == place - 1:

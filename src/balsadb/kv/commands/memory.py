@@ -8,7 +8,7 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
-from balsadb.kv.protocol.features import ROBUST, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
@@ -38,7 +38,7 @@ OF_NODE: Final = frozenset(one.name for one in MEMORY if one.level == UNSHARED)
 
 def memory(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run MEMORY from the log, where all members must give the same reply."""
-    return _answer(space, argv, space.level < ROBUST)
+    return _answer(space, argv, not space.features.item_bytes)
 
 
 def unlogged_memory(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
@@ -74,7 +73,7 @@ class Union:
     def add(self, items: list[Any]) -> None:
         """Move one input's items from `items` into the union. Raises CommandFailed at the reply limit."""
         space, part = self._space, self._part
-        if space.level >= ROBUST:
+        if space.features.exact_charges:
             self._size += total_length(space.meter, items, part)
         else:
             new = {item if part < 0 else item[part] for item in items} - self._seen

@@ -8,7 +8,7 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes
-from balsadb.kv.protocol.features import PLAIN, ROBUST
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Publication, PublishCount, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
@@ -33,7 +33,7 @@ _OF_SENTINEL: Final = ErrorReply(b"ERR only nodes publish on the channels of Sen
 
 
 def _publish(space: Keyspace, argv: list[bytes], shard: bool) -> Reply:
-    if argv[1] in SENTINEL_CHANNELS and space.level >= ROBUST:
+    if argv[1] in SENTINEL_CHANNELS and space.features.reserved_channels:
         return _OF_SENTINEL
     space.spend(sum(len(word) for word in argv))
     message = Publication(argv[1], argv[2], shard)

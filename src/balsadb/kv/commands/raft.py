@@ -12,7 +12,7 @@ from typing import Final
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command
-from balsadb.kv.protocol.features import PLAIN, ROBUST, TYPES
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -57,7 +57,7 @@ _raft.command(
 @_raft.command("RAFT.DIGEST", 1, "0.1.0", "admin no_multi", categories="admin dangerous", kind=Kind.WRITE)
 def digest(space: Keyspace, argv: list[bytes]) -> Reply:
     """Internal: compute the digest of all replicated state right after this log entry."""
-    is_large = space.level >= ROBUST and len(space.records) > space.limits.digest_records
+    is_large = space.features.background_digests and len(space.records) > space.limits.digest_records
     return space.digests.request(space.index, is_large)
 
 
@@ -89,9 +89,10 @@ RAISE_LEVEL: Final = b"RAFT.LEVEL"
 
 def raise_level(space: Keyspace, argv: list[bytes]) -> Reply:
     """RAFT.LEVEL level: raise the feature level (`kv.protocol.features`). Only the leader proposes it."""
-    former = space.level
-    space.set_level(max(former, integer(argv[1]) or 0))
-    if former < TYPES <= space.level:
+    features = space.features
+    had_user_sessions = features.user_sessions
+    features.set_level(max(features.level, integer(argv[1]) or 0))
+    if features.user_sessions and not had_user_sessions:
         space.sessions.follow_users({user.name: user.born for user in space.users})
     return OK
 
@@ -116,7 +117,7 @@ def say_full(space: Keyspace, argv: list[bytes]) -> Reply:
 
     Only the leader proposes it.
     """
-    if space.level < ROBUST:
+    if not space.features.cluster_settings:
         return unknown_command(argv)
     space.settings = space.settings.with_disks(argv[1] == b"1")
     space.effects.append(space.settings.changed)

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_negatable
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.rng import Rng
@@ -61,7 +60,7 @@ def _places(space: Keyspace, size: int, count: int | None) -> Iterable[int]:
         return _repeating(chance, size, -count)
     if count >= size:
         return range(size)
-    if count <= _AT_ONCE_MAX or space.level < ROBUST:
+    if count <= _AT_ONCE_MAX or not space.features.bulk_changes:
         return chance.some(size, count)
     return _many(space.meter, chance, size, count)
 

@@ -22,7 +22,6 @@ from balsadb.kv.protocol.errors import (
     script_too_large,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import (
     OK,
@@ -71,8 +70,6 @@ WRITES: Final = 2
 DIRECT: Final[dict[bytes, Command]] = {}
 """The commands whose handlers a script that may write can call directly, without the checks of `run_inside`.
 Keyed by name, and filled by `kv.apply.runners`."""
-_TYPES: Final = TYPES
-_ROBUST: Final = ROBUST
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_STEPS: Final = 16
 """Steps of a script that count as one unit of work (`WorkMeter`)."""
@@ -89,7 +86,7 @@ class Compiling(Host):
         self._space = space
 
     def is_legacy(self) -> bool:
-        return self._space.level < _ROBUST
+        return not self._space.features.current_lua
 
     def worked(self, steps: int) -> None:
         self._space.meter.add(steps // _UNIT_STEPS)
@@ -103,7 +100,7 @@ class _Commands(Host):
         self._space = space
         self._inner = inner
         is_watched = inner.caller is not None or inner.observed.tracking or inner.full != 0
-        self._is_direct = inner.scripting == WRITES and inner.level >= _TYPES and not is_watched
+        self._is_direct = inner.scripting == WRITES and inner.features.databases_and_types and not is_watched
         """True if commands in `DIRECT` can skip all checks: the script may write, and no ACL permissions,
         client tracking or full database apply."""
 
@@ -116,7 +113,7 @@ class _Commands(Host):
         if (
             command is None
             or command.handler is None
-            or command.level > inner.level
+            or command.level > inner.features.level
             or not command.check_arity(len(words))
         ):
             reply = inner.inside(inner, words, _NOT_IN_SCRIPT)
@@ -149,7 +146,7 @@ class _Commands(Host):
         return reply is _OK
 
     def is_legacy(self) -> bool:
-        return self._inner.level < _ROBUST
+        return not self._inner.features.current_lua
 
     def argument_bytes_max(self) -> int:
         return self._inner.limits.value_bytes
@@ -159,7 +156,9 @@ class _Commands(Host):
 
     def looked(self) -> int:
         inner = self._inner
-        found = inner.looked + (inner.legacy_looked if inner.level < _ROBUST else inner.tree_looked)
+        found = inner.looked + (
+            inner.legacy_looked if not inner.features.logical_steps else inner.tree_looked
+        )
         inner.looked = inner.tree_looked = inner.legacy_looked = 0
         return found
 
@@ -170,7 +169,7 @@ class _Commands(Host):
         return self._space.rng().draw()
 
     def may(self, words: list[bytes]) -> bool | None:
-        return self._space.users.may(self._space.caller, words, self._space.level)
+        return self._space.users.may(self._space.caller, words, self._space.features.level)
 
     def log(self, level: int, text: bytes) -> None:
         if level >= _NOTICE:
@@ -236,7 +235,7 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
     """Run a script in the open transaction `inner`, and commit unless it fails. `number` is its `numkeys`."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
-    budget = space.settings.script_steps if space.level >= _ROBUST else STEPS_MAX
+    budget = space.settings.script_steps if space.features.cluster_settings else STEPS_MAX
     steps = min(budget, _TRANSACTION_SCRIPTS * budget - space.steps)
     try:
         reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
@@ -361,7 +360,7 @@ def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
 
     Compiling a script can take seconds, and the calling script's step limit would not account for that time.
     """
-    if space.scripting and space.level >= _ROBUST and subcommand != b"HELP":
+    if space.scripting and space.features.current_lua and subcommand != b"HELP":
         raise CommandFailed(NOT_IN_SCRIPT)
     return subcommand
 

@@ -16,7 +16,7 @@ from balsadb.kv.protocol.errors import (
     unknown_subcommand,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import PLAIN, ROBUST
+from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import (
     NAME_BYTES_MAX,
     SEQUENCE_MAX,
@@ -33,7 +33,6 @@ from balsadb.kv.state.sessions import Session
 
 _sessions = Family("sessions", level=PLAIN)
 
-_ROBUST: Final = ROBUST  # a local alias is faster than an imported name, even in compiled code
 
 LAST: Final = b"!"
 """A suffix of ONCE's `ack` argument that marks the final attempt of a blocking command, after its timeout.
@@ -68,7 +67,7 @@ class Attempt:
             return BAD_SEQUENCE
         self._sequence = sequence
         self._session, reply = space.sessions.attempt(
-            header[1], sequence, ack, self._note, (space.index, space.position), space.level >= _ROBUST
+            header[1], sequence, ack, self._note, (space.index, space.position), space.features.kept_replies
         )
         return reply
 
@@ -87,7 +86,7 @@ class Attempt:
         if self._is_last and isinstance(reply, Blocked):
             reply = reply.otherwise
         if reply is not OVER_BUDGET and not isinstance(reply, Blocked):
-            keeps_all = space.level >= _ROBUST
+            keeps_all = space.features.kept_replies
             space.spent += space.sessions.keep(self._session, self._sequence, self._note, reply, keeps_all)
         return reply
 
@@ -122,7 +121,7 @@ def session(space: Keyspace, argv: list[bytes]) -> Reply:
     found = _SUBCOMMANDS.get(name)
     if found is None:
         return unknown_subcommand(b"SESSION", argv[1])
-    if name == b"KEEPALIVE" and len(argv) == 4 and space.level >= _ROBUST:
+    if name == b"KEEPALIVE" and len(argv) == 4 and space.features.kept_replies:
         return _acknowledge(space, argv)
     if len(argv) != abs(found.arity):
         return wrong_arity(b"session|" + name)

@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.commands.conditions import CONDITIONS
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, invalid_expire_time
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
@@ -76,7 +76,11 @@ def parse_options(words: list[bytes], *, setting: bool, level: int = 0) -> Optio
             options.old = True
         elif setting and word == b"KEEPTTL" and not expiring:
             options.keep = True
-        elif setting and more and (word == b"IFEQ" or (word in CONDITIONS and level >= ROBUST)):
+        elif (
+            setting
+            and more
+            and (word == b"IFEQ" or (word in CONDITIONS and features_at(level).newer_options))
+        ):
             if options.absent or options.present or options.condition not in (b"", word):
                 return SYNTAX_ERROR
             position += 1

@@ -14,7 +14,6 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sets import take_limit
 from balsadb.kv.commands.sorted_sets import reply_scored, store
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET, SORTED_SET
@@ -177,7 +176,7 @@ def _tell(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _store(command: bytes, space: Keyspace, argv: list[bytes]) -> Reply:
     members, _ = _combine(command, space, argv, 2, True)
-    if space.level < ROBUST:
+    if not space.features.bulk_changes:
         # Insert in score order, as older versions do, so that all replicas build the same pages.
         members = sort(space.meter, members, BY_SCORE)
     return store(space, argv[1], members, argv[0].lower())

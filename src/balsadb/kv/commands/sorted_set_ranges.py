@@ -13,7 +13,6 @@ from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.commands.sorted_sets import cut_out, find, own, reply_scored, store
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SORTED_SET
@@ -238,7 +237,7 @@ def zlexcount(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _remove(space: Keyspace, argv: list[bytes], start: int, count: int) -> int:
     space.check_removal(count, argv[0].upper(), b"smaller steps")
-    if count and space.level >= ROBUST:
+    if count and space.features.bulk_changes:
         _remove_range(space, argv, start, count, by_name=False)
     elif count:
         space.spend(total_length(space.meter, argv))
@@ -290,7 +289,7 @@ def zremrangebylex(space: Keyspace, argv: list[bytes]) -> Reply:
         return 0
     start, count = name_bounds(ranking, argv[2], argv[3])
     space.check_removal(count, b"ZREMRANGEBYLEX", b"smaller steps")
-    if count and space.level >= ROBUST:
+    if count and space.features.bulk_changes:
         _remove_range(space, argv, start, count, by_name=True)
     elif count:
         space.spend(total_length(space.meter, argv))

@@ -13,7 +13,6 @@ from balsadb.kv.commands.streams import find, own, take_id, take_ids, take_inter
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, shown
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
@@ -208,7 +207,11 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
     while left:
         # Below feature level 4, read all ids at once, as older versions do, so that a script's step count is
         # the same on all replicas.
-        step = left if space.level < ROBUST else min(left, SLICE_ITEMS, SLICE_ITEMS if idle_ms else count)
+        step = (
+            left
+            if not space.features.logical_steps
+            else min(left, SLICE_ITEMS, SLICE_ITEMS if idle_ms else count)
+        )
         ids = _pending_ids(group, words[3] if len(words) > 3 else None, first, last, step)
         for id in ids:
             if len(replies) == count:

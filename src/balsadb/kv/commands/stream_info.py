@@ -11,7 +11,6 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.streams import find, show_stored
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_lists import release
@@ -111,7 +110,7 @@ def _describe_fully(space: Keyspace, stream: Stream, count: int) -> Reply:
 def _lag(space: Keyspace, stream: Stream, group: Group) -> Reply:
     """Return how many entries a group has not read, or None if deletions make that unknown."""
     is_counted = group.entries_read >= 0
-    if space.level >= ROBUST:
+    if space.features.exact_lag:
         if max(group.delivered, stream.deleted) < stream.first:
             return len(stream)
         # ENTRIESREAD and ENTRIESADDED can make a group claim to have read more than was ever added.

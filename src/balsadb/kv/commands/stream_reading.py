@@ -9,7 +9,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -123,7 +122,7 @@ class _Reading:
     def _take_option(self, space: Keyspace, argv: list[bytes], at: int, grouped: bool) -> int:
         """Parse the option at `argv[at]`; return the index of the next. STREAMS takes all the rest."""
         option, more = argv[at].upper() if at < len(argv) else b"", len(argv) - at - 1
-        claims = option == b"CLAIM" and more > 0 and space.level >= ROBUST
+        claims = option == b"CLAIM" and more > 0 and space.features.newer_options
         if (claims or option in (b"GROUP", b"NOACK")) and not grouped:
             raise CommandFailed(
                 ErrorReply(

@@ -10,7 +10,7 @@ from balsadb.kv.commands.options import OPTIONS_MAX, each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, wrong_arity
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import ROBUST, Features
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import STREAM, Collection
@@ -124,7 +124,7 @@ class _Options:
         "producer",
     )
 
-    def __init__(self, argv: list[bytes], adds: bool, level: int) -> None:
+    def __init__(self, argv: list[bytes], adds: bool, features: Features) -> None:
         self._max_length, self._min_id, self._limit, self._about = -1, b"", -1, False
         self._policy = self.producer = self.message = b""
         """`producer` and `message` are the arguments of IDMP. IDMPAUTO sets only `producer`."""
@@ -145,10 +145,10 @@ class _Options:
             elif option == b"NOMKSTREAM" and adds:
                 self.makes = False
                 at += 1
-            elif option in POLICIES and not self._policy and level >= ROBUST:
+            elif option in POLICIES and not self._policy and features.newer_options:
                 self._policy = option
                 at += 1
-            elif adds and level >= ROBUST and at + _IDEMPOTENT.get(option, len(argv)) < len(argv):
+            elif adds and features.newer_options and at + _IDEMPOTENT.get(option, len(argv)) < len(argv):
                 at = self._take_producer(option, argv, at + 1)
             elif adds:
                 break
@@ -241,7 +241,7 @@ class _Options:
 )
 def xadd(space: Keyspace, argv: list[bytes]) -> Reply:
     """Append an entry and return its id; automatic ids come from log time."""
-    options = _Options(argv, True, space.level)
+    options = _Options(argv, True, space.features)
     at = options.next
     fields = argv[at + 1 :]
     wanted = None if at == len(argv) or argv[at] == b"*" else _wanted_id(argv[at])
@@ -309,7 +309,7 @@ def _choose_id(space: Keyspace, last: bytes, wanted: tuple[int, int] | None) -> 
 )
 def xtrim(space: Keyspace, argv: list[bytes]) -> Reply:
     """Delete the oldest entries of a stream, and return how many were deleted."""
-    options = _Options(argv, False, space.level)
+    options = _Options(argv, False, space.features)
     stream = find(space, argv[1])
     return 0 if stream is None else options.trim(space, argv[1], stream, False)
 
@@ -365,7 +365,7 @@ def _range(space: Keyspace, argv: list[bytes], first: bytes, last: bytes, backwa
         return []
     start, size = stream.positions(*bounds)
     count = size if count < 0 else min(count, size)
-    if count > space.limits.items and space.level < ROBUST and space.in_transaction:
+    if count > space.limits.items and not space.features.logical_steps and space.in_transaction:
         # Older versions read one stream entry more than `Limits.items` before they return the error. Do the
         # same, so that a script's step count is the same on all replicas.
         count = space.limits.items + 1

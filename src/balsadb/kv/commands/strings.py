@@ -56,7 +56,7 @@ def set_(space: Keyspace, argv: list[bytes]) -> Reply:
         return space.write(argv[1], argv[2]) or _OK
     if len(argv) == 3:
         return _write(space, argv[1], argv[2]) or _OK
-    options = parse_options(argv[3:], setting=True, level=space.level)
+    options = parse_options(argv[3:], setting=True, level=space.features.level)
     if isinstance(options, ErrorReply):
         return options
     deadline = options.deadline(space, b"set")

@@ -53,7 +53,7 @@ from balsadb.kv.commands import copy as copying
 from balsadb.kv.commands import sort as sorting
 from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
 from balsadb.kv.protocol.errors import unknown_command, wrong_arity
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import TYPES, UNSHARED
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 
 __all__ = [
@@ -119,6 +119,8 @@ COMMANDS: Final[dict[bytes, Command]] = {
 
 _BY_NAME: Final = {**COMMANDS, **{name.lower(): command for name, command in COMMANDS.items()}}
 # Clients send names in upper or lower case; both are found without converting them.
+NEWEST_COMMAND: Final = max(command.level for command in COMMANDS.values() if command.level != UNSHARED)
+"""The feature level from which all commands are known."""
 
 
 def lookup(name: bytes) -> Command | None:
@@ -127,8 +129,8 @@ def lookup(name: bytes) -> Command | None:
 
 
 def is_too_new(name: bytes, level: int) -> bool:
-    """Tell whether a command needs feature level 4, so that at `level` it must be treated as unknown."""
-    if level >= ROBUST:
+    """Tell whether a command is newer than level 3 and than `level`, so that it counts as unknown."""
+    if level >= NEWEST_COMMAND:
         return False
     command = lookup(name)
-    return command is not None and command.level == ROBUST
+    return command is not None and max(level, TYPES) < command.level < UNSHARED

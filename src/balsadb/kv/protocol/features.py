@@ -6,26 +6,27 @@ higher level, the leader raises the cluster's level with a log entry, permanentl
 commands that need the level. From then on, batches carry the level as their format version, so an older
 version stops with an error message instead of applying them differently.
 
-A new command, or a change in an existing command's effect, needs a new level: a constant here,
-`Command.level`, and a check of `Keyspace.level` wherever a handler must still behave like older members.
+A new command needs a new level in its declaration (`Command.level`). A change in an existing command's effect
+needs a named behavior in `Features`, which the handler tests. Nothing else compares levels.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.protocol.limits import CURRENT, LEGACY
+
 PLAIN: Final = 1
 """Feature level 1: strings, transactions and sessions."""
 USERS: Final = 2
 """Feature level 2: commands on behalf of ACL users. Not negotiated, but used as soon as a user exists."""
 TYPES: Final = 3
-"""Feature level 3: numbered databases and non-string types. Also, a deleted user's sessions end, and each
-user has a session quota."""
+"""Feature level 3: numbered databases and non-string types."""
 ROBUST: Final = 4
 """Feature level 4: everything that a command or script can observe, including a script's step count, depends
 only on the log."""
 TRANSPARENT: Final = 5
-"""Feature level 5: ONCE and SESSION need no ACL permission of their own, and BLMPOP has NOPOP."""
+"""Feature level 5: a proxy needs no permissions beyond those of its clients."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT)
 """The feature levels that a leader raises its cluster to once all members support them, ascending."""
 NEWEST: Final = TRANSPARENT
@@ -34,3 +35,93 @@ UNSHARED: Final = NEWEST + 1
 """A pseudo feature level for node-local commands, such as SLOWLOG, that even members at the newest level may
 not know. No replicated decision may depend on these commands, so ACL rules can't name them and scripts can't
 call them."""
+
+
+class Features:
+    """What a cluster does at one feature level. Below a behavior's level, it does what older releases do."""
+
+    def __init__(self, level: int = 0) -> None:
+        self.newest_limits = CURRENT
+        """The simulator and tests scale these down."""
+        self.set_level(level)
+
+    def set_level(self, level: int) -> None:
+        """Switch to the behaviors and limits of a level."""
+        self.level = level
+
+        self.databases_and_types = level >= TYPES
+        """Batches name a database, and a transaction, script or ONCE may use all types."""
+        self.log_time_offset = level >= TYPES
+        """The leader records how far log time is ahead of the wall clock."""
+        self.change_feed = level >= TYPES
+        """CHANGES is known."""
+        self.user_sessions = level >= TYPES
+        """Each user has a session quota, and a deleted user's sessions end."""
+        self.channel_permissions = level >= TYPES
+        """ACL rules for channels apply. Before, they are ignored."""
+        self.lazy_expiry_index = level >= TYPES
+        """An extended TTL leaves its old entry in the expiry index, to be moved when it is due."""
+        self.nested_reply_sizes = level >= TYPES
+        """A reply's size includes nested strings. Before, only those at the top level count."""
+
+        self.checksums = level >= ROBUST
+        """The changes of each entry extend the running checksum (rule S10)."""
+        self.verdicts = level >= ROBUST
+        """Nodes report what they have applied, and skip a failed command together (rule S9)."""
+        self.subscriber_counts = level >= ROBUST
+        """Nodes report their subscribers to each other."""
+        self.cluster_settings = level >= ROBUST
+        """CONFIG SET changes settings for the whole cluster, and the leader records full disks."""
+        self.key_sizes = level >= ROBUST
+        """The size of each database, and its keys with a TTL, are counted."""
+        self.large_limits = level >= ROBUST
+        """`limits.CURRENT` applies, and removals have no limit on their items."""
+        self.large_requests = level >= ROBUST
+        """A large request enters the log in parts (rule P8)."""
+        self.early_end = level >= ROBUST
+        """An entry that writes or reads too much ends early (rule S5)."""
+        self.background_digests = level >= ROBUST
+        """The digest of a large state is computed on a read view."""
+        self.exact_charges = level >= ROBUST
+        """The write budget counts rewritten values, and a reply's overhead for each element."""
+        self.string_edits = level >= ROBUST
+        """A long string is edited in place."""
+        self.bulk_changes = level >= ROBUST
+        """Collections are filled, searched and cut by whole pages. Before, item by item."""
+        self.item_bytes = level >= ROBUST
+        """A collection with pages knows the size of its items."""
+        self.logical_steps = level >= ROBUST
+        """A script's step count does not depend on the layout of pages."""
+        self.current_lua = level >= ROBUST
+        """Scripts run on the current interpreter, and can't call SCRIPT or FUNCTION."""
+        self.scans_inside = level >= ROBUST
+        """Transactions and scripts may call SCAN, KEYS and their kin."""
+        self.kept_replies = level >= ROBUST
+        """A session keeps every reply until the client acknowledges it."""
+        self.newer_options = level >= ROBUST
+        """The options in `kv.commands.new_options` are known."""
+        self.newer_payloads = level >= ROBUST
+        """RESTORE accepts newer RDB versions and encodings, and checks all against limits."""
+        self.reading_options = level >= ROBUST
+        """An option such as SET's GET needs the permission to read the key."""
+        self.reserved_channels = level >= ROBUST
+        """Clients can't publish on Sentinel's channels."""
+        self.dense_sketches = level >= ROBUST
+        """A dense HyperLogLog never becomes sparse again."""
+        self.exact_lag = level >= ROBUST
+        """XINFO reports a consumer group's lag as Redis does after deletions."""
+
+        self.free_sessions = level >= TRANSPARENT
+        """ONCE and SESSION need no ACL permission of their own."""
+        self.nopop = level >= TRANSPARENT
+        """BLMPOP has NOPOP."""
+
+        self.limits = self.newest_limits if self.large_limits else LEGACY
+
+
+_BY_LEVEL: Final = [Features(level) for level in range(NEWEST + 1)]
+
+
+def features_at(level: int) -> Features:
+    """Return the behaviors of a level, for code that has no state machine. Callers must not change them."""
+    return _BY_LEVEL[min(level, NEWEST)]

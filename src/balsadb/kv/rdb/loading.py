@@ -7,7 +7,6 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from balsadb.kv.protocol.errors import CommandFailed, too_many_items
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import CURRENT, VALUE_BYTES_MAX, Limits
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
@@ -51,7 +50,7 @@ def load_payload(payload: bytes, level: int, limits: Limits, meter: WorkMeter) -
         raise BadPayloadError("an unknown type")
     reader = Reader(body, limits, level)
     reader.meter = meter
-    if level >= ROBUST:
+    if reader.features.newer_payloads:
         reader.string_max, reader.packed_room = limits.value_bytes, _PACKED_MAX
     return read(reader)
 
@@ -69,11 +68,11 @@ def load(body: bytes) -> Content:
 def read(reader: Reader) -> Content:
     """Decode one value in RDB format, which must extend to the end of the input."""
     kind = reader.number(1)
-    if kind == KEY_METADATA and reader.level >= ROBUST:
+    if kind == KEY_METADATA and reader.features.newer_payloads:
         skip_key_metadata(reader)
         kind = reader.number(1)
     loader = _LOADERS.get(kind)
-    if loader is None or (reader.level < ROBUST and kind in _SINCE_ROBUST):
+    if loader is None or (not reader.features.newer_payloads and kind in _SINCE_ROBUST):
         raise BadPayloadError("an unknown type")
     try:
         content = loader(reader)
@@ -99,7 +98,7 @@ def _check(reader: Reader, count: int) -> None:
 
 def _check_packed(reader: Reader, count: int) -> None:
     """Check the element count of a compactly encoded value against the limit, from feature level 4 on."""
-    if reader.level >= ROBUST:
+    if reader.features.newer_payloads:
         _check(reader, count)
 
 
@@ -311,7 +310,7 @@ def _entries(first: tuple[int, int], words: list[bytes], reader: Reader) -> list
         millis, number = first[0] + _number(words[at + 1]), first[1] + _number(words[at + 2])
         # Ids are stored as signed 64-bit offsets from the stream node's first id, so an offset of 2^63 or
         # more reads as negative. Wrap the sums around at 2^64.
-        if reader.level >= ROBUST:
+        if reader.features.newer_payloads:
             millis, number = millis & _UNKNOWN, number & _UNKNOWN
         id = make_id(_bounded(millis, _UNKNOWN), _bounded(number, _UNKNOWN))
         at += 3

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.store.work_meter import WorkMeter
@@ -27,12 +26,12 @@ form.
 
 
 def _most(reader: Reader) -> int:
-    return reader.packed_room if reader.level >= ROBUST else _LEGACY_ELEMENTS_MAX
+    return reader.packed_room if reader.features.newer_payloads else _LEGACY_ELEMENTS_MAX
 
 
 def read_listpack(reader: Reader) -> list[bytes]:
     """Read a string that holds a listpack, and return its elements."""
-    data, level, meter, most = reader.string(), reader.level, reader.meter, _most(reader)
+    data, features, meter, most = reader.string(), reader.features, reader.meter, _most(reader)
     end = len(data) - 1
     if end < _LISTPACK_HEADER or int.from_bytes(data[:4], "little") != len(data) or data[end:] != _END:
         raise BadPayloadError("a listpack has another size")
@@ -43,7 +42,7 @@ def read_listpack(reader: Reader) -> list[bytes]:
         start, (element, at) = at, _element(data, at)
         found.append(element)
         size = at - start
-        at += _back_bytes(size, size in DISPUTED_SIZES and level >= ROBUST and data[at] != 0)
+        at += _back_bytes(size, size in DISPUTED_SIZES and features.newer_payloads and data[at] != 0)
     if at != end or int.from_bytes(data[4:6], "little") not in (len(found), _MANY):
         raise BadPayloadError("a listpack has another number of elements")
     reader.packed_room -= len(found)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.features import NEWEST, features_at
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.store.work_meter import WorkMeter
@@ -32,7 +32,7 @@ def version_of(payload: bytes) -> int:
 
 def is_known(version: int, level: int = NEWEST) -> bool:
     """Tell whether DUMP payloads of an RDB version are accepted at a feature level."""
-    if level < ROBUST:
+    if not features_at(level).newer_payloads:
         return version <= _VERSION_MAX_BEFORE_ROBUST
     return version <= VERSION_MAX or version == VALKEY_VERSION
 

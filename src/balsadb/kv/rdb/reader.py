@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.features import NEWEST, features_at
 from balsadb.kv.protocol.limits import LEGACY, Limits
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 
@@ -28,7 +28,7 @@ class BadPayloadError(ValueError):
 class Reader:
     """Reads a DUMP payload from front to back."""
 
-    __slots__ = ("_at", "_data", "_room", "items_max", "level", "meter", "packed_room", "string_max")
+    __slots__ = ("_at", "_data", "_room", "features", "items_max", "meter", "packed_room", "string_max")
 
     def __init__(self, data: bytes, limits: Limits = LEGACY, level: int = NEWEST) -> None:
         self._data = data
@@ -37,9 +37,8 @@ class Reader:
         """Remaining budget for decompressed strings, in bytes."""
         self.items_max = limits.items
         """How many elements a value may have."""
-        self.level = level
-        """The cluster's feature level. Below level 4, the reader must refuse the payloads that older versions
-        refuse, so that replicas agree."""
+        self.features = features_at(level)
+        """The reader must refuse the payloads that older members refuse, so that replicas agree."""
         self.string_max = UNLIMITED
         """Maximum length of one decompressed string."""
         self.packed_room = UNLIMITED

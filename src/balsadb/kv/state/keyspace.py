@@ -23,7 +23,6 @@ from balsadb.kv.protocol.errors import (
     CommandFailed,
 )
 from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSPACE, NEW
-from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state import checksum
@@ -222,8 +221,8 @@ class Keyspace(RecordSpace):
         self.observed.follow(outer.observed)
         self.select(outer.database)
         self.index, self.position, self.caller = outer.index, outer.position, outer.caller
-        self.level, self.ahead_ms, self.events = outer.level, outer.ahead_ms, outer.events
-        self.limits, self.spent_max = outer.limits, outer.limits.change_bytes
+        self.features, self.ahead_ms, self.events = outer.features, outer.ahead_ms, outer.events
+        self.spent_max = outer.limits.change_bytes
         self.scripting = self.looked = self.tree_looked = self.legacy_looked = self.spent = 0
         self.steps = 0
         self.pass_time(outer.log_time_ms, outer._overdue)
@@ -258,7 +257,7 @@ class Keyspace(RecordSpace):
 
     def fold_effects(self) -> None:
         """Replace the log entry's list of changes so far (`effects`) by its checksum, to bound its memory."""
-        self.effects[:] = checksum.fold(self.effects) if self.level >= ROBUST else []
+        self.effects[:] = checksum.fold(self.effects) if self.features.checksums else []
 
     def recover(self) -> None:
         """Reset the per-command state after a command has raised an exception."""
@@ -464,7 +463,7 @@ class Keyspace(RecordSpace):
             self.records.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
 
     def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
-        if 0 < former_ms < deadline_ms and self.level >= TYPES:
+        if 0 < former_ms < deadline_ms and self.features.lazy_expiry_index:
             # Extending a TTL is common, so save a write: the old expiry index entry stays, and is moved to
             # the new expiry time when it comes due.
             return
@@ -478,7 +477,7 @@ class Keyspace(RecordSpace):
         """Set a key to a string and keep its TTL; return the error reply if that fails."""
         deadline_ms = 0 if former is None else deadline_of(former)
         reused = 0
-        if former is not None and self.level >= ROBUST:
+        if former is not None and self.features.exact_charges:
             self.look_in_tree(len(value) // _COPIED_BYTES)
             if former[INDEX] == self.index and isinstance(former[VALUE], (bytes, StringLength)):
                 # This log entry has already charged the old value to the write budget. The new value replaces
@@ -500,7 +499,7 @@ class Keyspace(RecordSpace):
         """
         if isinstance(value, bytes):
             return self.update(key, value, former)
-        if self.level < ROBUST:
+        if not self.features.string_edits:
             return self.update(key, value.joined(), former)
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
@@ -576,11 +575,15 @@ class Keyspace(RecordSpace):
     def rewritten_bytes(self, value: Value) -> int:
         """Return the bytes to charge to the write budget for rewriting a value, as in RENAME (rule S5)."""
         size = len(value)
-        return size if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.level >= ROBUST) else 0
+        return (
+            size
+            if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.features.exact_charges)
+            else 0
+        )
 
     def check_removal(self, count: int, command: bytes, instead: bytes) -> None:
         """Below feature level 4, raise CommandFailed if removing `count` items exceeds `limits.items`."""
-        if self.level < ROBUST:
+        if not self.features.large_limits:
             self.check_items(count, command, instead)
 
     def check_room(self, key: bytes, size: int) -> None:

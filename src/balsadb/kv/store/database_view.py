@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.errors import CommandFailed, reply_too_long, too_many_items
-from balsadb.kv.protocol.features import ROBUST
-from balsadb.kv.protocol.limits import CURRENT, LEGACY
+from balsadb.kv.protocol.features import Features
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import Databases
@@ -40,15 +40,13 @@ class RecordSpace:
         "database",
         "databases",
         "effects",
+        "features",
         "generation",
         "index",
         "legacy_looked",
-        "level",
-        "limits",
         "log_time_ms",
         "looked",
         "meter",
-        "newest_limits",
         "now_ms",
         "position",
         "records",
@@ -77,11 +75,7 @@ class RecordSpace:
         self.position: i64 = 0
         """Position of the running command in its log entry. During a read, it is at least the position of
         every change that the entry has made so far."""
-        self.level = 0
-        """The cluster's agreed feature level (`kv.protocol.features`)."""
-        self.limits = LEGACY
-        """The limits at `level`."""
-        self.newest_limits = CURRENT
+        self.features = Features()
         self.streams = False
         """True on a read view. Its records never change, so a command may produce its reply in chunks
         (`Streamed`)."""
@@ -94,9 +88,10 @@ class RecordSpace:
         """Items and pages read that count towards a script's step limit only below `features.ROBUST`."""
         self.meter = WorkMeter()
 
-    def set_level(self, level: int) -> None:
-        """Set the feature level, and select the limits on commands that apply at that level."""
-        self.level, self.limits = level, self.newest_limits if level >= ROBUST else LEGACY
+    @property
+    def limits(self) -> Limits:
+        """The limits on commands at the cluster's feature level."""
+        return self.features.limits
 
     def check_items(self, count: int, command: bytes, instead: bytes) -> None:
         """Raise CommandFailed if a command would process too many items. The error suggests `instead`."""

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import (
@@ -398,7 +397,7 @@ class Tree:
         self.count_looked(max(0, count) // _REMOVED_A_LOOK)
         self._note((_REMOVE, position, count), 0)
         is_limited = self.space.databases.limited >> self.space.database & 1  # then its size must stay exact
-        by_pages = count > LEAF_ITEMS and self.space.level >= ROBUST
+        by_pages = count > LEAF_ITEMS and self.space.features.bulk_changes
         if by_pages and self._estimate(count) > _MEASURED_BYTES and not is_limited:
             self._collection.item_bytes = UNKNOWN
         while count > 0:
@@ -683,7 +682,7 @@ class Tree:
         collection = self._collection
         if not collection.collection_id:
             collection.collection_id = self.space.allocate_id()
-        if not collection.pages and self.space.level >= ROBUST:
+        if not collection.pages and self.space.features.item_bytes:
             collection.item_bytes = sum(root.size - PAGE_BYTES for root in collection.roots)
         number = collection.next_number
         collection.next_number += 1

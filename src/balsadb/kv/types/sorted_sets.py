@@ -9,7 +9,6 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import Any, Final
 
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.scores import SCORE_BYTES, score_of, score_prefix
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import end_of
@@ -75,7 +74,7 @@ class SortedSet:
     def fill(self, pairs: list[tuple[bytes, float]]) -> None:
         """Add distinct members with their scores to an empty sorted set. May overwrite or empty `pairs`."""
         meter = self._space.meter
-        if self._space.level < ROBUST:
+        if not self._space.features.bulk_changes:
             # Insert in the given order, as older versions do, so that all replicas build the same pages.
             for member, score in pairs:
                 self.put(member, score)

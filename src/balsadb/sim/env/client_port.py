@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import cast
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import Reply
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request
@@ -58,7 +58,7 @@ class _View:
         return self._replica.machine.level
 
     def may_batch(self, argv: list[bytes]) -> bool:
-        return self.level >= ROBUST and not self._replica.machine.takes_long([argv])
+        return features_at(self.level).early_end and not self._replica.machine.takes_long([argv])
 
 
 class ClientPort(asyncio.Protocol):

@@ -108,7 +108,7 @@ class Scratch:
         self._store = CachedStore(state, 0, CACHE_BYTES)
         self.space = space = Keyspace(self._store, Digests(), Sessions())
         space.inside, space.users, space.history = run_inside, Users(), ChangeFeed()
-        space.set_level(NEWEST)
+        space.features.set_level(NEWEST)
         space.ahead_ms = AHEAD_MS
         space.select(0)
         self.step()

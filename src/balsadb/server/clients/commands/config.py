@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from balsadb.kv.commands.config import CONFIG_SET, EVENTS
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_classes
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import ROBUST, features_at
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
@@ -98,7 +98,7 @@ _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change i
 
 def _replicated(view: NodeView) -> frozenset[bytes]:
     """Return the names of the settings that are cluster-wide at the cluster's feature level."""
-    return _REPLICATED if view.level >= ROBUST else frozenset({EVENTS})
+    return _REPLICATED if features_at(view.level).cluster_settings else frozenset({EVENTS})
 
 
 def _parameters(view: NodeView) -> dict[bytes, bytes]:

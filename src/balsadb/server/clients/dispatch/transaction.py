@@ -12,7 +12,7 @@ from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.wrappers import is_once, unwrap_once
 from balsadb.server.clients.commands import run
@@ -179,7 +179,7 @@ class Transactions:
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
             answer = partial(_same, OK)  # UNWATCH has nothing to do, since EXEC unwatches all keys
-        elif command.name in SCANS and self._view.level >= ROBUST:
+        elif command.name in SCANS and features_at(self._view.level).scans_inside:
             # RANDOMKEY makes the transaction a write, because it needs the random generator of a log entry.
             transaction.writes |= command.handler is None
         elif command.kind not in (_READ, _WRITE) or command.unlogged or b"no_multi" in command.flags:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, Publication, Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.messages import SubscriberReport
@@ -298,7 +297,7 @@ class ClientRegistry:
     def _counting_peers(self) -> list[NodeId]:
         """Return the nodes with which subscriber counts are exchanged. Older releases know no such report."""
         replica = self._replica
-        if replica.machine.level < ROBUST or replica.removed:
+        if not replica.machine.features.subscriber_counts or replica.removed:
             return []
         return [node for node in replica.configuration.everyone() if node != replica.node.id]
 
