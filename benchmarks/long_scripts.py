@@ -78,7 +78,7 @@ class Stopwatch:
         reply = self._apply([b"EVAL", source, b"0", *arguments])
         self._lap()
         ending = reply.text.decode().partition(";")[0][-40:] if isinstance(reply, ErrorReply) else ""
-        steps = self._machine.take_steps()
+        steps = self._machine.state.scripts.take_steps()
         return [f"{self._last - began:.2f}", f"{self._longest * 1e3:.0f}", f"{steps / 1e6:.1f}", ending]
 
     def _apply(self, command: list[bytes]) -> Reply:

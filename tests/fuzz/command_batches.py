@@ -43,7 +43,7 @@ def target(data: bytes) -> str:
                 assert again == batch
         outcomes = []
         for machine in machines:
-            list(machine.cold_keys(payload, ()))
+            list(machine.cold.of_entry(payload, ()))
             outcome = machine.apply_commands(index, 1, 1_000 * index, payload)
             outcomes.append((outcome.ran, re.sub(" at 0x[0-9a-f]+", "", repr(outcome.replies))))
         assert outcomes[0] == outcomes[1]

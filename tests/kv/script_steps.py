@@ -72,7 +72,7 @@ class Meter:
         [reply] = self.run([b"EVAL", _MEASURE % source, b"0", *words])
         steps, _, rest = encode_reply(reply, resp3=False)[1:].partition(b" ")
         assert steps.isdigit(), (case, reply)
-        return f"{int(steps):7} {self._machine.take_steps():7} {crc32(rest[:40]):08x} {case}"
+        return f"{int(steps):7} {self._machine.state.scripts.take_steps():7} {crc32(rest[:40]):08x} {case}"
 
 
 def measure_again(level: int, lines: Iterable[str]) -> list[str]:

@@ -131,7 +131,7 @@ def test_what_was_asked_for_is_what_happens_after_the_clocks_were_put_back_or_fo
     rig = Clocked()
     rig.do("SET old v PX 3000")
     rig.put(by_ms)
-    assert abs(rig.machine.ahead_ms + by_ms) <= 100
+    assert abs(rig.machine.state.ahead_ms + by_ms) <= 100
     date = rig.wall_ms + 2_000
     rig.do("SET span v PX 2000")
     rig.do(f"SET date v PXAT {date}")
@@ -165,9 +165,9 @@ def test_log_time_is_the_true_time_again_once_nothing_would_live_longer_for_it()
     rig.do("SET k v PX 5000")
     rig.put(-20_000)
     rig.tick(200)
-    assert rig.machine.ahead_ms > 19_000
+    assert rig.machine.state.ahead_ms > 19_000
     rig.tick(2_500)
-    assert (rig.machine.ahead_ms, rig.node.ahead_ms) == (0, 0)
+    assert (rig.machine.state.ahead_ms, rig.node.ahead_ms) == (0, 0)
     assert kinds(rig, 1).count(EntryKind.CLOCK) <= 4
 
 
@@ -183,7 +183,7 @@ def test_the_next_start_knows_how_far_log_time_is_ahead():
     assert abs(metadata.ahead_ms - DAY_MS) <= 100
     later = Rig(1, (1,))
     later.machine.restore(rig.base, metadata)
-    assert later.machine.ahead_ms == metadata.ahead_ms
+    assert later.machine.state.ahead_ms == metadata.ahead_ms
 
 
 def test_time_that_has_passed_since_the_last_tick_counts():

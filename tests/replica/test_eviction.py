@@ -52,7 +52,7 @@ class Leader(Rig):
             assert self.do(f"SET k{number:04} {VALUE} {option}", database=database) == OK
 
     def numbers(self, database=0):
-        return [int(key[1:]) for key in self.machine.keys(database)]
+        return [int(key[1:]) for key in self.machine.statistics.keys(database)]
 
     def size(self, database=0):
         return self.machine.databases.sizes[database]
@@ -213,7 +213,7 @@ def test_keys_from_before_the_limit_are_measured_and_evicted_first():
     rig.get("k0001")
     rig.do(f"CONFIG.SET maxmemory {KEY_BYTES + 100}")
     rig.tick(5)
-    assert list(rig.machine.keys()) == [b"k0001"]
+    assert list(rig.machine.statistics.keys()) == [b"k0001"]
 
 
 def test_a_queue_that_holds_few_keys_still_protects_the_latest():
@@ -289,10 +289,10 @@ def test_a_command_that_reads_and_writes_its_key_is_one_use():
 def test_flags_are_applied_once_so_that_config_set_prevails():
     rig = Leader(cluster_settings=((b"maxmemory", b"5000"),))
     rig.tick(3)
-    assert rig.machine.settings.memory.shared.limit == 5000
+    assert rig.machine.state.settings.memory.shared.limit == 5000
     rig.do("CONFIG.SET maxmemory 7000")
     rig.tick(3)
-    assert rig.machine.settings.memory.shared.limit == 7000
+    assert rig.machine.state.settings.memory.shared.limit == 7000
 
 
 def uncache(rig):
@@ -357,7 +357,7 @@ def expiring(rig):
     """Return the counts of keys with a TTL that a checkpoint stores, which the machine must have too."""
     uncache(rig)
     stored = decode_metadata(rig.base.data).usage[1]
-    assert rig.machine.expiring_by_database == stored
+    assert rig.machine.statistics.expiring_by_database == stored
     return {number: count for number, count in enumerate(stored) if count}
 
 
@@ -430,7 +430,10 @@ def test_a_quiet_node_corrects_its_counts_after_blind_writes():
     assert not rig.checkpoints
     rig.tick(4)
     rig.write()
-    assert (rig.machine.keys_by_database[0], rig.machine.expiring_by_database[0]) == (30, 10)
+    assert (rig.machine.statistics.keys_by_database[0], rig.machine.statistics.expiring_by_database[0]) == (
+        30,
+        10,
+    )
     rig.do("SET another blind")
     rig.tick(2 * QUIET_TICKS)
     assert not rig.checkpoints
@@ -448,4 +451,4 @@ def test_a_new_cluster_counts_keys_with_a_ttl_from_its_first_write():
     rig.lead()
     rig.replica.submit(Request(ConnectionOrder(), RequestKind.WRITE, [b"SET k v EX 9".split()], [], 1, 1))
     rig.turn()
-    assert rig.machine.expiring_by_database[0] == 1
+    assert rig.machine.statistics.expiring_by_database[0] == 1

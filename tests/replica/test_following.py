@@ -132,7 +132,7 @@ def test_a_client_hears_when_all_keys_are_others(rig, line):
 
 
 def test_changes_that_are_gone_are_not_passed_over_in_silence(rig):
-    rig.machine._space.history.bytes_max = 50 * change_feed.CHANGE_BYTES
+    rig.machine._space.state.history.bytes_max = 50 * change_feed.CHANGE_BYTES
     first = revision(rig)
     for number in range(100):
         do(rig, f"SET p{number} x")
@@ -160,7 +160,7 @@ def test_many_changes_come_in_parts(rig, monkeypatch):
 
 @pytest.mark.parametrize("line", ["SET p a", "FLUSHALL"])
 def test_a_client_that_waits_misses_nothing_while_other_keys_fill_the_history(rig, line):
-    rig.machine._space.history.bytes_max = 50 * change_feed.CHANGE_BYTES
+    rig.machine._space.state.history.bytes_max = 50 * change_feed.CHANGE_BYTES
     waiting, timed = ask(rig, "CHANGES BLOCK 0 p $"), ask(rig, "CHANGES BLOCK 50 p $")
     for number in range(100):
         do(rig, f"SET q{number} x")

@@ -97,7 +97,7 @@ def test_one_command_removes_all(name, fill):
     with in_little_memory(rig):
         assert write(rig, [name, *KEYS, b"absent"]) == [len(KEYS)]
     assert read(rig, [b"DBSIZE"], [b"EXISTS", *KEYS]) == [0, 0]
-    assert not any(rig.machine.keys_by_type.values())
+    assert not any(rig.machine.statistics.keys_by_type.values())
 
 
 def test_a_transaction_that_watches_all_removes_them():

@@ -21,7 +21,7 @@ SMALL = {"large_bytes": 10_000, "large_commands": 100, "part_bytes": 1_000, "que
 
 
 def parts_of(rig: SizesRig) -> list:
-    return rig.machine._space.parts.counts()
+    return rig.machine._space.state.parts.counts()
 
 
 def test_no_entry_is_large_and_other_writes_pass_but_not_those_of_the_connection():

@@ -44,7 +44,7 @@ def test_only_commands_that_add_data_are_refused_and_only_while_the_disk_is_full
     assert do(rig, "SET new 1", "DEL old") == [DISKS_FULL, 1]
     note(rig, False)
     assert do(rig, "INCR new") == [1]
-    assert rig.machine.settings.changed == ()
+    assert rig.machine.state.settings.changed == ()
 
 
 def test_the_refusal_overtakes_the_writes_that_are_queued(rig):
@@ -185,7 +185,7 @@ def test_a_node_asks_for_a_pause_while_it_applies_slowly_but_not_once_it_is_stuc
 def test_the_refusal_does_not_wait_for_a_pause_to_end(rig):
     rig.replica.step(ApplyReport(2, 1, 0, boot=1, sequence=1, disk_behind=True))
     note(rig, True)
-    assert rig.machine.settings.disks_full
+    assert rig.machine.state.settings.disks_full
 
 
 def test_entries_that_a_new_leader_has_replaced_do_not_count_as_unapplied():

@@ -321,9 +321,9 @@ def test_a_state_from_disk_has_no_change_behind_a_reader(commands):
     level = encode_batch(1, 1, 1, [[RAISE_LEVEL, b"%d" % NEWEST]])
     machine = StateMachine((1, 2, 3), *state_of(level, encode_batch(1, 1, 2, commands), noops=0))
     blocked = machine.read(XREAD)
-    [name] = machine.names_of(awaited_by(XREAD, 0))
-    assert machine.changed_since(name, (blocked.since[0], 0))
-    assert not machine.changed_since(name, blocked.since)
+    [name] = machine.awaited.names_of(awaited_by(XREAD, 0))
+    assert machine.awaited.changed_since(name, (blocked.since[0], 0))
+    assert not machine.awaited.changed_since(name, blocked.since)
 
 
 def test_a_reader_that_claims_wakes_when_a_pending_entry_has_become_idle(rig):

@@ -57,7 +57,7 @@ def keys(directory: str, prefix: str, database: int) -> None:
     """Print the keys that begin with a prefix, as of the last entry known to be committed."""
     wanted = os.fsencode(prefix)
     with _machine(directory) as machine:
-        for key in machine.keys(database):
+        for key in machine.statistics.keys(database):
             if key.startswith(wanted):
                 print(_quote(key))
 

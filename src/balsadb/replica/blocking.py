@@ -12,7 +12,7 @@ from balsadb.kv.commands.sessions import last_attempt
 from balsadb.kv.protocol.errors import WRONG_TYPE
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.state.change_feed import Change
-from balsadb.kv.state.side_effects import UNOWNED
+from balsadb.kv.state.observations import UNOWNED
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Request, RequestKind
@@ -86,7 +86,7 @@ class BlockedCommands:
             request.commands = [[*request.commands[0][: -len(reply.argv)], *reply.argv]]
         if waiter is None:
             awaited = awaited_by(request.commands[0], 0 if request.asker is None else request.asker[2])
-            waiter = self._waiters.park(request, awaited, machine.names_of(awaited), reply, now_ms)
+            waiter = self._waiters.park(request, awaited, machine.awaited.names_of(awaited), reply, now_ms)
         else:
             self._waiters.park_again(waiter, reply, now_ms)
         # Later commands of the same entry may have added data, or removed something that the command needs,
@@ -96,8 +96,8 @@ class BlockedCommands:
             [
                 name
                 for name in waiter.names
-                if machine.changed_since(name, reply.since)
-                or (awaited.needed and machine.offer(name)[0] != awaited.kind)
+                if machine.awaited.changed_since(name, reply.since)
+                or (awaited.needed and machine.awaited.offer(name)[0] != awaited.kind)
             ]
         )
         return True
@@ -105,7 +105,7 @@ class BlockedCommands:
     def _was_too_late(self, waiter: Waiter) -> bool:
         """Tell whether the value that woke `waiter` was replaced by another type before the retry ran."""
         awaited = waiter.awaited
-        kinds = [self._machine.offer(name)[0] for name in waiter.names]
+        kinds = [self._machine.awaited.offer(name)[0] for name in waiter.names]
         return not (awaited.needed or awaited.once or awaited.kind in kinds)
 
     def wake(self, names: Iterable[bytes]) -> None:
@@ -113,7 +113,7 @@ class BlockedCommands:
         for name in names:
             if name not in self._waiters.by_name:
                 continue
-            for request in self._waiters.wake(name, *self._machine.offer(name)):
+            for request in self._waiters.wake(name, *self._machine.awaited.offer(name)):
                 request.deadline_ms = FOREVER
                 if request.kind is _WRITE:
                     self._proposals.add(request)
@@ -140,7 +140,7 @@ class BlockedCommands:
         for waiter in self._waiters.in_sessions():
             request = waiter.request
             id, sequence = request.commands[0][1:3]
-            session = self._machine.sessions.awaits(id, int(sequence))
+            session = self._machine.state.sessions.awaits(id, int(sequence))
             if session is None:
                 waiter.retrying, request.deadline_ms = True, FOREVER
                 self._proposals.add(request)
@@ -158,7 +158,11 @@ class BlockedCommands:
         retained.
         """
         argv, since = request.commands[0], reply.since[0]
-        if since < index and self._machine.has_followed(since) and awaited_by(argv, 0).prefix is not None:
+        if (
+            since < index
+            and self._machine.awaited.has_followed(since)
+            and awaited_by(argv, 0).prefix is not None
+        ):
             request.commands = [[*argv[:-1], b"%d" % index]]
 
     def wake_following(self, changes: Sequence[Change]) -> None:
@@ -167,7 +171,7 @@ class BlockedCommands:
 
     def wake_all(self) -> None:
         """Recheck all blocked commands, after a database was replaced or a snapshot installed."""
-        self._waiters.rename(self._machine.names_of)
+        self._waiters.rename(self._machine.awaited.names_of)
         self.wake(list(self._waiters.by_name))
 
     def end_waits(self, now_ms: int, deadline_ms: int) -> None:

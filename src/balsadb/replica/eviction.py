@@ -12,7 +12,7 @@ from typing import Final
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.state.memory_limits import NO_EVICTION, MemoryLimits, Pool
-from balsadb.kv.state.side_effects import GONE
+from balsadb.kv.state.observations import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key
 from balsadb.raft.messages import USED_KEYS_MAX, KeyUses, Message
 from balsadb.raft.node import Node, Role
@@ -69,7 +69,7 @@ class Evictor:
         later turn, such as one in which it waits for the followers, unless keys must be evicted.
         """
         machine, node = self._machine, self._node
-        memory, leads = machine.settings.memory, node.role is _LEADER
+        memory, leads = machine.state.settings.memory, node.role is _LEADER
         generations = machine.databases.generations
         if memory is not self._memory or leads != self._leads or generations is not self._generations:
             if memory is not self._memory:

@@ -26,8 +26,8 @@ from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.state.faults import ALL_COMMANDS, EntryFailed, Fault
+from balsadb.kv.state.observations import Stopwatch
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.state.side_effects import Stopwatch
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
@@ -291,9 +291,9 @@ class Executor:
         observed = self._observed
         observed.changes, observed.database_replaced, observed.reads = {}, False, []
         del observed.messages[self._published :]
-        self._machine.digests.in_background = []
-        self.spent_bytes += _STEP_BYTES * self._machine.take_steps()
-        self._machine.take_lines()
+        self._machine.state.digests.in_background = []
+        self.spent_bytes += _STEP_BYTES * self._machine.state.scripts.take_steps()
+        self._machine.state.scripts.take_lines()
 
     def _fail(self, fault: Fault) -> None:
         self._forget_observed()
@@ -321,10 +321,10 @@ class Executor:
 
     def _note_scripts(self, is_own: bool) -> None:
         """Charge the Lua steps of recent scripts to `spent_bytes`, and keep their log lines if `is_own`."""
-        steps = self._machine.take_steps()
+        steps = self._machine.state.scripts.take_steps()
         if steps:
             self.spent_bytes += _STEP_BYTES * steps
-            lines = self._machine.take_lines()
+            lines = self._machine.state.scripts.take_lines()
             if lines and is_own:
                 self._effects.logged = [*self._effects.logged, *lines]
 
@@ -349,7 +349,7 @@ class Executor:
                 foreign.set_own(True)
         self._levels.follow_log()
         self._tell_changes(own)
-        if self._machine.digests.in_background:
+        if self._machine.state.digests.in_background:
             self.long_reads.add_digest()
         if self._observed.reads:
             if own is not None:
@@ -394,7 +394,7 @@ class Executor:
         observed, blocked = self._observed, self.blocked
         changes, database_replaced = observed.changes, observed.database_replaced
         if observed.following and (changes or database_replaced):
-            blocked.wake_following(self._machine.keep_changes())
+            blocked.wake_following(self._machine.awaited.keep_changes())
         if observed.tracking:
             index = self._machine.applied_index
             if database_replaced:
@@ -488,7 +488,7 @@ class Executor:
         if replies is None or request.replies is not None:
             return  # the request continues later, or a stopping or removed node has already refused it
         if replies and replies[-1] is _NOT_KEPT and machine.features.change_feed and self._own_entries.idle:
-            self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.events | FOLLOWED)])
+            self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.state.classes | FOLLOWED)])
         if request.waits:
             self.blocked.answer(request, replies, self._now_ms)
         else:
@@ -589,7 +589,7 @@ class Executor:
     def install(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None) -> bool:
         """Switch to a snapshot that is already durable on this node's disk (rule C4).
 
-        `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
+        `sessions` are the snapshot's sessions, if already loaded (`kv.apply.stored.load_sessions`). Returns
         False, ignoring the snapshot, if this node has applied that far in the meantime.
         """
         state, node, proposals = metadata, self._node, self._proposals

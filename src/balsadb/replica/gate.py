@@ -80,7 +80,7 @@ class ApplyGate:
 
     def renew(self) -> None:
         """Recompute from the log which commands to skip, and how far this process may apply."""
-        log, stored = self._node.log, self._machine.appliers
+        log, stored = self._node.log, self._machine.safeguards.appliers
         self._newest, self._commit_index = log.appliers[-1] if log.appliers else None, log.commit_index
         committed = [entry for entry in log.appliers if entry.index <= log.commit_index]
         self.skips, self.announced = verdicts_in(committed), verdicts_in(log.appliers)

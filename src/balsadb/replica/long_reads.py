@@ -143,7 +143,7 @@ class LongReads:
 
     def add_digest(self) -> None:
         """Begin the digest that the last applied entry has asked for (rule S8)."""
-        digests, job = self._machine.digests, _Job(self._machine.applied_index, None, [])
+        digests, job = self._machine.state.digests, _Job(self._machine.applied_index, None, [])
         job.unfilled, digests.in_background = digests.in_background, []
         digests.local[job.index] = b""
         self.jobs.append(job)
@@ -216,7 +216,7 @@ class LongReads:
         self._unpark(job.request)
 
     def _end_digest(self, job: _Job) -> None:
-        local = self._machine.digests.local
+        local = self._machine.state.digests.local
         if isinstance(job.reply, bytes):
             local[job.index] = job.reply
         else:

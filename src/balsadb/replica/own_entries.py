@@ -100,7 +100,7 @@ class OwnEntries:
         machine = self._machine
         if not machine.features.cluster_settings or not self.idle:
             return
-        if self._settings and machine.settings.shown[FLAGS_APPLIED] != self._checksum:
+        if self._settings and machine.state.settings.shown[FLAGS_APPLIED] != self._checksum:
             self.write([CONFIG_SET, FLAGS_APPLIED, self._checksum, *self._settings])
         elif machine.databases.unmeasured is not None:
             self.write([MEASURE])
@@ -110,7 +110,7 @@ class OwnEntries:
         machine = self._machine
         is_current = machine.features.cluster_settings and machine.applied_term == self._node.term
         is_saying = self._saying is not None and self._saying.replies is None
-        if is_full != machine.settings.disks_full and is_current and not is_saying:
+        if is_full != machine.state.settings.disks_full and is_current and not is_saying:
             # This waits neither for other internal commands nor for the queued writes, which may be more than
             # the disks can take.
             self._saying = self._requests.own([SAY_FULL, b"%d" % is_full])
@@ -123,8 +123,8 @@ class OwnEntries:
         entries don't pile up while the quorum is lost (rule S6).
         """
         node, machine = self._node, self._machine
-        ahead_ms = lead_to_record(machine.ahead_ms, node.ahead_ms)
-        if ahead_ms != machine.ahead_ms and machine.features.log_time_offset and self.idle:
+        ahead_ms = lead_to_record(machine.state.ahead_ms, node.ahead_ms)
+        if ahead_ms != machine.state.ahead_ms and machine.features.log_time_offset and self.idle:
             self.write([SAY_AHEAD, b"%d" % ahead_ms])
         if node.last_index != machine.applied_index:
             return

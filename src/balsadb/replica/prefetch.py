@@ -14,9 +14,9 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from balsadb.kv.apply.cold_keys import Needs
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.apply.prefetch import Needs
-from balsadb.kv.commands.prefetch import Need
+from balsadb.kv.commands.needs import Need
 from balsadb.kv.protocol.batch import decode_batch
 from balsadb.kv.protocol.batch_types import Batch
 from balsadb.kv.store.checkpoint import Backend
@@ -162,7 +162,7 @@ class Prefetcher:
             return True
         if self.in_flight is not None:
             return False
-        while (start := self._machine.cold_deadlines(first.time_ms)) is not None:
+        while (start := self._machine.cold.deadlines(first.time_ms)) is not None:
             self._expiry_index_read = not self._expiry_index_read
             if self._expiry_index_read:
                 self._for_reads = False
@@ -183,7 +183,7 @@ class Prefetcher:
             if len(keys) > self._options.prefetch_keys_max:
                 break
             self._index = entry.index
-        if due := self._machine.cold_due_keys(time_ms, count):
+        if due := self._machine.cold.due_keys(time_ms, count):
             # Prefetch expired keys first, since applying an entry starts by deleting them.
             wanted, keys = len(keys), dict.fromkeys(due, Need.HEADER) | keys
             self._ends = [end + len(keys) - wanted for end in self._ends]
@@ -204,9 +204,9 @@ class Prefetcher:
         payload = payload_of(entry)
         own = self._proposals.find(payload)
         if own is not None:
-            self._machine.cold_keys(payload, own.reads, own.batch, keys)
+            self._machine.cold.of_entry(payload, own.reads, own.batch, keys)
         elif (batch := self._batches.get(entry.index) or decode_batch(payload)) is not None:
-            self._machine.cold_keys(payload, (), batch, keys)
+            self._machine.cold.of_entry(payload, (), batch, keys)
             if keeps_batch:
                 self._batches[entry.index] = batch
 
@@ -224,9 +224,9 @@ class Prefetcher:
         slices: list[tuple[bytes, int]] = []
         count = 0
         for count, request in enumerate(due, 1):  # noqa: B007
-            self._machine.cold_keys_of(request.commands, keys)
+            self._machine.cold.of_reads(request.commands, keys)
             self._ends.append(len(keys))
-            slices += self._machine.cold_slices(request.commands)
+            slices += self._machine.cold.slices(request.commands)
             if len(keys) > self._options.prefetch_keys_max or slices:
                 break
         rounds.count += 1

@@ -8,8 +8,8 @@ from typing import Final
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.state.observations import Stopwatch
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.state.side_effects import Stopwatch
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
@@ -172,7 +172,7 @@ class Replica:
         """When this node last had subscribers, tracking clients or blocked clients."""
         self._disks_full = False
         """Whether the state said at the last tick that the disks are full."""
-        node.note_ahead(machine.ahead_ms)
+        node.note_ahead(machine.state.ahead_ms)
 
     # ------------------------------------------------------------------- state
 
@@ -495,7 +495,7 @@ class Replica:
     def install(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None = None) -> bool:
         """Switch to a snapshot that is already durable on this node's disk (rule C4).
 
-        `sessions` are the snapshot's sessions, if already loaded (`kv.apply.machine.load_sessions`). Returns
+        `sessions` are the snapshot's sessions, if already loaded (`kv.apply.stored.load_sessions`). Returns
         False, ignoring the snapshot, if this node has applied that far in the meantime.
         """
         return self._executor.install(base, metadata, sessions)
@@ -525,8 +525,8 @@ class Replica:
         if is_held_up:
             self._busy_ms += passed_ms
         self._ticked_ms, late_ms = now_ms, now_ms - self._busy_ms
-        if is_usable and node.core.ahead_ms != self.machine.ahead_ms:
-            node.note_ahead(self.machine.ahead_ms)
+        if is_usable and node.core.ahead_ms != self.machine.state.ahead_ms:
+            node.note_ahead(self.machine.state.ahead_ms)
             # Checkpoint the new offset between log time and wall clock: a restarted leader needs it to resume
             # log time, before the log is replayed.
             self._checkpoints.wanted = True
@@ -559,7 +559,7 @@ class Replica:
         if is_usable:
             self._own_entries.tick()
             self._evictor.has_ticked = True
-            self._disks_full = self.machine.settings.disks_full
+            self._disks_full = self.machine.state.settings.disks_full
             if node.role is Role.LEADER:
                 self._own_entries.say_full(self._room.is_exhausted())
             self._executor.blocked.wake_passed()
@@ -738,10 +738,10 @@ class Replica:
     def _evict(self, effects: Effects) -> None:
         """Pass on which keys were used, hold back writes that outrun eviction and, as leader, evict."""
         machine, held = self.machine, self._proposals.held
-        is_needed = self._observed.uses is not None or len(machine.settings.memory.pools) > 0
+        is_needed = self._observed.uses is not None or len(machine.state.settings.memory.pools) > 0
         if not is_needed or self._executor.is_busy or not self._executor.is_usable:
             return
-        if released := held.follow(machine.settings.memory, machine.databases):
+        if released := held.follow(machine.state.settings.memory, machine.databases):
             self._proposals.release(released)
         if self._observed.evicted != self._evicted:
             self._evicted = self._observed.evicted
@@ -832,7 +832,9 @@ class Replica:
     def has_unsaved_records(self) -> bool:
         """Tell whether a key or a large request's part was written or deleted since the newest checkpoint."""
         buffer = self.machine.store.buffer
-        return bool(buffer.changes or buffer.dropped_records or buffer.cleared or self.machine.parts_changed)
+        return bool(
+            buffer.changes or buffer.dropped_records or buffer.cleared or self.machine.state.parts.has_changes
+        )
 
     @property
     def checkpoint_near(self) -> bool:

@@ -77,7 +77,7 @@ class Room:
 
     def is_exhausted(self) -> bool:
         """Tell whether the cluster should refuse writes. Without enough reports, the last decision stays."""
-        reports, was_exhausted = self._reports, self._machine.settings.disks_full
+        reports, was_exhausted = self._reports, self._machine.state.settings.disks_full
         if not (was_exhausted or reports.any_disk_full):
             return False
         disks, halves = reports.disks(), halves_of(self._node.configuration)
@@ -90,7 +90,7 @@ class Room:
 
         `logged` bytes of it were proposed as parts. With `is_stale`, this node's state may be out of date.
         """
-        if self._machine.settings.disks_full and not is_stale and _only_adds_data(request):
+        if self._machine.state.settings.disks_full and not is_stale and _only_adds_data(request):
             return DISKS_FULL
         # A logged part lacks only its copy in the value; the reports count the others.
         needed = COPIES * request.size - (COPIES - 1) * logged

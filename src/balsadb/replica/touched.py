@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 
-from balsadb.kv.state.side_effects import Changes
+from balsadb.kv.state.observations import Changes
 from balsadb.kv.store.key_encoding import key_of
 from balsadb.raft.types import Index
 from balsadb.replica.proposals import Payload

@@ -74,7 +74,7 @@ class Waiters:
 
     def __init__(self) -> None:
         self.by_name: dict[bytes, dict[int, Waiter]] = {}
-        """Waiters by storage key, then by arrival order. Shared with `SideEffects.awaited`."""
+        """Waiters by storage key, then by arrival order. Shared with `Observations.awaited`."""
         self._by_request: dict[Request, Waiter] = {}
         self._until: list[tuple[int, int, Waiter]] = []
         """A min-heap of timeouts."""

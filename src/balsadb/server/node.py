@@ -439,13 +439,13 @@ class Node:
             unready=unready,
             admitted=raft.eligible,
             snapshot_index=self.replica.snapshot_index,
-            keys=machine.keys_about,
-            programs=machine.programs,
-            keys_by_database=machine.keys_by_database,
-            expiring_by_database=machine.expiring_by_database,
+            keys=machine.statistics.keys_about,
+            programs=machine.statistics.programs,
+            keys_by_database=machine.statistics.keys_by_database,
+            expiring_by_database=machine.statistics.expiring_by_database,
             bytes_by_database=tuple(machine.databases.sizes) if machine.databases.counts_bytes else (),
             is_measuring=machine.databases.unmeasured is not None,
-            keys_by_type=machine.keys_by_type,
+            keys_by_type=machine.statistics.keys_by_type,
             log_time_ms=machine.log_time_ms,
             alarms=machine.alarms,
             copies=self._admission.copies.found(self._clock.monotonic_ms()),
@@ -503,12 +503,12 @@ class Node:
     @property
     def events(self) -> int:
         """The classes of keyspace notifications that are enabled."""
-        return self.replica.machine.events
+        return self.replica.machine.state.classes
 
     @property
     def cluster_settings(self) -> ClusterSettings:
         """The settings that CONFIG SET changes for the whole cluster."""
-        return self.replica.machine.settings
+        return self.replica.machine.state.settings
 
     @property
     def waited_keys(self) -> tuple[int, int]:
@@ -527,7 +527,7 @@ class Node:
 
     def keys(self) -> Iterable[bytes]:
         """Iterate over the keys of the applied state."""
-        return self.replica.machine.keys()
+        return self.replica.machine.statistics.keys()
 
     def wall_ms(self) -> int:
         """Return the wall clock in milliseconds since the Unix epoch."""

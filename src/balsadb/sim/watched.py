@@ -154,8 +154,8 @@ class WatchedMachine(StateMachine):
         self._ran = self._joined or batch.commands
         if outcome.stop:
             self._ran = self._ran[: outcome.stop]
-        position = self._bugs.raising(self._ran, space.skips)
-        if position is not None and ALL_COMMANDS not in space.skips:
+        position = self._bugs.raising(self._ran, self._execution.skips)
+        if position is not None and ALL_COMMANDS not in self._execution.skips:
             space.position = position
             raise PlantedError
         if self.features.checksums and self._bugs.drifts(self._ran):
@@ -170,7 +170,7 @@ class WatchedMachine(StateMachine):
 
     def _end(self, ran: bool) -> None:
         super()._end(ran)
-        self._reference.verdicts.completed(self.applied_index, self._space.skips)
+        self._reference.verdicts.completed(self.applied_index, self._execution.skips)
 
     @property
     def has_drifted(self) -> bool:
@@ -180,7 +180,7 @@ class WatchedMachine(StateMachine):
 
     def limit_history(self, bytes_max: int) -> None:
         """Limit the size of the change feed's history."""
-        self._space.history.bytes_max = bytes_max
+        self._space.state.history.bytes_max = bytes_max
 
     def _is_first(self, index: int) -> bool:
         return index == self._reference.applied_index + 1

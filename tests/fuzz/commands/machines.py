@@ -8,9 +8,9 @@ from collections.abc import Callable
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.blocking import awaited_by
+from balsadb.kv.apply.cold_keys import Needs
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.apply.prefetch import Needs
-from balsadb.kv.commands.prefetch import Need
+from balsadb.kv.commands.needs import Need
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import TYPES
@@ -104,7 +104,7 @@ class Machines:
         replies, shown = _apply(self.warm, index, step.time_ms, payload)
         self._log.append((step.time_ms, payload, shown))
         if step.prefetch:
-            self._prefetch(lambda needs: self.cold.cold_keys(payload, (), None, needs), step.time_ms)
+            self._prefetch(lambda needs: self.cold.cold.of_entry(payload, (), None, needs), step.time_ms)
         if step.measured:
             self._follow_measured(index)
         else:
@@ -146,12 +146,12 @@ class Machines:
     def _read(self, argv: list[bytes], step: Step) -> Reply:
         asked = [RUN_AS, DEFAULT, b"0", b"%d" % step.database, *argv] if step.database else argv
         if step.prefetch:
-            self._prefetch(lambda needs: self.cold.cold_keys_of([asked], needs), 0)
+            self._prefetch(lambda needs: self.cold.cold.of_reads([asked], needs), 0)
         replies = []
         for machine in (self.warm, self.cold):
             machine.tell_time(step.time_ms)
             replies.append(reply := machine.read(asked))
-            machine.take_steps()
+            machine.state.scripts.take_steps()
             machine.observed.messages.clear()
             if isinstance(reply, Blocked):
                 _check_waits(machine, argv, step.database, reply)
@@ -164,7 +164,7 @@ class Machines:
         """Read records in rounds, as `replica.prefetch` has a node do it."""
         store, room = self.cold.store, PREFETCH_BYTES
         for _ in range(ROUNDS_MAX):
-            needs = dict.fromkeys(self.cold.cold_due_keys(time_ms, 1), Need.HEADER)
+            needs = dict.fromkeys(self.cold.cold.due_keys(time_ms, 1), Need.HEADER)
             add_needs(needs)
             if not needs:
                 return
@@ -227,10 +227,10 @@ def recount(machine: StateMachine) -> tuple[tuple[int, ...], tuple[int, ...]]:
 
 def _apply(machine: StateMachine, index: int, time_ms: int, payload: bytes) -> tuple[list[Reply], dict]:
     """Apply an entry; return its replies, and all of it on which nodes must agree."""
-    machine.take_steps()
+    machine.state.scripts.take_steps()
     outcome = machine.apply_commands(index, 1, time_ms, payload)
     require(outcome.ran, "an entry runs")
-    steps, messages = machine.take_steps(), machine.observed.messages
+    steps, messages = machine.state.scripts.take_steps(), machine.observed.messages
     shown = {
         "replies": [_encoded(reply) for reply in outcome.replies],
         "messages": [(message.channel, message.content) for message in messages],
@@ -259,6 +259,8 @@ def _check_waits(machine: StateMachine, argv: list[bytes], database: int, reply:
     Otherwise it would get the same reply, for ever (`replica.blocking`).
     """
     awaited = awaited_by(argv, database)
-    for name in machine.names_of(awaited):
-        gone = awaited.needed and machine.offer(name)[0] != awaited.kind
-        require(not gone and not machine.changed_since(name, reply.since), "a blocked command waits", name)
+    for name in machine.awaited.names_of(awaited):
+        gone = awaited.needed and machine.awaited.offer(name)[0] != awaited.kind
+        require(
+            not gone and not machine.awaited.changed_since(name, reply.since), "a blocked command waits", name
+        )

@@ -84,14 +84,14 @@ def test_nothing_at_all_runs_for_a_user_without_rights(ruled, name):
     ruled.do("SET 1 1")
     least = {**LOGGED, **READS}[name.encode()][1]
     line = " ".join([name, *["1"] * (least - 1)])
-    before = ruled.machine.users.data, ruled.data(), ruled.machine.level, len(ruled.machine.sessions)
+    before = ruled.machine.users.data, ruled.data(), ruled.machine.level, len(ruled.machine.state.sessions)
     if name.encode() in LOGGED:
         assert ruled.run(line).startswith("-")
         assert (
             ruled.machine.users.data,
             ruled.data(),
             ruled.machine.level,
-            len(ruled.machine.sessions),
+            len(ruled.machine.state.sessions),
         ) == before
     if name.encode() in READS:
         assert ruled.read_as(line).startswith("-")

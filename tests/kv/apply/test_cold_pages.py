@@ -65,7 +65,7 @@ def test_after_some_rounds_nothing_is_read_while_the_command_runs(base, command)
     machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     argv = [word.encode() for word in command.split()]
     rounds = 0
-    while names := machine.cold_keys_of([argv]):
+    while names := machine.cold.of_reads([argv]):
         rounds += 1
         assert rounds < ROUNDS_MAX, names
         store = machine.store
@@ -83,7 +83,7 @@ def test_a_command_with_too_few_words_needs_no_page(base, command):
     machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     argv = command.encode().split()
     machine.read([b"TYPE", argv[1]])
-    assert machine.cold_keys_of([argv]) == []
+    assert machine.cold.of_reads([argv]) == []
 
 
 def test_pages_of_many_elements_are_read_together(base):
@@ -91,7 +91,7 @@ def test_pages_of_many_elements_are_read_together(base):
     fields = [b"f%07d" % number for number in range(0, 20_000, 500)]
     machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     rounds = []
-    while names := machine.cold_keys_of([[b"HMGET", b"h", *fields]]):
+    while names := machine.cold.of_reads([[b"HMGET", b"h", *fields]]):
         rounds.append(len(set(names)))
         store = machine.store
         store.prefetched(names, machine.store.base.get_many(names), store.cache.evictions)
@@ -122,7 +122,7 @@ def test_a_script_that_is_only_tried_out_is_not_kept(base):
     machine = StateMachine([1], base.copy(), decode_metadata(base.data))
     before = machine.digest()
     argv = [b"EVAL", b"return redis.call('HGET', KEYS[1], 'f0000001')", b"1", b"h"]
-    while names := machine.cold_keys_of([argv]):
+    while names := machine.cold.of_reads([argv]):
         machine.store.prefetched(names, machine.store.base.get_many(names), machine.store.cache.evictions)
     assert machine.digest() == before
-    assert len(machine._space.scripts) == 0
+    assert len(machine._space.state.scripts) == 0

@@ -149,7 +149,7 @@ def test_dates_are_true_time_where_log_time_is_ahead_of_it_or_behind(timed, ahea
     assert timed.read("PTTL b") == 5_000
     assert timed.batch("EXEC 2", "SET b w KEEPTTL", f"{p}EXPIRETIME a") == [["+OK", date]]
     timed.restart()
-    assert timed.machine.ahead_ms == ahead_ms
+    assert timed.machine.state.ahead_ms == ahead_ms
     timed.clock(true_ms + ahead_ms - timed.time_ms - 1)
     assert timed.read("EXISTS a c e") + timed.read("HEXISTS d f") == 4
     timed.clock(1)
@@ -171,7 +171,7 @@ def test_streams_and_scripts_tell_the_true_time(timed, ahead_ms):
 def test_nothing_but_the_leader_says_how_far_log_time_is_ahead(timed):
     assert timed.batch("EXEC 1", "RAFT.AHEAD 5")[0][0].startswith("-ERR unknown command")
     assert timed.read("RAFT.AHEAD 5").startswith("-ERR unknown command")
-    assert timed.machine.ahead_ms == 0
+    assert timed.machine.state.ahead_ms == 0
 
 
 def test_a_key_keeps_its_deadline_under_a_new_name_and_the_old_deadline_of_the_name_is_void(timed):

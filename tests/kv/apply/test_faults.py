@@ -186,5 +186,5 @@ def test_trying_a_command_to_find_its_pages_changes_nothing_and_never_raises(com
     machine = StateMachine([1], log.base, log.machine.freeze().metadata)
     machine.read(words("LLEN list"))
     before = machine.digest()
-    machine.cold_keys(encode_batch(1, 1, 3, [words(command)]))
+    machine.cold.of_entry(encode_batch(1, 1, 3, [words(command)]))
     assert machine.digest() == before

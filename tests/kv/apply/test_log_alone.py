@@ -20,7 +20,7 @@ def test_a_script_that_was_only_tried_out_for_prefetching_is_not_known(level):
     fed.machine.store.cache_bytes_max = 2**20
     fed.do("LLEN key")
     source = b"return redis.call('LINDEX', KEYS[1], 100)"
-    assert fed.machine.cold_keys_of([[b"EVAL", source, b"1", b"key"]])
+    assert fed.machine.cold.of_reads([[b"EVAL", source, b"1", b"key"]])
     assert fed.do([b"EVALSHA", Script(source).sha, b"1", b"key"]).startswith("-NOSCRIPT")
 
 

@@ -343,7 +343,7 @@ def test_local_commands_do_not_go_through_the_log(fed):
 def test_it_counts_and_lists_its_keys(fed):
     fed.do("MSET a 1 b 2")
     assert len(fed.machine) == 2
-    assert sorted(fed.machine.keys()) == [b"a", b"b"]
+    assert sorted(fed.machine.statistics.keys()) == [b"a", b"b"]
 
 
 def test_replies_count_against_what_one_entry_may_do_below_level_4():

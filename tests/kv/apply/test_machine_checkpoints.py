@@ -65,7 +65,7 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
     machine = LOG.apply(StateMachine(MEMBERS, base), 35)
     checkpoint = machine.freeze()
     before = (machine.applied_term, machine.log_time_ms, machine.members, machine.configuration)
-    origins, digests = deepcopy(machine.origins), dict(machine.digests.kept)
+    origins, digests = deepcopy(machine.origins), dict(machine.state.digests.kept)
     LOG.apply(machine, 60)
     assert (machine.applied_term, machine.members) != (before[0], before[2])
     assert (checkpoint.metadata.index, checkpoint.metadata.version) == (35, STATE_VERSION_WITHOUT_USERS)

@@ -278,7 +278,7 @@ def test_every_write_publishes_events_and_names_the_keys_that_it_creates_or_dele
             if not waiting:
                 aimed = forms and rng.random() < 0.4
                 waiting = [generator.call_of(rng.choice(forms)) if aimed else generator.call()]
-            call, before = waiting.pop(0), set(machine.keys())
+            call, before = waiting.pop(0), set(machine.statistics.keys())
             payload = encode_batch(1, 1, index, [call], (), NEWEST)
             generator.learn(call, machine.apply_commands(index, 1, 1, payload).replies[0])
             waiting += generator.remedies()
@@ -286,7 +286,7 @@ def test_every_write_publishes_events_and_names_the_keys_that_it_creates_or_dele
             machine.observed.messages.clear()
             if events:
                 quiet.discard(call[0])
-            after = set(machine.keys())
+            after = set(machine.statistics.keys())
             gone = {key for key, event in events if event in (b"del", b"rename_from", b"move_from")}
             assert after - before <= {key for key, event in events if event == b"new"}, call
             assert before - after <= gone, call

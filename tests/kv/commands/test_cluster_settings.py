@@ -24,7 +24,7 @@ def test_settings_are_in_checkpoints_and_digests(fed):
     fed.batch("CONFIG.SET script-max-steps 100000 notify-keyspace-events KA")
     metadata = decode_metadata(encode_metadata(fed.machine.freeze().metadata))
     restored = StateMachine([1, 2, 3], MemoryBackend(), metadata)
-    assert (restored.settings.script_steps, restored.events) == (100_000, fed.machine.events)
+    assert (restored.settings.script_steps, restored.events) == (100_000, fed.machine.state.classes)
     assert restored.events
     assert restored.digest() == fed.machine.digest()
     restored.settings.changed = ()
@@ -38,7 +38,7 @@ def test_a_bad_setting_changes_none(fed, rest):
     assert (
         fed.do(f"CONFIG.SET script-max-steps 100000 notify-keyspace-events KA {rest}") == "-ERR syntax error"
     )
-    assert (fed.machine.settings.changed, fed.machine.events) == ((), 0)
+    assert (fed.machine.state.settings.changed, fed.machine.state.classes) == ((), 0)
 
 
 def test_there_are_no_settings_below_level_4():

@@ -66,7 +66,7 @@ def test_libraries_are_described(fed):
     assert fed.do("FUNCTION LIST WITHCODE") == [described | {b"library_code": code}]
     engines = {b"LUA": {b"libraries_count": 1, b"functions_count": 2}}
     assert fed.do("FUNCTION STATS") == {b"running_script": None, b"engines": engines}
-    assert fed.machine.programs == (0, 1, 2)
+    assert fed.machine.statistics.programs == (0, 1, 2)
 
 
 def test_names_are_taken_once(fed):

@@ -38,9 +38,9 @@ def test_a_large_kept_reply_triggers_no_checkpoint_at_each_command():
     id = timed.open()
     timed.do([b"SET", b"k", LARGE])
     timed.do(f"ONCE {id} 1 1 GET k")
-    timed.machine.sessions.freeze()
+    timed.machine.state.sessions.freeze()
     timed.do(f"ONCE {id} 2 1 GET k")
-    assert timed.machine.sessions.changed_bytes < len(LARGE) // 2
+    assert timed.machine.state.sessions.changed_bytes < len(LARGE) // 2
 
 
 def test_keepalive_releases_replies_from_level_4_on():

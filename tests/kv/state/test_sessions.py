@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from balsadb.kv.apply.cold_keys import cold_names
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.apply.prefetch import cold_names
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.protocol.limits import (
@@ -87,7 +87,7 @@ class TestIds:
 
     def test_the_nonce_of_a_living_session_gets_its_id_again(self, timed):
         assert timed.open("n") == timed.open("n") == timed.batch("SESSION OPEN n 99000")[0].decode()
-        assert len(timed.machine.sessions) == 1
+        assert len(timed.machine.state.sessions) == 1
 
     def test_no_id_is_made_twice_not_even_within_one_entry(self, timed):
         first, _, second = timed.batch("SESSION OPEN x 5000", "SESSION CLOSE x-1-0", "SESSION OPEN x 5000")
@@ -116,7 +116,7 @@ class TestIds:
     )
     def test_what_makes_no_session_is_refused(self, timed, command, problem):
         assert timed.do(command) == problem
-        assert len(timed.machine.sessions) == 0
+        assert len(timed.machine.state.sessions) == 0
 
     def test_a_full_table_opens_none(self, timed, monkeypatch):
         monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_MAX", 2)
@@ -195,13 +195,13 @@ class TestOnce:
         timed.do(f"ONCE {id} 6 6 INCR k")
         info = timed.do(f"SESSION INFO {id}")
         assert (info[b"kept"], info[b"floor"]) == (1, 6)
-        assert timed.machine.sessions.bytes == info[b"kept-bytes"] == 216
+        assert timed.machine.state.sessions.bytes == info[b"kept-bytes"] == 216
 
     def test_a_number_that_is_used_again_and_again_costs_one_look_at_its_command(self, timed):
         """It may be a large one, and a small entry may ask for it 16,000 times."""
         id = timed.open()
         timed.do(f"ONCE {id} 1 1 SET k {'v' * 1000}")
-        (note,) = timed.machine.sessions.freeze()[id.encode()].done.values()
+        (note,) = timed.machine.state.sessions.freeze()[id.encode()].done.values()
         assert note.has_source
         assert timed.do(f"ONCE {id} 1 1 GET k") == REUSED
         assert not note.has_source
@@ -353,7 +353,7 @@ class TestExpiry:
         timed.now_ms += round_up(TTL) - TTL + 1
         assert timed.do(f"SESSION KEEPALIVE {c}") == EXPIRED
         assert timed.batch(f"SESSION KEEPALIVE {b}", f"ONCE {a} 2 1 INCR k") == ["+OK", 2]
-        assert len(timed.machine.sessions) == 2
+        assert len(timed.machine.state.sessions) == 2
 
     def test_a_session_renewed_after_another_one_was_opened_ends_after_it(self, timed):
         a = timed.open("a")
@@ -364,7 +364,7 @@ class TestExpiry:
         timed.do(f"SESSION KEEPALIVE {a}")
         timed.now_ms += round_up(TTL) - 1_000
         timed.empty()
-        assert len(timed.machine.sessions) == 1
+        assert len(timed.machine.state.sessions) == 1
         assert timed.do(f"SESSION KEEPALIVE {a}") == "+OK"
 
     def test_the_ttl_is_rounded_up_by_a_sixteenth_at_most(self):
@@ -383,10 +383,10 @@ class TestExpiry:
         assert timed.do(f"SESSION INFO {id}")[b"left-ms"] == round_up(TTL)
         timed.now_ms += round_up(TTL) - 1
         timed.empty()
-        assert len(timed.machine.sessions) == 2
+        assert len(timed.machine.state.sessions) == 2
         timed.now_ms += 1
         timed.empty()
-        assert len(timed.machine.sessions) == 1
+        assert len(timed.machine.state.sessions) == 1
         assert timed.do(f"SESSION KEEPALIVE {other}") == "+OK"
 
     def test_a_start_and_an_install_know_when_the_term_began(self, timed):
@@ -405,7 +405,7 @@ class TestExpiry:
         ids = timed.batch(*(f"SESSION OPEN n{n} {TTL}" for n in range(count)))
         timed.now_ms += round_up(TTL)
         timed.empty()
-        sessions = timed.machine.sessions
+        sessions = timed.machine.state.sessions
         assert len(sessions) == count - EXPIRED_PER_ENTRY_MAX
         last = ids[-1].decode()
         assert timed.machine.next_deadline_ms <= timed.now_ms
@@ -428,7 +428,7 @@ class TestExpiry:
             assert again.machine.digest() == timed.machine.digest()
             timed.empty()
             again.empty()
-        assert len(timed.machine.sessions) == 0
+        assert len(timed.machine.state.sessions) == 0
 
 
 class TestCheckpoints:
@@ -595,7 +595,9 @@ def test_whatever_is_sent_runs_as_in_the_model(steps):
         assert timed.do(command) == expected
         assert twin.do(command) == expected
     assert timed.machine.digest() == twin.machine.digest()
-    assert timed.machine.sessions.bytes == sum(s.bytes for s in timed.machine.sessions._by_id.values())
+    assert timed.machine.state.sessions.bytes == sum(
+        s.bytes for s in timed.machine.state.sessions._by_id.values()
+    )
 
 
 # ------------------------------------------------------------------------- many
@@ -615,19 +617,19 @@ def test_a_hundred_thousand_sessions_take_bounded_memory_and_their_checkpoints_b
         commands = [[b"ONCE", id, b"1", b"1", b"INCR", b"k"] for id in ids]
         machine.apply_commands(2 * number + 2, 1, 1_000, encode_batch(1, 1, 2 * number + 2, commands))
     changed = machine.changed_keys
-    copy = machine.sessions.freeze()
+    copy = machine.state.sessions.freeze()
     each = tracemalloc.get_traced_memory()[0] / count
     tracemalloc.stop()
     with capsys.disabled():
         print(f"\n{count:,} sessions with a kept reply take {each:.0f} bytes each")
-    assert len(machine.sessions) == len(copy) == count
+    assert len(machine.state.sessions) == len(copy) == count
     assert changed == count + 1
     assert each < 2_000
     outcome = machine.apply_commands(
         201, 1, 1_000, encode_batch(1, 1, 201, [[b"ONCE", id, b"1", b"1", b"INCR", b"k"] for id in ids[:10]])
     )
     assert outcome.replies == list(range(count - 999, count - 989))
-    assert len(machine.sessions.freeze()) == 10
+    assert len(machine.state.sessions.freeze()) == 10
 
 
 def test_a_session_whose_time_was_over_does_not_come_back_with_a_new_term(timed):

@@ -99,7 +99,7 @@ def test_the_sessions_of_a_user_end_with_it(ruled, again):
     other = ruled.run(f"SESSION OPEN o {TTL}", "bob").decode()
     assert ruled.run(f"ONCE {ids[0]} 1 1 GET secret") == b"x"
     assert ruled.run("ACL.DELUSER alice nobody", "default") == 1
-    assert len(ruled.machine.sessions) == 1
+    assert len(ruled.machine.state.sessions) == 1
     if again:
         ruled.set_user("alice", "on +@all ~*")
         assert ruled.run(f"ONCE {ids[0]} 1 1 GET secret") == EXPIRED
@@ -115,7 +115,7 @@ def test_a_session_opened_in_the_same_entry_is_of_the_former_user(ruled):
         ("default", ["ACL.DELUSER alice", f"ACL.SETUSER {name} {modifiers}"]),
     )
     assert (deleted, made) == (1, "+OK")
-    assert len(ruled.machine.sessions) == 0
+    assert len(ruled.machine.state.sessions) == 0
 
 
 def test_the_operator_ends_any_session_and_others_only_their_own(ruled):
@@ -135,9 +135,9 @@ def test_what_older_members_left_is_put_right_when_all_are_upgraded():
         ruled.run(f"ACL.DELUSER {name}", "default")
     ruled.set_user("alice", "on +@all ~*")
     own, operators = ruled.run(f"SESSION OPEN own {TTL}"), ruled.run(f"SESSION OPEN o {TTL}", "default")
-    assert len(ruled.machine.sessions) == 4
+    assert len(ruled.machine.state.sessions) == 4
     ruled.do(f"RAFT.LEVEL {TYPES}")
-    assert [id for id, _ in ruled.machine.sessions.sorted_items()] == [operators, own]
+    assert [id for id, _ in ruled.machine.state.sessions.sorted_items()] == [operators, own]
 
 
 def test_no_right_is_given_to_a_command_that_older_members_do_not_know():
@@ -168,7 +168,7 @@ def test_what_each_user_has_is_known_after_all_that_may_happen(ruled, seed):
             case _:
                 number = draw.randrange(1, 9)
                 ruled.run(f"ONCE {ids[user]} {number} {draw.randrange(1, number + 1)} GET a", user)
-        sessions = ruled.machine.sessions
+        sessions = ruled.machine.state.sessions
         living = list(sessions._by_id.values())
         assert {owner: (set(share.ids), share.bytes) for owner, share in sessions._shares.items()} == {
             owner: (

@@ -47,6 +47,6 @@ def test_keys_are_counted_by_type_through_all_commands_and_restarts(seed: int) -
         for share in ours.machine.count_types():
             found[share.type] += share.keys
         assert len(ours.machine) == found.total()
-        assert Counter(ours.machine.keys_by_type) == found, commands
+        assert Counter(ours.machine.statistics.keys_by_type) == found, commands
         seen |= set(found)
     assert seen == set(TYPE_NAMES)

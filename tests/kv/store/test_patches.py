@@ -195,7 +195,7 @@ def test_keys_costs_a_script_the_same_whatever_checkpoints_have_left_on_the_disk
             if writes:
                 node.write()
         replies = apply(node.machine, [b"EVAL", b"return redis.call('KEYS', ARGV[1])", b"0", pattern])
-        results.append((replies, node.machine.take_steps()))
+        results.append((replies, node.machine.state.scripts.take_steps()))
     assert results[0] == results[1]
     assert len(results[0][0][0]) >= 2
     assert results[0][1] < 150, "pages are no keys"

@@ -33,7 +33,7 @@ COLLECTIONS = (
         "scripts are not part of a checkpoint",
         "C2",
         100,
-        ("kv.apply.machine:StateMachine._metadata", "self._space.scripts.plain()", "()"),
+        ("kv.apply.machine:StateMachine._metadata", "self._space.state.scripts.plain()", "()"),
         focus=TYPES,
     ),
     mutant(

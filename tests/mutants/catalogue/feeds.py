@@ -55,7 +55,7 @@ FEED_BUGS = (
         (
             "replica.replica:Replica._dispatch",
             "self._proposals.add(request)",
-            "self._proposals.add(request); from balsadb.kv.state.side_effects import Publication; "
+            "self._proposals.add(request); from balsadb.kv.state.observations import Publication; "
             "self._observed.messages += "
             "[Publication(argv[1], argv[2], False) for argv in request.commands if argv[0] == b'PUBLISH']",
         ),
@@ -119,7 +119,7 @@ FEED_BUGS = (
         "the change feed silently skips changes after a snapshot",
         "C4",
         40,
-        ("kv.apply.machine:StateMachine._load", "self._space.history.begin(metadata.index)", "pass"),
+        ("kv.apply.machine:StateMachine._load", "self._space.state.history.begin(metadata.index)", "pass"),
         focus=FEEDS,
     ),
     mutant(
@@ -160,8 +160,8 @@ FEED_BUGS = (
         20,
         (
             "replica.executor:Executor._tell_changes",
-            "blocked.wake_following(self._machine.keep_changes())",
-            "self._machine.keep_changes()",
+            "blocked.wake_following(self._machine.awaited.keep_changes())",
+            "self._machine.awaited.keep_changes()",
         ),
         focus=FEEDS,
     ),

@@ -13,7 +13,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from balsadb import BlockingClerk
-from balsadb.kv.state.side_effects import Stopwatch
+from balsadb.kv.state.observations import Stopwatch
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.errors import InvariantError, ProtocolError, StorageError
-from balsadb.kv.commands.prefetch import Need
+from balsadb.kv.commands.needs import Need
 from balsadb.raft.messages import Heartbeat
 from balsadb.raft.types import Configuration, Member
 from balsadb.replica.prefetch import Prefetch

@@ -9,10 +9,17 @@ from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as
-from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM
+from balsadb.kv.state.change_feed import Change
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.key_encoding import followed, is_followed
+from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM, Collection
+from balsadb.kv.store.records import VALUE
 
 ANY_KIND: Final = -1
 """The `BlockedOn.kind` of CHANGES, which waits for a change to a key of any type."""
+ALL_SERVED: Final = 2**62
+"""A count of blocked commands to wake that means "all". Used for streams and the change feed, where one
+reader takes nothing away from the others."""
 _KINDS: Final = {b"list": LIST, b"sorted-set": SORTED_SET, b"stream": STREAM}
 """The type of collection that a blocking command waits for, by the command's `group` in COMMAND DOCS."""
 
@@ -47,3 +54,45 @@ def awaited_by(argv: list[bytes], database: int) -> BlockedOn:
     awaited = awaited_by(unwrap_once(argv), database)
     awaited.once = True
     return awaited
+
+
+class AwaitedKeys:
+    """Tells whether the state has changed so that a blocked command may succeed."""
+
+    def __init__(self, reader: Keyspace) -> None:
+        self._space = reader
+
+    def names_of(self, awaited: BlockedOn) -> list[bytes]:
+        """Return the storage keys on which a command is blocked."""
+        self._space.select(awaited.database)
+        names = [self._space.name(key) for key in awaited.keys]
+        if awaited.prefix is not None:
+            names.append(followed(self._space.generation, awaited.prefix))
+        self._space.select(0)
+        return names
+
+    def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
+        """Tell whether a record was last changed after `revision`, which is (log index, position)."""
+        cell = None if is_followed(name) else self._space.store.peek(name)
+        return cell is not None and (cell.index, cell.position) > revision
+
+    def offer(self, name: bytes) -> tuple[int, int]:
+        """Return a key's collection type and how many of the commands blocked on the key can be woken.
+
+        The result is (0, 0) if the key is missing or holds a string.
+        """
+        if is_followed(name):
+            return ANY_KIND, ALL_SERVED
+        record = self._space.store.get(name)
+        if record is None or not isinstance(record[VALUE], Collection):
+            return 0, 0
+        kind = record[VALUE].kind
+        return kind, record[VALUE].count if kind in (LIST, SORTED_SET) else ALL_SERVED
+
+    def has_followed(self, index: int) -> bool:
+        """Tell whether this node has recorded every change after log index `index` for the change feed."""
+        return index >= self._space.state.history.began
+
+    def keep_changes(self) -> list[Change]:
+        """Add the changes of the last entry to the change feed, and return them."""
+        return self._space.state.history.add(self._space.index, self._space.observed, self._space.store)

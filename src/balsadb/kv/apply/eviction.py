@@ -13,7 +13,7 @@ from balsadb.kv.protocol.event_classes import EVICTED
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.side_effects import GONE
+from balsadb.kv.state.observations import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key, keys_of
 
 MEASURE: Final = b"RAFT.MEASURE"
@@ -63,7 +63,7 @@ def raise_level_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
 def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run CONFIG.SET. If it sets the first memory limit, begin to measure the data."""
     reply = set_for_cluster(space, argv)
-    limited = space.settings.memory.limited()
+    limited = space.state.settings.memory.limited()
     if limited:
         space.store.key_count.exact()  # so that no correction arrives after the keys are recounted
         space.settle_ttls()
@@ -85,7 +85,7 @@ def evict(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
-    memory, databases, count = space.settings.memory, space.databases, 0
+    memory, databases, count = space.state.settings.memory, space.databases, 0
     for name in names:
         if not is_key(name):
             continue
@@ -104,7 +104,7 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
                 space.select(number)
             space.remove(name, cell.stored())
             count += 1
-            if space.events:
+            if space.state.events:
                 space.notify(EVICTED, b"evicted", space.key(name))
         else:
             # So that the leader does not choose the key again at once.

@@ -5,7 +5,6 @@ from __future__ import annotations
 from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
 from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.side_effects import UNOWNED
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of
@@ -80,11 +79,7 @@ class ExpiringKeys:
 
     def _expire_fields(self, name: bytes, now_ms: int) -> None:
         space = self._space
-        collection = space.own_page(name)
-        assert isinstance(collection, Collection)
-        space.resizing(name, collection)
-        space.observed.note(name, UNOWNED)
-        space.effects.append((space.database, space.key(name), collection.kind))
+        collection = space.own_stored(name)
         fields = collection.count
         then = Hash(space, collection).take_due(now_ms, FIELDS_EXPIRED_MAX)
         if collection.count < fields:

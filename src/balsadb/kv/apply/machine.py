@@ -8,47 +8,43 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain, repeat, takewhile
+from itertools import chain, repeat
 from typing import Final
 
 from balsadb.errors import InvariantError, LocalFault
 from balsadb.kv.apply import active_expiry
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.apply.blocking import ANY_KIND, BlockedOn
-from balsadb.kv.apply.execution import run_batch
+from balsadb.kv.apply.blocking import AwaitedKeys
+from balsadb.kv.apply.cold_keys import ColdKeys
+from balsadb.kv.apply.execution import Execution
 from balsadb.kv.apply.expiring_keys import ExpiringKeys
-from balsadb.kv.apply.prefetch import Needs, cold_names
 from balsadb.kv.apply.reads import read_failed, run_read, run_read_transaction
 from balsadb.kv.apply.runners import READS, name_of, run_inside, takes_long
-from balsadb.kv.commands.key_scans import place
+from balsadb.kv.apply.statistics import Statistics
+from balsadb.kv.apply.stored import Fields, Safeguards, Source, all_parts
 from balsadb.kv.protocol.batch import RUN_AS, SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST, features_at
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX, Limits
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.limits import SESSIONS_MAX, Limits
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.wrappers import run_as_database
-from balsadb.kv.state import checksum
-from balsadb.kv.state.change_feed import Change, ChangeFeed
-from balsadb.kv.state.cluster_settings import ClusterSettings
-from balsadb.kv.state.digests import Digests, hash_state
+from balsadb.kv.state.change_feed import ChangeFeed
+from balsadb.kv.state.digests import hash_state
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.libraries import Libraries
-from balsadb.kv.state.parts import WHOLE, Parts
+from balsadb.kv.state.parts import WHOLE
 from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.state.side_effects import SideEffects
+from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.census import Share, count_types
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
-from balsadb.kv.store.databases import DATABASES, Databases
 from balsadb.kv.store.existence_filter import ExistenceFilter
-from balsadb.kv.store.expiry_index import split_expiry_entry
-from balsadb.kv.store.key_encoding import NAMED, followed, is_followed, key_prefix, unquoted
+from balsadb.kv.store.key_encoding import unquoted
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, version_of
-from balsadb.kv.store.pages import LIST, SORTED_SET, Collection, Page
+from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 
@@ -56,9 +52,6 @@ _READS: Final = READS  # module-level aliases: mypyc looks up an imported name o
 
 _END_OF_ENTRY: Final = 2**32
 """A position in a batch that is greater than that of any command."""
-ALL_SERVED: Final = 2**62
-"""A count of blocked commands to wake that means "all". Used for streams and the change feed, where one
-reader takes nothing away from the others."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The default size of the record cache. Nodes may use different sizes, because no reply depends on it."""
 VIEW_CACHE_BYTES: Final = 1024 * 1024
@@ -94,12 +87,6 @@ class Outcome:
 
 
 _MALFORMED: Final = Outcome(0, 0, 0, False, [])
-
-
-def load_sessions(base: Backend, metadata: StateMetadata) -> Sessions:
-    """Load the sessions from a storage backend; safe to call in a worker thread."""
-    by_user = features_at(metadata.level).user_sessions
-    return Sessions.load(base.sessions(), metadata.log_time_ms, metadata.term_time_ms, by_user)
 
 
 def _plain_records(
@@ -145,36 +132,27 @@ class StateMachine:
         """Voters and learners of the configuration in force."""
         self.configuration = b""
         """The payload of the latest MEMBERSHIP entry; empty before the first."""
-        self.appliers = b""
-        """The encoded list of the processes that may apply entries (`replica.appliers`), from the latest log
-        entry that carried such a list."""
-        self.checksum = 0
-        """Running checksum of the changes made by all entries since feature level 4 (rule S10)."""
-        self._checksum_buffer = bytearray()
-        self._expiry_paused_ms = 0
         self._records_seen = 0
         self._running: list[list[bytes]] | None = None
         """The commands being applied, if they were reassembled from the parts of a large request."""
         self.alarms = 0
         """The number of malformed payloads that this process has seen. Not replicated."""
         self.store = CachedStore(MemoryBackend() if base is None else base, 0, cache_bytes_max, presence)
-        self.sessions = Sessions()
-        self.digests = Digests()
-        self._space = Keyspace(self.store, self.digests, self.sessions)
-        self._expiring: tuple[active_expiry.Expiring, ...] = (
-            self.sessions,
-            ExpiringKeys(self.store, self._space),
-        )
-        """Sessions and keys, in the order in which active expiry processes them."""
-        self.meter, self.features = self._space.meter, self._space.features
-        self.cursors = self._space.cursors
-        self._space.inside = run_inside
-        self._space.history = ChangeFeed()
-        self._space.parts = Parts()
         self.users = Users()
         """The users against which clients authenticate. `roll_back` does not revert them."""
-        self._space.users = self._users = self.users
-        self._history = self._space.history
+        self._space = space = Keyspace(self.store, SharedState(self.users), run_inside)
+        self._reader = reader = space.make_reader()
+        self._execution = Execution(space, reader)
+        self._expiring_keys = ExpiringKeys(self.store, space)
+        self.safeguards = Safeguards()
+        self._parts = all_parts(self.safeguards)
+        self.cold, self.awaited, self.statistics = ColdKeys(reader), AwaitedKeys(reader), Statistics(reader)
+        self.meter, self.features = space.meter, space.features
+        self.databases = space.databases
+        """The generation, size and counts of each database. Callers must not change them."""
+        self.observed = space.observed
+        """What applying entries has produced for this node's clients, such as messages and changed keys."""
+        self._history = space.state.history
         self._replayed_index = 0
         """The applied index before the last `roll_back`. Until the log is replayed up to this index, commands
         use temporary copies of the users and the change feed, so that clients never see an older version of
@@ -195,67 +173,50 @@ class StateMachine:
     def roll_back(self) -> None:
         """Revert to the last checkpoint on disk after `EntryFailed`. No checkpoint may be in progress."""
         self._replayed_index = max(self._replayed_index, self.applied_index)
-        self._space.users = self._users = Users()
-        self._space.history = ChangeFeed()
+        self._space.change_state(users=Users(), history=ChangeFeed())
         self._load(self.store.base, self._written, None)
         self._end_replay()
 
     def _end_replay(self) -> None:
         if self.applied_index >= self._replayed_index:
-            self.users.load(self._users.data)
+            self.users.load(self.state.users.data)
             self._use_own()
+            self._reader.catch_up(self._space)
 
     def _use_own(self) -> None:
-        self._space.users = self._users = self.users
-        self._space.history, self._replayed_index = self._history, 0
-        self._space.recover()
+        self._space.change_state(users=self.users, history=self._history)
+        self._replayed_index = 0
 
     def _load(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None) -> None:
-        self._written = metadata
-        self.store.restore(base, metadata.keys)
-        self.appliers, self.checksum = metadata.appliers, metadata.checksum
-        self._expiry_paused_ms = metadata.expiry_paused_ms
-        self.applied_index = metadata.index
-        self.applied_term = metadata.term
+        space, self._written = self._space, metadata
+        self.applied_index, self.applied_term = metadata.index, metadata.term
         self.log_time_ms = metadata.log_time_ms
-        self.members = frozenset(metadata.members)
-        self.configuration = metadata.configuration
+        self.members, self.configuration = frozenset(metadata.members), metadata.configuration
         self.origins = {node: Origin(boot, last) for node, boot, last in metadata.origins}
-        self.digests.load(metadata.digests)
-        self._users.load(metadata.users)
-        self._space.features.set_level(metadata.level)
-        self._space.ahead_ms = metadata.ahead_ms
-        self._space.scripts.load(metadata.scripts)
-        self._space.libraries = Libraries(metadata.libraries)
-        self._space.settings = ClusterSettings(metadata.settings)
-        self._space.index, self._space.position = metadata.index, _END_OF_ENTRY
-        self._space.history.begin(metadata.index)
-        self._space.choose_events(metadata.events)
-        self._space.databases.load(metadata.databases, metadata.births, metadata.kinds)
-        self._space.databases.load_usage(metadata.usage, self.settings.memory.limited())
-        self._space.effects.clear()
-        self.sessions = load_sessions(base, metadata) if sessions is None else sessions
-        self._space.sessions, self._space.parts = (
-            self.sessions,
-            Parts(() if self._space.streams and sessions is not None else base.parts()),
-        )
-        self._space.recover()
-        self._space.check_memory()
-        self._expiring = (self.sessions, *self._expiring[1:])
+        space.index, space.position = metadata.index, _END_OF_ENTRY
+        space.state.history.begin(metadata.index)
+        source = Source(base, metadata, sessions)
+        for part in self._parts:
+            part.load(space, source)
+        space.effects.clear()
+        space.recover()
+        space.check_memory()
         self._pass_time()
+        self._reader.recover()
+        self._reader.catch_up(space)
 
     def scale_limits(self, limits: Limits) -> None:
         """Override the newest feature level's command limits, for tests. All replicas need equal values."""
-        self._space.features.newest_limits = limits
-        self._space.features.set_level(self.level)
+        self.features.newest_limits = limits
+        self.features.set_level(self.level)
 
     def freeze(self) -> Checkpoint:
         """Capture the changes since the last checkpoint, and the metadata, in a new checkpoint (rule C2)."""
         self._space.settle_ttls()
         checkpoint = self.store.freeze(self._metadata())
         self.store.keep_headers(self.databases.counts_bytes)
-        checkpoint.sessions = self.sessions.freeze()
-        checkpoint.parts = self._space.parts.freeze()
+        for part in self._parts:
+            part.freeze(self._space, checkpoint)
         return checkpoint
 
     def written(self, checkpoint: Checkpoint) -> None:
@@ -264,122 +225,49 @@ class StateMachine:
         self._written = checkpoint.metadata
 
     def _metadata(self) -> StateMetadata:
-        level, databases = self.level, self._space.databases
+        level = max(self.level, ROBUST) if self.safeguards.appliers else self.level
+        fields: Fields = {}
+        for part in self._parts:
+            fields.update(part.fields(self._space))
         return StateMetadata(
-            version=version_of(self._users.data, max(level, ROBUST) if self.appliers else level),
+            version=version_of(self.state.users.data, level),
             index=self.applied_index,
             term=self.applied_term,
             log_time_ms=self.log_time_ms,
             members=tuple(sorted(self.members)),
             configuration=self.configuration,
             origins=tuple(sorted((node, row.boot, row.last) for node, row in self.origins.items())),
-            digests=tuple(self.digests.kept.items()),
-            term_time_ms=self.sessions.term_ms,
-            users=self._users.data,
-            level=level,
-            databases=databases.plain() if level else (),
-            births=databases.last_id if level else 0,
-            ahead_ms=self.ahead_ms,
-            scripts=self._space.scripts.plain(),
-            libraries=self._space.libraries.kept,
-            events=self._space.classes,
-            kinds=tuple(databases.kinds) if level else (),
-            checksum=self.checksum,
-            appliers=self.appliers,
-            expiry_paused_ms=self._expiry_paused_ms,
-            settings=self.settings.changed,
-            usage=databases.usage() if features_at(level).key_sizes else None,
+            **fields,
         )
 
     @property
-    def settings(self) -> ClusterSettings:
-        """The settings that CONFIG SET changes for the whole cluster."""
-        return self._space.settings
+    def state(self) -> SharedState:
+        """Sessions, scripts, settings and all else besides the keys. Callers must not change it."""
+        return self._space.state
 
     @property
-    def databases(self) -> Databases:
-        """The generation, size and counts of each database. Callers must not change them."""
-        return self._space.databases
-
-    @property
-    def programs(self) -> tuple[int, int, int]:
-        """Return how many scripts, libraries and functions there are."""
-        kept = self._space.libraries.kept
-        return len(self._space.scripts), len(kept), sum(len(one.functions) for one in kept)
+    def checksum(self) -> int:
+        """The running checksum (rule S10)."""
+        return self.safeguards.checksum
 
     @property
     def changed_keys(self) -> int:
         """Number of keys and sessions that changed since the newest checkpoint."""
-        return len(self.store.buffer.changes) + self.sessions.changed
+        return len(self.store.buffer.changes) + self._space.state.sessions.changed
 
     @property
     def changed_bytes(self) -> int:
         """Bytes of keys, values and sessions written since the newest checkpoint."""
-        return self.store.buffer.changed_bytes + self.sessions.changed_bytes
-
-    @property
-    def part_count(self) -> int:
-        """The number of stored parts of large requests."""
-        return sum([count for _, count in self._space.parts.counts()])
-
-    @property
-    def parts_changed(self) -> bool:
-        """Tell whether a part of a large request was added or deleted since the newest checkpoint."""
-        return self._space.parts.has_changes
+        return self.store.buffer.changed_bytes + self._space.state.sessions.changed_bytes
 
     @property
     def level(self) -> int:
         """The feature level on which the members have agreed (`kv.protocol.features`)."""
         return self._space.features.level
 
-    @property
-    def events(self) -> int:
-        """The enabled classes of keyspace events (`kv.protocol.event_classes`)."""
-        return self._space.classes
-
-    @property
-    def ahead_ms(self) -> int:
-        """How many milliseconds log time is ahead of wall-clock time; negative if it lags."""
-        return self._space.ahead_ms
-
     def __len__(self) -> int:
         """Return the number of keys in all databases."""
         return len(self.store) - sum(self._space.databases.pages)
-
-    @property
-    def keys_about(self) -> int:
-        """The number of keys, estimated without reading the disk (`KeyCount.estimate`)."""
-        return self.store.key_count.estimate - sum(self._space.databases.pages)
-
-    @property
-    def keys_by_database(self) -> tuple[int, ...]:
-        """The estimated number of keys in each database."""
-        records, databases = self.store.key_count.estimate, self._space.databases
-        return tuple([databases.size(database, records) for database in range(DATABASES)])
-
-    @property
-    def expiring_by_database(self) -> tuple[int, ...]:
-        """The estimated number of keys with a TTL in each database."""
-        databases, ended = self._space.databases, self.store.key_count.ended_ttls
-        rows = zip(databases.generations, databases.volatile, self.keys_by_database, strict=True)
-        return tuple([min(keys, count if generation else count - ended) for generation, count, keys in rows])
-
-    @property
-    def keys_by_type(self) -> dict[str, int]:
-        """The estimated number of keys of each type."""
-        return self._space.databases.by_type(self.store.key_count.estimate)
-
-    def keys(self, database: int = 0) -> Iterator[bytes]:
-        """Yield all keys of a database in byte order."""
-        generation = self._space.databases.generations[database]
-        if not generation:
-            for name in takewhile(lambda name: name < NAMED, self.store):
-                yield unquoted(name)
-            return
-        prefix = key_prefix(generation)
-        for name in self.store:
-            if name.startswith(prefix):
-                yield name[len(prefix) :]
 
     def _all_records(self, meter: WorkMeter) -> Iterator[tuple[bytes, Record]]:
         for item in self.store.sorted_items(meter):
@@ -441,28 +329,30 @@ class StateMachine:
         in_parts = len(commands) == 1 and len(commands[0]) == 3 and commands[0][0] == WHOLE
         if in_parts and space.features.large_requests:
             commands = self._running = self._join_parts(commands[0])
-            self.sessions.newest.enter(b"", commands)
+            self._space.state.sessions.newest.enter(b"", commands)
         else:
-            self.sessions.newest.enter(payload)
+            self._space.state.sessions.newest.enter(payload)
         askers: Sequence[Caller] = batch.askers if isinstance(batch, (CallerBatch, SelectedBatch)) else ()
-        replies = run_batch(space, commands, reads, askers, size)
-        outcome = Outcome(batch.node, batch.boot, batch.sequence, True, replies)
-        if space.stop < len(commands) or space.halted:
+        execution = self._execution
+        outcome = Outcome(
+            batch.node, batch.boot, batch.sequence, True, execution.run(commands, reads, askers, size)
+        )
+        if execution.stop < len(commands) or execution.halted:
             # The entry ended early. Reject the origin's later batches, so that they don't overtake the
             # commands that did not run.
-            outcome.stop = space.stop
+            outcome.stop = execution.stop
             self.origins[batch.node].last += SEQUENCE_GAP
         elif in_parts:
-            space.parts.drop(batch.node)
+            space.state.parts.drop(batch.node)
         if in_parts:
             self._running = None
-            self.sessions.newest.enter(b"")
+            self._space.state.sessions.newest.enter(b"")
         return outcome
 
     def _join_parts(self, argv: list[bytes]) -> list[list[bytes]]:
         """Reassemble a large request from its parts, for `RAFT.WHOLE count start`; empty if malformed."""
         space = self._space
-        commands = space.parts.commands(space.origin, integer(argv[1]) or 0, space.meter)
+        commands = space.state.parts.commands(space.origin, integer(argv[1]) or 0, space.meter)
         if commands is None:
             self.alarms += 1
             return []
@@ -485,147 +375,41 @@ class StateMachine:
 
     def _end(self, ran: bool) -> None:
         """Finish an entry: add its changes to the running checksum, and compute a requested digest."""
-        space, sessions = self._space, self.sessions
+        space = self._space
         try:
             if space.features.checksums:
-                # Sessions, scripts and users enter the checksum only by their counts and sizes.
-                programs = len(space.scripts), len(space.libraries.kept), len(self._users.data)
-                space.effects.append(
-                    (ran, space.skips, len(sessions), sessions.bytes, programs, space.classes)
-                )
-                self.checksum = checksum.extend(self.checksum, space.effects, self._checksum_buffer)
+                self.safeguards.extend(space, ran, self._execution.skips)
             space.effects.clear()
-            if self.digests.wanted:
-                self.digests.fulfil(space.index, self._digest(space.index, space.meter))
+            if space.state.digests.wanted:
+                space.state.digests.fulfil(space.index, self._digest(space.index, space.meter))
         except Exception as error:
             raise self._failed(error, ALL_COMMANDS, "the end of the entry") from error
         self.applied_index = space.index
+        self._reader.catch_up(space)
         if self._replayed_index:
             self._end_replay()
 
     @property
     def spent(self) -> int:
         """Bytes of writes and replies of the last COMMANDS entry, including its interleaved reads."""
-        return self._space.spent + self._space.read_bytes
-
-    def take_steps(self) -> int:
-        """Return how many Lua interpreter steps scripts have run since the last call."""
-        scripts = self._space.scripts
-        steps, scripts.steps = scripts.steps, 0
-        return steps
-
-    def take_lines(self) -> Sequence[tuple[int, bytes]]:
-        """Return the `redis.log` lines that scripts have written since the last call, as (level, text)."""
-        scripts = self._space.scripts
-        if not scripts.lines:
-            return ()
-        lines, scripts.lines = scripts.lines, []
-        return lines
+        return self._space.spent + self._execution.read_bytes
 
     def takes_long(self, commands: list[list[bytes]]) -> bool:
         """Tell whether any command runs a script that was slow before or has not yet run on this node."""
-        return takes_long(self._space, commands)
-
-    def cold_keys(
-        self,
-        payload: bytes,
-        reads: Sequence[tuple[int, list[bytes]]] = (),
-        batch: Batch | None = None,
-        needs: Needs | None = None,
-    ) -> list[bytes]:
-        """Return the storage keys to prefetch for a payload and its reads; also add them to `needs`."""
-        batch = batch or decode_batch(payload)
-        found: list[bytes] = []
-        done = 0
-        if batch is not None:
-            for asker in batch.askers if isinstance(batch, SelectedBatch) else ():
-                found += cold_names(self._space, batch.commands[done : asker.start], 0, needs)
-                done = asker.start + asker.count
-                found += cold_names(self._space, batch.commands[asker.start : done], asker.database, needs)
-            found += cold_names(self._space, batch.commands[done:], 0, needs)
-        return found + self.cold_keys_of([argv for _, argv in reads], needs)
-
-    def cold_keys_of(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
-        """Return the storage keys to prefetch for read commands; also add them to `needs`."""
-        return cold_names(self._space, commands, 0, needs)
+        return takes_long(self._reader, commands)
 
     @property
     def next_deadline_ms(self) -> int | None:
         """A lower bound of the next expiry time, in log time; None if nothing expires (rule S6)."""
-        deadline_ms = active_expiry.next_deadline_ms(self._expiring)
-        return None if deadline_ms is None else max(deadline_ms, self._expiry_paused_ms)
-
-    def cold_deadlines(self, time_ms: int) -> bytes | None:
-        """Return where to start prefetching the expiry index for a log entry with log time `time_ms`.
-
-        None if the part of the index that the entry needs is already in memory (rule R5).
-        """
-        return self.store.deadlines.unknown(time_ms, EXPIRED_PER_ENTRY_MAX)
-
-    def cold_slices(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
-        """Return the (start, count) key ranges to prefetch for SCAN and KEYS; empty if all is cached."""
-        if self.store.table.complete:
-            return []
-        return [found for argv in commands if (found := place(argv, self._space)) is not None]
-
-    def cold_due_keys(self, time_ms: int, entries: int) -> list[bytes]:
-        """Return the uncached keys that expire by `time_ms`, for prefetching.
-
-        Each log entry expires a limited number of keys, so the result covers only the next `entries` entries.
-        """
-        store = self.store
-        next_ms = store.deadlines.next_ms
-        if next_ms is None or next_ms > time_ms:
-            return []
-        due = store.deadlines.known_due(time_ms, entries * EXPIRED_PER_ENTRY_MAX)
-        return [name for entry in due for name in split_expiry_entry(entry)[1] if not store.has_header(name)]
-
-    @property
-    def observed(self) -> SideEffects:
-        """What applying entries has produced for this node's clients, such as messages and changed keys."""
-        return self._space.observed
-
-    def names_of(self, awaited: BlockedOn) -> list[bytes]:
-        """Return the storage keys on which a command is blocked."""
-        self._space.select(awaited.database)
-        names = [self._space.name(key) for key in awaited.keys]
-        if awaited.prefix is not None:
-            names.append(followed(self._space.generation, awaited.prefix))
-        self._space.select(0)
-        return names
-
-    def changed_since(self, name: bytes, revision: tuple[int, int]) -> bool:
-        """Tell whether a record was last changed after `revision`, which is (log index, position)."""
-        cell = None if is_followed(name) else self.store.peek(name)
-        return cell is not None and (cell.index, cell.position) > revision
-
-    def offer(self, name: bytes) -> tuple[int, int]:
-        """Return a key's collection type and how many of the commands blocked on the key can be woken.
-
-        The result is (0, 0) if the key is missing or holds a string.
-        """
-        if is_followed(name):
-            return ANY_KIND, ALL_SERVED
-        record = self.store.get(name)
-        if record is None or not isinstance(record[VALUE], Collection):
-            return 0, 0
-        kind = record[VALUE].kind
-        return kind, record[VALUE].count if kind in (LIST, SORTED_SET) else ALL_SERVED
-
-    def has_followed(self, index: int) -> bool:
-        """Tell whether this node has recorded every change after log index `index` for the change feed."""
-        return index >= self._space.history.began
-
-    def keep_changes(self) -> list[Change]:
-        """Add the changes of the last entry to the change feed, and return them."""
-        return self._space.history.add(self.applied_index, self.observed, self.store)
+        deadline_ms = active_expiry.next_deadline_ms((self._space.state.sessions, self._expiring_keys))
+        return None if deadline_ms is None else max(deadline_ms, self.safeguards.expiry_paused_ms)
 
     def apply_empty(
         self, index: int, term: int, time_ms: int, appliers: bytes = b"", skips: tuple[int, ...] = ()
     ) -> None:
         """Apply a log entry without commands (NOOP or CLOCK). Raises EntryFailed."""
         self._advance(index, term, time_ms, skips)
-        self.appliers = appliers or self.appliers
+        self.safeguards.appliers = appliers or self.safeguards.appliers
         self._end(False)
 
     def apply_membership(
@@ -644,7 +428,7 @@ class StateMachine:
         self.configuration = payload
         for node in removed:
             self.origins.pop(node, None)  # a removed node needs no deduplication state (rule P5)
-            self._space.parts.drop(node)
+            self._space.state.parts.drop(node)
         self._end(False)
 
     def _advance(self, index: int, term: int, time_ms: int, skips: tuple[int, ...]) -> None:
@@ -653,23 +437,25 @@ class StateMachine:
                 f"entry {index} of term {term} was to be applied after entry {self.applied_index} of term "
                 f"{self.applied_term}"
             )
-        self._space.skips = skips
+        self._execution.skips = skips
         expires = len(skips) == 0 or EXPIRY not in skips
         try:
             if expires and term > self.applied_term:
                 # A new Raft term restarts the TTL of all sessions (rule S6). Remove the expired ones first,
                 # because their clients may already have been told that they expired.
-                self.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
+                self._space.state.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
             if time_ms > self.log_time_ms:
                 self.log_time_ms = time_ms
-            self.sessions.clock(self.log_time_ms, term > self.applied_term)
+            self._space.state.sessions.clock(self.log_time_ms, term > self.applied_term)
             self.applied_term = term
             self._space.index, self._space.position = index, 0
             # Expired keys are removed only here: at the start of every log entry, before its commands.
             if not expires:
-                self._expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
-            elif self.log_time_ms >= self._expiry_paused_ms:
-                active_expiry.expire(self._expiring, index, self.log_time_ms)
+                self.safeguards.expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
+            elif self.log_time_ms >= self.safeguards.expiry_paused_ms:
+                active_expiry.expire(
+                    (self._space.state.sessions, self._expiring_keys), index, self.log_time_ms
+                )
                 if self._space.databases.counts_bytes:
                     self._space.check_memory()
         except Exception as error:
@@ -696,7 +482,7 @@ class StateMachine:
         if not (follows or begins):
             return False
         if begins:
-            self._space.parts.drop(batch.node)
+            self._space.state.parts.drop(batch.node)
         origin.boot, origin.last = batch.boot, batch.sequence
         self.origins[batch.node] = origin
         return True
@@ -708,23 +494,23 @@ class StateMachine:
 
         Only reported times depend on this reading: whether a key exists depends on log time alone.
         """
-        self._space.now_ms = max(clock_ms, self.log_time_ms)
+        self._reader.now_ms = max(clock_ms, self.log_time_ms)
 
     def read(self, argv: list[bytes]) -> Reply:
         """Answer a read-only command from the current state."""
         runner = _READS.get(argv[0]) if argv else None
         try:
-            if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._space.events:
-                return runner[0](self._space, argv)
-            return run_read(self._space, argv)
+            if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._reader.state.events:
+                return runner[0](self._reader, argv)
+            return run_read(self._reader, argv)
         except CommandFailed as refused:
             return refused.refusal
         except Exception as error:
-            return read_failed(self._space, argv, error)
+            return read_failed(self._reader, argv, error)
 
     def read_transaction(self, commands: Sequence[list[bytes]]) -> Reply:
         """Answer a read-only transaction."""
-        return run_read_transaction(self._space, commands)
+        return run_read_transaction(self._reader, commands)
 
     def digest(self, meter: WorkMeter | None = None) -> bytes:
         """Return the hex digest of all replicated state."""
@@ -734,20 +520,21 @@ class StateMachine:
         """Return a machine on a read view of the last written checkpoint, for one long read (rule R6)."""
         base = self.store.base.view()
         view = StateMachine((), None, None, VIEW_CACHE_BYTES)
-        view._space.features.newest_limits, view._space.streams = self._space.features.newest_limits, True
+        view.features.newest_limits = self.features.newest_limits
+        view._space.streams = view._reader.streams = True
         view.restore(base, self._written, None if with_sessions else Sessions())
-        view._space.random_reads = self._space.random_reads
-        view._space.events = 0  # `keymiss` was published before the read moved to this read view
+        view._reader.read_seed = self._reader.read_seed
+        view._reader.change_state(events=0)  # `keymiss` was published before the read moved to this read view
         return view
 
     def abort_read(self) -> None:
         """Reset the per-command state after the work meter has interrupted a read."""
-        self._space.recover()
+        self._reader.recover()
 
     def read_long(self, argv: list[bytes]) -> Reply:
         """Answer a read on a read view. Its database stays selected, for the chunks of a streamed reply."""
         reply = self.read(argv)
-        self._space.select(run_as_database(argv) if argv[0] == RUN_AS else 0)
+        self._reader.select(run_as_database(argv) if argv[0] == RUN_AS else 0)
         return reply
 
     def _digest(self, index: int, meter: WorkMeter) -> bytes:
@@ -758,26 +545,10 @@ class StateMachine:
             sorted(self.members),
             self.configuration,
             sorted((node, origin.boot, origin.last) for node, origin in self.origins.items()),
-            list(self.digests.kept.items()),
-            len(self.store),
-            self.sessions.term_ms,
-            len(self.sessions),
         )
-        if self._users.data:  # omit an empty user list, so that versions without ACL get the same digest
-            header = (*header, self._users.data)
-        if self.level:
-            databases = self._space.databases
-            state = databases.plain(), databases.last_id, self.ahead_ms, self._space.scripts.plain()
-            header = (*header, self.level, *state, *self._space.libraries.kept)
-        if self.checksum or self.appliers:
-            header = (*header, self.checksum, self.appliers, self._expiry_paused_ms)
-        if self.events:
-            header = (*header, self.events)
-        header = (*header, *self.settings.changed)
-        if self.features.key_sizes:
-            self._space.settle_ttls()  # `len(self.store)` has checked all blind writes
-            header = (*header, self._space.databases.usage())
-        if parts := self._space.parts.counts():
-            header = (*header, parts)
-        items = chain(_plain_records(self._all_records(meter), meter), self.sessions.sorted_items())
+        for part in self._parts:
+            header += part.digest(self._space)
+        items = chain(
+            _plain_records(self._all_records(meter), meter), self._space.state.sessions.sorted_items()
+        )
         return hash_state(header, chain(items, zip(self.store.deadlines, repeat(None))), meter)

@@ -1,4 +1,7 @@
-"""Runs commands that change nothing, outside the log. An exception in one becomes an error reply."""
+"""Runs commands outside the log, on a keyspace that can't change the state (`Keyspace.make_reader`).
+
+An exception in such a command becomes an error reply.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ _READS: Final = READS  # a module-level alias: mypyc looks up an imported name o
 
 def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run one command that changes nothing."""
-    if space.events & MISS and argv:
+    if space.state.events & MISS and argv:
         notify_misses(space, argv)
     runner = _READS.get(argv[0]) if argv else None
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
@@ -57,7 +60,7 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
     `argv` is `ACL.AS name born database command [argument ...]`, where `born` is the log index at which the
     user was created.
     """
-    account = space.users.find(argv[1], int(argv[2]))
+    account = space.state.users.find(argv[1], int(argv[2]))
     command = unwrap_run_as(argv)
     refusal = None if account is None else account.refuse(command)
     if refusal is not None:
@@ -74,12 +77,8 @@ def _drawing(handler: Handler) -> Handler:
     """Wrap a handler that may draw random numbers, so that each call outside the log gets a new seed."""
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:
-        space.random_reads += 1
-        space.read_seed = space.random_reads
-        try:
-            return handler(space, argv)
-        finally:
-            space.read_seed = 0
+        space.read_seed += 1
+        return handler(space, argv)
 
     return run
 

@@ -195,7 +195,7 @@ def _refuse_in_script(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
 def takes_long(space: Keyspace, commands: list[list[bytes]]) -> bool:
     """Tell whether any of the commands runs a script that was slow before or has not yet run on this node."""
     for argv in commands:
-        if len(argv) > 2 and scripting.is_short(space.scripts, argv[1]):
+        if len(argv) > 2 and scripting.is_short(space.state.scripts, argv[1]):
             continue  # a script known to be fast is the common case, so skip the command table lookup
         command = lookup(argv[0]) if argv else None
         if command is _ONCE:

@@ -23,21 +23,21 @@ _server = Family("server", level=PLAIN)
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.SETUSER salt name [modifier ...]`, which creates or changes a user."""
     name = argv[2]
-    refusal = space.users.change(name, argv[3:], argv[1], space.index, space.features.level)
-    account = space.users.get(name)
+    refusal = space.state.users.change(name, argv[3:], argv[1], space.index, space.features.level)
+    account = space.state.users.get(name)
     if account is not None and account.user.born == space.index:
         # Below `features.TYPES`, deleting a user does not end its sessions. End them now, so that a new user
         # of the same name does not inherit them.
-        space.sessions.end_former(name, space.index)
+        space.state.sessions.end_former(name, space.index)
     return refusal or OK
 
 
 def delete_users(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.DELUSER name [name ...]`, which also ends the users' sessions."""
-    removed = space.users.remove(argv[1:])
+    removed = space.state.users.remove(argv[1:])
     if not isinstance(removed, ErrorReply):
         for name in argv[1:]:
-            space.sessions.end_former(name, space.index)
+            space.state.sessions.end_former(name, space.index)
     return removed
 
 
@@ -48,7 +48,7 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     """
     if argv[1] == b"default":
         return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*")
-    account = space.users.get(argv[1])
+    account = space.state.users.get(argv[1])
     if account is None:
         return None
     user = account.user
@@ -90,7 +90,7 @@ def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
     lines: dict[bytes, bytes] = {
         b"default": b" ".join([b"user default on", *argv[1:], b"~* &* +@all"]),
     }
-    for user in space.users:
+    for user in space.state.users:
         words = [b"user", user.name, b"on" if user.on else b"off"]
         words += [b"nopass"] if user.nopass else [b"#" + kept for kept in user.passwords]
         channels = [*([] if b"*" in user.channels else [b"resetchannels"]), *_channels(user)]
@@ -100,12 +100,12 @@ def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def user_names(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.USERS`: the sorted names of all users."""
-    return [*sorted([b"default", *(user.name for user in space.users)])]
+    return [*sorted([b"default", *(user.name for user in space.state.users)])]
 
 
 def dry_run(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.DRYRUN name command [argument ...]`."""
-    return space.users.dry_run(argv[1], argv[2:], space.features.level)
+    return space.state.users.dry_run(argv[1], argv[2:], space.features.level)
 
 
 WRITES: Final[dict[bytes, tuple[Handler, int]]] = {

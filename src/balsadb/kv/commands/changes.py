@@ -34,7 +34,7 @@ def changes(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     if not space.observed.following:
         return NOT_KEPT
-    prefix, newest, history = argv[-2], int(space.index), space.history
+    prefix, newest, history = argv[-2], int(space.index), space.state.history
     revision = newest if argv[-1] == b"$" else take_count(argv[-1])
     if revision > newest:
         raise CommandFailed(

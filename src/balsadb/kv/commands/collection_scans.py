@@ -91,11 +91,11 @@ def scan_tree(
         space.check_items(count, b"a scan in a script or transaction", b"it outside of them")
         return b"0", _matching(space, tree.item_range(), options.glob)
     if collection.pages:
-        start = tree.rank(space.cursors.resume(cursor)) if cursor else 0
+        start = tree.rank(space.state.cursors.resume(cursor)) if cursor else 0
         count = min(options.count, COUNT_MAX)
     items = tree.item_range(start, count, partly=True)
     end = start + len(items)
-    then = b"%d" % space.cursors.cursor(tree.at(end)[0]) if end < len(tree) else b"0"
+    then = b"%d" % space.state.cursors.cursor(tree.at(end)[0]) if end < len(tree) else b"0"
     return then, _matching(space, items, options.glob)
 
 

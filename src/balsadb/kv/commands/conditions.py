@@ -8,7 +8,7 @@ import xxhash
 
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import delete
-from balsadb.kv.commands.prefetch import Need, Prefetch
+from balsadb.kv.commands.needs import Need, Prefetch
 from balsadb.kv.protocol.errors import CommandFailed, wrong_arity
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX

@@ -22,14 +22,14 @@ def set_for_cluster(space: Keyspace, argv: list[bytes]) -> Reply:
     if len(argv) % 2 == 0:
         return SYNTAX_ERROR
     given = dict(zip(argv[1::2], argv[2::2], strict=True))
-    classes = parse_classes(given.pop(EVENTS)) if EVENTS in given else space.classes
+    classes = parse_classes(given.pop(EVENTS)) if EVENTS in given else space.state.classes
     if classes is None or not given.keys() <= CLUSTER_SETTINGS.keys():
         return SYNTAX_ERROR
     try:
         values = {name: CLUSTER_SETTINGS[name].parse(value) for name, value in given.items()}
     except BadSettingError:
         return SYNTAX_ERROR
-    space.settings = space.settings.updated(values)
-    space.effects.append(space.settings.changed)
+    space.change_state(settings=space.state.settings.updated(values))
+    space.effects.append(space.state.settings.changed)
     space.choose_events(classes)
     return OK

@@ -43,10 +43,7 @@ def swapdb(space: Keyspace, argv: list[bytes]) -> Reply:
     take_integer(argv[1], _NO_FIRST)
     take_integer(argv[2], _NO_SECOND)
     one, other = database_number(argv[1]), database_number(argv[2])
-    space.databases.swap(one, other)
-    space.effects.append(("swap", one, other))
-    space.observed.database_replaced = True
-    space.select(space.database)
+    space.swap_databases(one, other)
     return OK
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from balsadb.kv.commands.prefetch import Prefetch
+from balsadb.kv.commands.needs import Prefetch
 from balsadb.kv.commands.spec import CATEGORIES, Command, Handler, Kind, Subcommand
 from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.key_specs import KeySpec, parse_specs

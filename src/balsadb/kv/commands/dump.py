@@ -94,7 +94,7 @@ def _content(space: Keyspace, value: Value) -> Content:
         if not found.expires:
             return Fields(pairs, {})
         return Fields(
-            pairs, {field: at - space.ahead_ms for field, _ in pairs if (at := found.deadline(field))}
+            pairs, {field: at - space.state.ahead_ms for field, _ in pairs if (at := found.deadline(field))}
         )
     return stream_content(space, Stream(space, value), _few_items)
 
@@ -117,12 +117,12 @@ def stream_content(
         found = ReadingGroup(group.name, group.delivered, group.entries_read)
         pending = items(group.pending)
         for id, (_, delivered_ms, times) in pending:
-            found.pending[id] = delivered_ms - space.ahead_ms, times
+            found.pending[id] = delivered_ms - space.state.ahead_ms, times
             space.meter.add(1)
         release(space.meter, pending)
         for consumer in group.consumers:
             ids = group.of_consumer(consumer.name, FIRST, LAST, consumer.pending_count)
-            seen_ms = consumer.seen_ms - space.ahead_ms
+            seen_ms = consumer.seen_ms - space.state.ahead_ms
             found.consumers.append(Consumer(consumer.name, seen_ms, -1, ids))
         content.groups.append(found)
     return content
@@ -152,7 +152,7 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
         return _BAD_FORMAT
     deadline = 0
     if ttl:
-        deadline = max(1, ttl + (space.ahead_ms if b"ABSTTL" in options else space.log_time_ms))
+        deadline = max(1, ttl + (space.state.ahead_ms if b"ABSTTL" in options else space.log_time_ms))
         if deadline > INTEGER_MAX:
             return invalid_expire_time(b"restore")
     existed = space.header(key) is not None
@@ -245,14 +245,14 @@ def _store_hash(space: Keyspace, key: bytes, content: Fields) -> None:
         return
     for field, value in content.pairs:
         date_ms = content.deadlines.get(field)
-        found.put(field, value, 0 if date_ms is None else max(1, date_ms + space.ahead_ms))
+        found.put(field, value, 0 if date_ms is None else max(1, date_ms + space.state.ahead_ms))
     space.schedule_field_expiry(key, found.next_deadline)
 
 
 def _store_stream(space: Keyspace, key: bytes, content: Entries) -> None:
     collection = space.own(key, STREAM)
     begin(collection)
-    stream, ahead_ms = Stream(space, collection), space.ahead_ms
+    stream, ahead_ms = Stream(space, collection), space.state.ahead_ms
     stream.entries.fill(content.entries)
     stream.last, stream.deleted, stream.added = content.last, content.deleted, content.added
     for found in content.groups:

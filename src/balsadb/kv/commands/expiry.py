@@ -6,8 +6,8 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.needs import Headers
 from balsadb.kv.commands.notifications import notify_expiry
-from balsadb.kv.commands.prefetch import Headers
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, CommandFailed, invalid_expire_time
@@ -111,7 +111,7 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     deadline = time * unit_ms
     if not fits(deadline):
         return invalid_expire_time(command)
-    deadline += space.log_time_ms if relative else space.ahead_ms
+    deadline += space.log_time_ms if relative else space.state.ahead_ms
     if deadline > 0 and not fits(deadline):
         return invalid_expire_time(command)
     key = argv[1]
@@ -266,7 +266,7 @@ def pexpiretime(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _date(space: Keyspace, key: bytes) -> int:
     deadline = _deadline(space, key)
-    return deadline if deadline < 0 else max(0, deadline - space.ahead_ms)
+    return deadline if deadline < 0 else max(0, deadline - space.state.ahead_ms)
 
 
 def _deadline(space: Keyspace, key: bytes) -> int:

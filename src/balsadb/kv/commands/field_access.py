@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.hashes import find, own, take_deadline, take_fields
-from balsadb.kv.commands.prefetch import Items
+from balsadb.kv.commands.needs import Items
 from balsadb.kv.commands.set_options import EXPIRING
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown, wrong_arity

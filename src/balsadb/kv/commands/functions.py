@@ -41,9 +41,10 @@ def _load(space: Keyspace, argv: list[bytes]) -> Reply:
     for word in argv[2:-1]:
         if word.upper() != b"REPLACE":
             return ErrorReply(b"ERR Unknown option given: " + shown(word))
-    name, space.libraries = space.libraries.load(
+    name, libraries = space.state.libraries.load(
         argv[-1], len(argv) > 3, Compiling(space), space.limits.libraries_bytes
     )
+    space.change_state(libraries=libraries)
     return name
 
 
@@ -65,7 +66,7 @@ def _list(space: Keyspace, argv: list[bytes]) -> Reply:
             return ErrorReply(b"ERR Unknown argument " + shown(word))
     return [
         _describe(kept, with_code)
-        for kept in space.libraries.kept
+        for kept in space.state.libraries.kept
         if pattern is None or pattern.matches(kept.name.lower())
     ]
 
@@ -86,7 +87,7 @@ def _describe(kept: Kept, with_code: bool) -> Reply:
 
 
 def _stats(space: Keyspace) -> Reply:
-    kept = space.libraries.kept
+    kept = space.state.libraries.kept
     functions = sum(len(one.functions) for one in kept)
     counts = MapReply([(b"libraries_count", len(kept)), (b"functions_count", functions)])
     return MapReply([(b"running_script", None), (b"engines", MapReply([(_ENGINE, counts)]))])
@@ -98,7 +99,7 @@ def _flush(space: Keyspace, argv: list[bytes]) -> Reply:
         return _syntax_error(argv)
     if len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC"):
         return _BAD_FLUSH
-    space.libraries = Libraries()
+    space.change_state(libraries=Libraries())
     return OK
 
 
@@ -108,7 +109,7 @@ def _syntax_error(argv: list[bytes]) -> ErrorReply:
 
 
 def _dump(space: Keyspace) -> Reply:
-    body = b"".join(_FUNCTION2 + write_string(kept.source) for kept in space.libraries.kept)
+    body = b"".join(_FUNCTION2 + write_string(kept.source) for kept in space.state.libraries.kept)
     return seal(body, _RDB_VERSION)
 
 
@@ -134,8 +135,8 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
         if size > most:
             return libraries_full(most)
         found.append(Library(source, Compiling(space)))
-    former = Libraries() if policy == b"FLUSH" else space.libraries
-    space.libraries = former.join(found, policy == b"REPLACE", most)
+    former = Libraries() if policy == b"FLUSH" else space.state.libraries
+    space.change_state(libraries=former.join(found, policy == b"REPLACE", most))
     return OK
 
 
@@ -166,9 +167,9 @@ def _answer(space: Keyspace, name: bytes, argv: list[bytes]) -> Reply:
         case b"LOAD":
             return _load(space, argv)
         case b"DELETE":
-            if argv[2] not in space.libraries:
+            if argv[2] not in space.state.libraries:
                 return _NO_LIBRARY
-            space.libraries = space.libraries.without(argv[2])
+            space.change_state(libraries=space.state.libraries.without(argv[2]))
             return OK
         case b"LIST":
             return _list(space, argv)

@@ -10,7 +10,7 @@ from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cu
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.expiry import suits
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
-from balsadb.kv.commands.prefetch import Items
+from balsadb.kv.commands.needs import Items
 from balsadb.kv.commands.range_replies import Wrap, array, check_range, range_reply
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
@@ -341,7 +341,7 @@ def take_deadline(space: Keyspace, word: bytes, unit_ms: int, relative: bool, co
     time = take_integer(word)
     if time < 0:
         raise CommandFailed(_NEGATIVE)
-    deadline = time * unit_ms + (space.log_time_ms if relative else space.ahead_ms)
+    deadline = time * unit_ms + (space.log_time_ms if relative else space.state.ahead_ms)
     if deadline > _DEADLINE_MAX:
         raise CommandFailed(invalid_expire_time(command))
     return deadline
@@ -420,7 +420,7 @@ def _tell(unit_ms: int, relative: bool, space: Keyspace, argv: list[bytes]) -> R
         if not deadline:
             replies.append(-2 if deadline is None else -1)
         else:
-            left = max(0, deadline - space.now_ms) if relative else deadline - space.ahead_ms
+            left = max(0, deadline - space.now_ms) if relative else deadline - space.state.ahead_ms
             replies.append((left + unit_ms - 1) // unit_ms)
     return replies
 

@@ -73,7 +73,7 @@ def scan(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | None) -> Reply:
-    start = max(space.cursors.resume(cursor), glob.prefix)  # no other keys can match
+    start = max(space.state.cursors.resume(cursor), glob.prefix)  # no other keys can match
     keys, then, _ = space.slice(start, count, glob.prefix)
     found: list[Reply] = []
     left = SCAN_BYTES_MAX
@@ -84,7 +84,7 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | No
         left -= len(key) + 1
         if glob.matches(key) and (kind is None or _has_type(space, key, kind)):
             found.append(key)
-    return [b"%d" % (0 if then is None else space.cursors.cursor(then)), found]
+    return [b"%d" % (0 if then is None else space.state.cursors.cursor(then)), found]
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
@@ -159,7 +159,7 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
     """
     limits = space.limits
     visited = count = size = 0
-    space.tree_looked += _KEYS_LOOKS
+    space.count_items(_KEYS_LOOKS)
     position: bytes | None = glob.prefix
     while position is not None:
         keys, position, _ = space.slice(position, _SLICE_KEYS, glob.prefix)
@@ -205,7 +205,7 @@ def _legacy_keys(space: Keyspace, glob: Glob) -> Reply:
     # Count the keys visited towards the script's step limit. Unlike the number of records read, the number of
     # keys is the same on all replicas (rule S4).
     space.look(looked)
-    space.tree_looked += _KEYS_LOOKS
+    space.count_items(_KEYS_LOOKS)
     return found if looked <= LEGACY_KEYS_MAX else _too_long(LEGACY_KEYS_MAX)
 
 
@@ -261,7 +261,7 @@ def logged_random_key(space: Keyspace, argv: list[bytes]) -> Reply:
         some, position, _ = space.slice(position, SCAN_KEYS_MAX)
         first += some
     del first[SCAN_KEYS_MAX:]
-    space.tree_looked += _KEYS_LOOKS
+    space.count_items(_KEYS_LOOKS)
     return first[space.rng().below(len(first))] if first else None
 
 
@@ -274,7 +274,7 @@ def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
         return None
     match argv[0].upper():
         case b"SCAN" if (cursor := parse_cursor(argv[1])) is not None:
-            start, count = space.cursors.position(cursor) if cursor else b"", SCAN_KEYS_MAX
+            start, count = space.state.cursors.position(cursor) if cursor else b"", SCAN_KEYS_MAX
         case b"KEYS" if len(argv) == 2 and len(argv[1]) <= PATTERN_BYTES_MAX:
             start, count = Glob(argv[1]).prefix, PREFETCHED_KEYS
         case _:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.prefetch import Headers
+from balsadb.kv.commands.needs import Headers
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY
 from balsadb.kv.protocol.features import PLAIN
@@ -30,7 +30,7 @@ def delete(space: Keyspace, argv: list[bytes]) -> Reply:
     refusal = space.remove_all(former)
     if refusal is not None:
         return refusal
-    if space.events:
+    if space.state.events:
         for key in former:
             space.notify(events.GENERIC, b"del", key)
             space.meter.add(1)

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.needs import ListEnd, Positions
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.commands.prefetch import ListEnd, Positions
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed

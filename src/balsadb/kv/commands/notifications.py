@@ -10,7 +10,7 @@ from balsadb.kv.store.records import Record
 
 def notify_expiry(space: Keyspace, key: bytes, deadline: int, existed: bool = True) -> None:
     """Publish `expire` for a key that got an expiry time, or `del` if that time has already passed."""
-    if space.events:
+    if space.state.events:
         space.notify(events.GENERIC, b"del" if existed and space.is_due(deadline) else b"expire", key)
 
 
@@ -27,6 +27,6 @@ def update_string(
 ) -> ErrorReply | None:
     """Set a string and keep its TTL (`Keyspace.update`); on success, publish the keyspace event `event`."""
     refusal = space.update(key, value, former)
-    if refusal is None and space.events:
+    if refusal is None and space.state.events:
         space.notify(events.STRING, event, key, former is None)
     return refusal

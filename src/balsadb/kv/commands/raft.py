@@ -58,7 +58,7 @@ _raft.command(
 def digest(space: Keyspace, argv: list[bytes]) -> Reply:
     """Internal: compute the digest of all replicated state right after this log entry."""
     is_large = space.features.background_digests and len(space.records) > space.limits.digest_records
-    return space.digests.request(space.index, is_large)
+    return space.state.digests.request(space.index, is_large)
 
 
 @_raft.command(
@@ -76,7 +76,7 @@ def digest_at(space: Keyspace, argv: list[bytes]) -> Reply:
     index = integer(argv[1])
     if index is None:
         return NOT_AN_INTEGER
-    kept = space.digests.kept.get(index) or space.digests.local.get(index)
+    kept = space.state.digests.kept.get(index) or space.state.digests.local.get(index)
     if kept == b"":
         return DIGEST_PENDING
     if kept is None:
@@ -93,7 +93,7 @@ def raise_level(space: Keyspace, argv: list[bytes]) -> Reply:
     had_user_sessions = features.user_sessions
     features.set_level(max(features.level, integer(argv[1]) or 0))
     if features.user_sessions and not had_user_sessions:
-        space.sessions.follow_users({user.name: user.born for user in space.users})
+        space.state.sessions.follow_users({user.name: user.born for user in space.state.users})
     return OK
 
 
@@ -105,7 +105,7 @@ def say_ahead(space: Keyspace, argv: list[bytes]) -> Reply:
 
     Only the leader proposes it.
     """
-    space.ahead_ms = integer(argv[1]) or 0
+    space.change_state(ahead_ms=integer(argv[1]) or 0)
     return OK
 
 
@@ -119,8 +119,8 @@ def say_full(space: Keyspace, argv: list[bytes]) -> Reply:
     """
     if not space.features.cluster_settings:
         return unknown_command(argv)
-    space.settings = space.settings.with_disks(argv[1] == b"1")
-    space.effects.append(space.settings.changed)
+    space.change_state(settings=space.state.settings.with_disks(argv[1] == b"1"))
+    space.effects.append(space.state.settings.changed)
     space.check_memory()
     return OK
 
@@ -134,9 +134,9 @@ def add_part(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `RAFT.PART [number data]`, which only nodes propose (`kv.state.parts`)."""
     number = integer(argv[1]) if len(argv) == 3 else None
     if number is None:
-        space.parts.drop(space.origin)
+        space.state.parts.drop(space.origin)
         return OK
-    return OK if space.parts.add(space.origin, number, argv[2]) else _PART_MISSING
+    return OK if space.state.parts.add(space.origin, number, argv[2]) else _PART_MISSING
 
 
 COMMANDS: Final = _raft.commands

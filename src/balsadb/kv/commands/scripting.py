@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.commands.prefetch import ScriptKeys
+from balsadb.kv.commands.needs import ScriptKeys
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import (
@@ -156,10 +156,7 @@ class _Commands(Host):
 
     def looked(self) -> int:
         inner = self._inner
-        found = inner.looked + (
-            inner.legacy_looked if not inner.features.logical_steps else inner.tree_looked
-        )
-        inner.looked = inner.tree_looked = inner.legacy_looked = 0
+        found, inner.looked = inner.looked, 0
         return found
 
     def worked(self, steps: int) -> None:
@@ -169,11 +166,11 @@ class _Commands(Host):
         return self._space.rng().draw()
 
     def may(self, words: list[bytes]) -> bool | None:
-        return self._space.users.may(self._space.caller, words, self._space.features.level)
+        return self._space.state.users.may(self._space.caller, words, self._space.features.level)
 
     def log(self, level: int, text: bytes) -> None:
         if level >= _NOTICE:
-            self._space.scripts.log(level, text)
+            self._space.state.scripts.log(level, text)
 
 
 _TRANSACTION_SCRIPTS: Final = 4
@@ -201,7 +198,7 @@ def run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) 
     finally:
         if collects:
             _start_collecting()
-        space.scripts.steps += program.steps
+        space.state.scripts.steps += program.steps
         if program.steps > _GARBAGE_STEPS:
             gc.collect(0)
 
@@ -235,7 +232,7 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
 def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[bytes], number: int) -> Reply:
     """Run a script in the open transaction `inner`, and commit unless it fails. `number` is its `numkeys`."""
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
-    budget = space.settings.script_steps if space.features.cluster_settings else STEPS_MAX
+    budget = space.state.settings.script_steps if space.features.cluster_settings else STEPS_MAX
     steps = min(budget, _TRANSACTION_SCRIPTS * budget - space.steps)
     try:
         reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
@@ -249,7 +246,7 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
         used = min(steps, program.steps)
         if space.in_transaction:
             space.steps += used
-        space.tree_looked += used // _ENTRY_ITEM_STEPS
+        space.looked += used // _ENTRY_ITEM_STEPS
     space.spend(inner.spent)
     space.commit()
     return reply
@@ -266,7 +263,7 @@ def _echo(_: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _time(space: Keyspace, _: list[bytes]) -> Reply:
-    seconds, millis = divmod(max(0, space.now_ms - space.ahead_ms), 1_000)
+    seconds, millis = divmod(max(0, space.now_ms - space.state.ahead_ms), 1_000)
     return [b"%d" % seconds, b"%d" % (millis * 1_000)]
 
 
@@ -276,7 +273,7 @@ IN_SCRIPTS: Final = {b"PING": _ping, b"ECHO": _echo, b"TIME": _time}
 
 def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
     try:
-        scripts, host = space.scripts, Compiling(space)
+        scripts, host = space.state.scripts, Compiling(space)
         script = scripts.read(argv[1], host) if reads_only else scripts.add(argv[1], False, host)
     except LuaSyntaxError as error:
         return ErrorReply(error.text)
@@ -284,13 +281,13 @@ def _eval(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _evalsha(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    sha, scripts, host = argv[1], space.scripts, Compiling(space)
+    sha, scripts, host = argv[1], space.state.scripts, Compiling(space)
     script = (scripts.find(sha, host) or scripts.find(sha.lower(), host)) if len(sha) <= _SHA_BYTES else None
     return _NO_SCRIPT if script is None else run(space, script, argv, reads_only)
 
 
 def _fcall(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
-    function = space.libraries.find(argv[1], Compiling(space), not space.scripts.is_trial)
+    function = space.state.libraries.find(argv[1], Compiling(space), not space.state.scripts.is_trial)
     if function is None:
         return _NO_FUNCTION
     return _BAD_NUMBER if integer(argv[2]) is None else run(space, function, argv, reads_only)
@@ -305,11 +302,11 @@ def takes_long(space: Keyspace, command: Command, argv: list[bytes]) -> bool:
     if command.group != b"scripting" or len(argv) < 3 or command.name == b"SCRIPT":
         return False
     if command.name == b"FCALL":
-        return space.libraries.longest(argv[1]) > _LONG_STEPS
+        return space.state.libraries.longest(argv[1]) > _LONG_STEPS
     if command.name == b"EVAL":
-        return not is_short(space.scripts, argv[1])
+        return not is_short(space.state.scripts, argv[1])
     sha = argv[1].lower()
-    return sha in space.scripts and not is_short(space.scripts, sha)
+    return sha in space.state.scripts and not is_short(space.state.scripts, sha)
 
 
 def is_short(scripts: Scripts, word: bytes) -> bool:
@@ -370,15 +367,15 @@ def script(space: Keyspace, argv: list[bytes]) -> Reply:
     match outside_of_scripts(space, subcommand_of(argv, SCRIPT)):
         case b"LOAD":
             try:
-                return space.scripts.add(argv[2], True, Compiling(space)).sha
+                return space.state.scripts.add(argv[2], True, Compiling(space)).sha
             except LuaSyntaxError as error:
                 return ErrorReply(error.text)
         case b"EXISTS":
-            return [int(sha.lower() in space.scripts) for sha in argv[2:]]
+            return [int(sha.lower() in space.state.scripts) for sha in argv[2:]]
         case b"FLUSH":
             if len(argv) > 3 or (len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC")):
                 raise CommandFailed(_BAD_FLUSH)
-            space.scripts.clear()
+            space.state.scripts.clear()
             return OK
         case b"KILL":
             return NOT_BUSY

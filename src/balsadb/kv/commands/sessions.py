@@ -66,7 +66,7 @@ class Attempt:
         if not (1 <= sequence <= SEQUENCE_MAX and 1 <= ack <= SEQUENCE_MAX):
             return BAD_SEQUENCE
         self._sequence = sequence
-        self._session, reply = space.sessions.attempt(
+        self._session, reply = space.state.sessions.attempt(
             header[1], sequence, ack, self._note, (space.index, space.position), space.features.kept_replies
         )
         return reply
@@ -87,7 +87,9 @@ class Attempt:
             reply = reply.otherwise
         if reply is not OVER_BUDGET and not isinstance(reply, Blocked):
             keeps_all = space.features.kept_replies
-            space.spent += space.sessions.keep(self._session, self._sequence, self._note, reply, keeps_all)
+            space.spent += space.state.sessions.keep(
+                self._session, self._sequence, self._note, reply, keeps_all
+            )
         return reply
 
 
@@ -100,7 +102,7 @@ def once(space: Keyspace, argv: list[bytes]) -> Reply:
     if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
         # This EXEC has no MULTI: after a MULTI, the node would have logged ONCE.EXEC instead of ONCE.
         return EXEC_WITHOUT_MULTI
-    attempt = Attempt(space.sessions.newest.note(space.position))
+    attempt = Attempt(space.state.sessions.newest.note(space.position))
     reply = attempt.begin(space, argv)
     return attempt.end(space, space.inside(space, command, NOT_ONCE)) if attempt.admitted else reply
 
@@ -125,7 +127,7 @@ def session(space: Keyspace, argv: list[bytes]) -> Reply:
         return _acknowledge(space, argv)
     if len(argv) != abs(found.arity):
         return wrong_arity(b"session|" + name)
-    sessions, revision = space.sessions, (space.index, space.position)
+    sessions, revision = space.state.sessions, (space.index, space.position)
     match name:
         case b"OPEN":
             return _open(space, argv)
@@ -146,7 +148,7 @@ def _acknowledge(space: Keyspace, argv: list[bytes]) -> Reply:
     ack = integer(argv[3])
     if ack is None or not 1 <= ack <= SEQUENCE_MAX:
         return BAD_SEQUENCE
-    return space.sessions.keep_alive(argv[2], (space.index, space.position), ack) or OK
+    return space.state.sessions.keep_alive(argv[2], (space.index, space.position), ack) or OK
 
 
 def _open(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -155,7 +157,7 @@ def _open(space: Keyspace, argv: list[bytes]) -> Reply:
         return BAD_NONCE
     if ttl_ms is None or not SESSION_TTL_MS_MIN <= ttl_ms <= SESSION_TTL_MS_MAX:
         return BAD_TTL
-    reply = space.sessions.open(nonce, ttl_ms, (space.index, space.position))
+    reply = space.state.sessions.open(nonce, ttl_ms, (space.index, space.position))
     if not isinstance(reply, ErrorReply):
         space.spent += len(reply)
     return reply

@@ -102,5 +102,5 @@ def positive_deadline(
         return NOT_AN_INTEGER
     if time <= 0 or time > INTEGER_MAX // unit_ms:
         return invalid_expire_time(command)
-    deadline = max(1, time * unit_ms + (space.log_time_ms if relative else space.ahead_ms))
+    deadline = max(1, time * unit_ms + (space.log_time_ms if relative else space.state.ahead_ms))
     return deadline if deadline <= INTEGER_MAX else invalid_expire_time(command)

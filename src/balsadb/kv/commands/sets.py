@@ -7,10 +7,10 @@ from typing import Any, Final
 from balsadb.kv.commands.arguments import take_count, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.needs import Items
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.operands import Operand, Union, find_operands, without
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.commands.prefetch import Items
 from balsadb.kv.commands.range_replies import check_range, range_reply
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
@@ -218,7 +218,7 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
     space.check_items(smallest.count, command, b"smaller sets")
     found: list[bytes] = []
     lookups = size = passed = 0
-    before = space.tree_looked
+    before = space.looked
     for chunk, _ in smallest.tree().chunks(0, smallest.count):
         members = chunk
         for other in others:
@@ -236,11 +236,12 @@ def _inter(space: Keyspace, keys: list[bytes], most: int, command: bytes) -> lis
         if len(found) >= most:
             needed = chunk[: chunk.index(found[most - 1]) + 1]
             passed += sum(looks_at(len(member)) for member in needed) + min(smallest.count, _PASSED_BEYOND)
-            space.tree_looked = before + min(passed * len(present), space.limits.lookups)
+            if space.features.logical_steps:
+                space.looked = before + min(passed * len(present), space.limits.lookups)
             del found[most:]
             return found
         passed += sum(looks_at(len(member)) for member in chunk)
-    space.tree_looked += passed
+    space.count_items(passed)
     return found
 
 

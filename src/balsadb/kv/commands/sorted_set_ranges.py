@@ -7,8 +7,8 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_integer, take_score
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.needs import Positions
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.commands.prefetch import Positions
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.commands.sorted_sets import cut_out, find, own, reply_scored, store
 from balsadb.kv.protocol import event_classes as events

@@ -9,8 +9,8 @@ from typing import Any, Final
 from balsadb.kv.commands.arguments import take_score
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.needs import Items, Members
 from balsadb.kv.commands.notifications import notify_stored
-from balsadb.kv.commands.prefetch import Items, Members
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR

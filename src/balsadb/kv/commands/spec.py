@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeAlias
 
-from balsadb.kv.commands.prefetch import Prefetch
+from balsadb.kv.commands.needs import Prefetch
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.reply import Reply

@@ -268,7 +268,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         elif option == b"IDLE":
             delivered_ms = now_ms - take_integer(values[0], invalid)
         elif option == b"TIME":
-            delivered_ms = space.ahead_ms + take_integer(values[0], invalid)
+            delivered_ms = space.state.ahead_ms + take_integer(values[0], invalid)
         elif option == b"RETRYCOUNT":
             times = take_count(values[0], invalid)
         else:

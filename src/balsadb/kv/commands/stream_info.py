@@ -169,7 +169,7 @@ def _show_pending(space: Keyspace, ids: list[bytes], stored: list[Any]) -> list[
 
 def _date(space: Keyspace, log_time_ms: int) -> int:
     """Convert log time to Unix time."""
-    return max(0, log_time_ms - space.ahead_ms)
+    return max(0, log_time_ms - space.state.ahead_ms)
 
 
 def _describe_consumer(space: Keyspace, consumer: Consumer) -> Reply:

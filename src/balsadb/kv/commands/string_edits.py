@@ -35,6 +35,6 @@ def overwrite(
         space.meter.add(_COPIED_BYTES // UNIT_BYTES)
         value = edited(value, offset + at, data[at : at + _COPIED_BYTES])
     refusal = space.edit(key, value, former, [(offset, data)])
-    if refusal is None and space.events:
+    if refusal is None and space.state.events:
         space.notify(events.STRING, event, key, former is None)
     return refusal

@@ -7,8 +7,8 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.conditions import CONDITIONS, SYNTAX, holds
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.needs import Headers, Need, Overwrite, Prefetch
 from balsadb.kv.commands.notifications import notify_expiry
-from balsadb.kv.commands.prefetch import Headers, Need, Overwrite, Prefetch
 from balsadb.kv.commands.set_options import parse_options
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
@@ -52,7 +52,7 @@ class _SetPrefetch(Prefetch):
 def set_(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set the value of a key: with NX only if the key is absent, with XX only if it exists, with IFEQ or IFNE
     only if it has or has not the given value, and likewise with IFDEQ or IFDNE for its DIGEST."""
-    if len(argv) == 3 and not space.events:
+    if len(argv) == 3 and not space.state.events:
         return space.write(argv[1], argv[2]) or _OK
     if len(argv) == 3:
         return _write(space, argv[1], argv[2]) or _OK
@@ -99,7 +99,7 @@ def _write(space: Keyspace, key: bytes, value: bytes) -> ErrorReply | None:
 
 
 def _write_all(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
-    new = {key for key in argv[1::2] if space.is_new(key)} if space.events else None
+    new = {key for key in argv[1::2] if space.is_new(key)} if space.state.events else None
     refusal = space.write_all(dict(zip(argv[1::2], argv[2::2], strict=True)))
     if refusal is None and new is not None:
         for key in argv[1::2]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.prefetch import Headers
+from balsadb.kv.commands.needs import Headers
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import Reply

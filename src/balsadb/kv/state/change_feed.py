@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
-from balsadb.kv.state.side_effects import SideEffects
+from balsadb.kv.state.observations import Observations
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import generation_of, key_of
 from balsadb.kv.store.pages import Collection, Value
@@ -71,7 +71,7 @@ class ChangeFeed:
         """Tell whether the history has every change after a log index."""
         return index >= self.oldest
 
-    def add(self, index: int, observed: SideEffects, records: Records) -> list[Change]:
+    def add(self, index: int, observed: Observations, records: Records) -> list[Change]:
         """Record and return the changes of the entry that was just applied."""
         changes = [Change(0, None, None)] if observed.database_replaced else []
         size = 0

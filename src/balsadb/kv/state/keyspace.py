@@ -8,11 +8,13 @@ nothing may fail.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import google_crc32c
 
+from balsadb.errors import InvariantError
 from balsadb.kv.protocol.errors import (
     DISKS_FULL,
     KEY_TOO_LONG,
@@ -26,17 +28,11 @@ from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSP
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state import checksum
-from balsadb.kv.state.change_feed import ChangeFeed
-from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
-from balsadb.kv.state.digests import Digests
-from balsadb.kv.state.libraries import Libraries
-from balsadb.kv.state.parts import Parts
+from balsadb.kv.state.observations import Observations
 from balsadb.kv.state.rng import Rng
-from balsadb.kv.state.scan_cursors import Cursors
-from balsadb.kv.state.scripts import Scripts
-from balsadb.kv.state.sessions import Sessions
-from balsadb.kv.state.side_effects import GONE, SideEffects
-from balsadb.kv.state.user import AccountView, UsersView
+from balsadb.kv.state.shared import SharedState
+from balsadb.kv.state.size_ledger import SizeLedger
+from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
 from balsadb.kv.store.databases import DATABASES
@@ -44,11 +40,10 @@ from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import StringLength, header_of
 from balsadb.kv.store.interface import Records
-from balsadb.kv.store.key_encoding import NAMED, end_of, generation_of, needs_no_escape, pages_of
+from balsadb.kv.store.key_encoding import NAMED, end_of, needs_no_escape, pages_of
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
-from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.types.hashes import Hash, has_deadlines
 
 if TYPE_CHECKING:
@@ -86,107 +81,57 @@ def _is_counted(cell: Cell | None) -> bool:
 
 
 class Keyspace(RecordSpace):
-    """The keys as commands see them, both while a log entry is applied and for reads between entries."""
+    """The keys as commands see them.
+
+    A state machine has one for logged commands, and a reader for the commands that only this node runs.
+    """
 
     __slots__ = (
         "_inner",
-        "ahead_ms",
         "caller",
-        "classes",
-        "cursors",
-        "digests",
-        "entry_sizes",
-        "events",
         "full",
-        "halted",
-        "history",
         "inside",
-        "libraries",
         "observed",
         "origin",
-        "parts",
-        "random_reads",
-        "read_bytes",
         "read_seed",
-        "resized",
         "scripting",
-        "scripts",
-        "sessions",
-        "settings",
-        "skips",
+        "sizes",
         "spent",
         "spent_max",
+        "state",
         "steps",
-        "stop",
-        "users",
-        "work_max",
     )
 
-    history: ChangeFeed
-    """The change feed. Set by the state machine; a transaction's keyspace has none."""
-    parts: Parts
-    """The parts of large requests. Set by the state machine; a transaction's keyspace has none."""
-    users: UsersView
-    """Users and their permissions. Set by the state machine."""
-    inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply]
-    """Runs a command inside a transaction, script or ONCE, or returns the given error if it is not allowed
-    there. The state machine sets this, because this module can't import the command table."""
-
     def __init__(
-        self, records: Records, digests: Digests, sessions: Sessions, cursors: Cursors | None = None
+        self,
+        records: Records,
+        state: SharedState,
+        inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply],
+        is_reader: bool = False,
     ) -> None:
-        super().__init__(records)
+        super().__init__(records, is_reader)
+        self.state = state
+        self.inside = inside
+        """Runs a command inside a transaction, script or ONCE, or returns the given error if it is not
+        allowed there. This module can't import the command table."""
         self._inner: Keyspace | None = None
         """The nested keyspace that buffers a transaction's writes. It is reused for each transaction."""
-        self.observed = SideEffects()
-        self.scripts = Scripts()
-        self.libraries = Libraries()
-        self.settings = DEFAULT_SETTINGS
+        self.observed = Observations()
+        self.sizes = SizeLedger(records, self.databases, self.observed)
         self.scripting = 0
         """0 outside scripts, 1 while a read-only script runs, and 2 while any other script runs."""
-        self.ahead_ms = 0
-        """How far log time is ahead of wall-clock time. Timestamps from and to clients are in wall-clock
-        time, and are converted with this (rule S6)."""
-        self.cursors = cursors or Cursors()
-        """The SCAN cursors that this node has issued."""
-        self.digests = digests
-        self.sessions = sessions
-        self.classes = 0
-        """Enabled classes of keyspace notifications (`kv.protocol.event_classes`)."""
-        self.events = 0
-        """The classes of notifications to publish: `classes`, or 0 if neither `K` nor `E` is enabled."""
         self.caller: AccountView | None = None
         """The ACL user of the running command; None for `default`, which has all permissions (rule S7)."""
-        self.random_reads = 0
-        """Number of reads outside the log that have used randomness."""
         self.read_seed = 0
         """Extra random seed, so that successive reads outside the log differ. 0 for commands in the log."""
-        self.skips: tuple[int, ...] = ()
-        """Positions of the commands in the current entry that a verdict says to skip (rule S9)."""
         self.spent = 0
         """Bytes of writes and replies that the current entry has charged to its write budget (rule S5)."""
         self.spent_max = self.limits.change_bytes
         """The value of `spent` at which the running command has used up its write budget."""
         self.origin = 0
         """The node that proposed the current entry."""
-        self.stop: i64 = 0
-        """Batch position at which the current entry stops running: after its last command, or earlier if the
-        entry has used up its budget (rule S5)."""
-        self.halted = False
-        """True if the current entry ends with a command that was refused for lack of room in its session."""
-        self.work_max = 0
-        """Limit on the items, such as collection elements, that the current log entry's commands read. Once
-        it is exceeded, no further command of the entry runs. 0 (no limit) below feature level 4."""
-        self.read_bytes = 0
-        """Total size of the replies to the current entry's local slots (reads that are pipelined between its
-        writes). Not replicated."""
         self.steps: i64 = 0
         """Lua steps used by all scripts of the current transaction."""
-        self.resized: dict[bytes, int] = {}
-        """The storage keys that have changed since `settle_usage`, each with its size before. Collections are
-        modified in place, so their new size is known only after the command. Strings are counted at once."""
-        self.entry_sizes = self.databases.sizes.copy()
-        """The databases' sizes before the commands of the current entry."""
         self.full = 0
         """A bit for each database that refuses commands which add data. It changes only between the commands
         of a log entry, so never within a transaction or script."""
@@ -195,10 +140,29 @@ class Keyspace(RecordSpace):
         """Return the number of keys in the selected database."""
         return self.databases.size(self.database, len(self.records))
 
+    def change_state(self, **fields: Any) -> None:
+        """Set fields of `state`."""
+        self.state = dataclasses.replace(self.state, **fields)
+
+    def make_reader(self) -> Keyspace:
+        """Return a keyspace on the same data that can't change it, nor this one's checksum or budgets."""
+        reader = Keyspace(self.records, self.state, self.inside, True)
+        reader.features, reader.databases = self.features, self.databases
+        reader.meter, reader.observed = self.meter, self.observed
+        return reader
+
+    def catch_up(self, writer: Keyspace) -> None:
+        """Move a reader to the point of the log that `writer` has reached."""
+        self.state, self.index, self.position = writer.state, writer.index, writer.position
+        self.pass_time(writer.log_time_ms, writer._overdue)
+        self.select(0)
+
+    # ------------------------------------------------------------- transactions
+
     def begin(self) -> Keyspace:
         """Begin a transaction, and return the keyspace that buffers its writes until `end`."""
-        if len(self.resized) > 0:
-            self.settle_usage()
+        if len(self.sizes.pending) > 0:
+            self.sizes.settle(self.meter)
         inner = self._inner
         if inner is None:
             inner = self._inner = self.within(OverlayStore(self.records))
@@ -208,40 +172,41 @@ class Keyspace(RecordSpace):
 
     def within(self, changes: OverlayStore) -> Keyspace:
         """Return a copy of this keyspace whose writes are buffered in `changes`."""
-        inner = Keyspace(changes, self.digests, self.sessions, self.cursors)
-        inner.inside, inner.users, inner.meter = self.inside, self.users, self.meter
+        inner = Keyspace(changes, self.state, self.inside)
+        inner.features, inner.meter = self.features, self.meter
         inner.databases.is_shared = True
         inner._follow(self)
         return inner
 
     def _follow(self, outer: Keyspace) -> None:
-        self.sessions, self.scripts, self.libraries = outer.sessions, outer.scripts, outer.libraries
-        self.settings, self.full = outer.settings, outer.full
+        self.state, self.full = outer.state, outer.full
         self.databases.take(outer.databases)
         self.observed.follow(outer.observed)
         self.select(outer.database)
         self.index, self.position, self.caller = outer.index, outer.position, outer.caller
-        self.features, self.ahead_ms, self.events = outer.features, outer.ahead_ms, outer.events
-        self.spent_max = outer.limits.change_bytes
-        self.scripting = self.looked = self.tree_looked = self.legacy_looked = self.spent = 0
+        self.spent_max = self.features.limits.change_bytes
+        self.scripting = self.looked = self.spent = 0
         self.steps = 0
         self.pass_time(outer.log_time_ms, outer._overdue)
         self.now_ms, self.read_seed = outer.now_ms, outer.read_seed  # for a script that runs as a read
 
     def commit(self) -> None:
-        """Apply the writes of the current transaction."""
+        """Apply the writes of the current transaction. A reader keeps only which keys were read."""
         inner = self._inner
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
-        if len(inner.resized) > 0:
-            inner.settle_usage()
+        if self.is_reader:
+            self.observed.reads += inner.observed.reads
+            return
+        if len(inner.sizes.pending) > 0:
+            inner.sizes.settle(self.meter)
         inner.records.merge(self.meter)
         self.effects += inner.effects
         if len(self.effects) >= EFFECTS_MAX:
             self.fold_effects()
         self.databases.take(inner.databases)
         self.observed.take(inner.observed)
-        self.libraries = inner.libraries
+        self.state = inner.state
         self.select(self.database)
 
     def end(self) -> None:
@@ -249,11 +214,11 @@ class Keyspace(RecordSpace):
         inner = self._inner
         assert inner is not None
         assert isinstance(inner.records, OverlayStore)
-        self.tree_looked += inner.tree_looked + inner.looked
+        self.looked += inner.looked
         inner.records.discard()
         inner.observed.discard()
         inner.effects.clear()
-        inner.resized.clear()
+        inner.sizes.pending.clear()
 
     def fold_effects(self) -> None:
         """Replace the log entry's list of changes so far (`effects`) by its checksum, to bound its memory."""
@@ -262,9 +227,8 @@ class Keyspace(RecordSpace):
     def recover(self) -> None:
         """Reset the per-command state after a command has raised an exception."""
         self._inner = self.caller = None
-        self.sessions.caller = b""
-        self.scripting = self.read_seed = 0
-        self.resized.clear()
+        self.scripting = 0
+        self.sizes.pending.clear()
         self.select(0)
 
     @property
@@ -275,7 +239,7 @@ class Keyspace(RecordSpace):
     @property
     def date_ms(self) -> int:
         """The current log time converted to wall-clock time, for commands that report the time."""
-        return max(0, self.log_time_ms - self.ahead_ms)
+        return max(0, self.log_time_ms - self.state.ahead_ms)
 
     def get(self, key: bytes, is_use: bool = True) -> Record | None:
         """Return the record of a key of any type; None if the key does not exist.
@@ -339,7 +303,7 @@ class Keyspace(RecordSpace):
         """Set a key to a string without a TTL; return the error reply if that fails."""
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
-        if len(value) > self.limits.value_bytes:
+        if len(value) > self.features.limits.value_bytes:
             return VALUE_TOO_LONG
         spent = self.spent + len(key) + len(value)
         if spent > self.spent_max:
@@ -385,42 +349,60 @@ class Keyspace(RecordSpace):
         return None
 
     def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
-        """Set a key's record, update the database's key and type counts, and free the old value's pages."""
+        """Set a key's record, and free the old value's pages."""
         self.meter.add(1)
-        was_volatile = False
+        old: Value | None = b""  # where no count depends on the old record, it is not read
+        had_ttl = False
         if self._plain:
-            was_volatile = self._has_ttls and self.store.ends_ttl(name)
+            had_ttl = self._has_ttls and self.store.ends_ttl(name)
         elif self._has_ttls or not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
-            if self.databases.counts_bytes:
-                self._resize(name, None if cell is None else cell.value, value, deadline_ms)
-            if cell is None:
-                self.databases.count_keys(self.database, 1)
-            else:
-                former, was_volatile = cell.value, cell.deadline_ms != 0
-                self._release(former, value)
-                if isinstance(former, Collection):
-                    self.count_kind(former.kind, -1)
-        if isinstance(value, Collection):
-            self.count_kind(value.kind, 1)
-        if was_volatile != (deadline_ms != 0):
-            self.count_volatile(name, -1 if was_volatile else 1)
-        self.observed.note(name, self.position)
-        self.records.write(name, value, self.index, self.position, deadline_ms)
+            old, had_ttl = (None, False) if cell is None else (cell.value, cell.deadline_ms != 0)
+        self.writable.write(name, value, self.index, self.position, deadline_ms)
+        self._changed(name, old, had_ttl, value, deadline_ms)
+        # The pages stay if the new value is the same collection with another expiry time.
+        if isinstance(old, Collection) and not (
+            isinstance(value, Collection) and value.collection_id == old.collection_id
+        ):
+            self._drop_pages(old)
         self.effects.append((self.database, self.key(name), _noted(value), deadline_ms))
         if len(self.effects) >= EFFECTS_MAX:
             self.fold_effects()
 
-    def _release(self, value: Value, successor: Value | None = None) -> None:
-        """Delete the pages of a removed collection, in constant time.
+    def _changed(
+        self,
+        name: bytes,
+        old: Value | None,
+        had_ttl: bool,
+        new: Value | None,
+        deadline_ms: int,
+        is_seen: bool = True,
+    ) -> None:
+        """Update all that depends on a key: counts, sizes, eviction, blocked clients, tracking, change feed.
 
-        The pages are kept if `successor` is the same collection with a new expiry time.
+        None stands for a key that does not exist. If `old` is `new`, the command is about to change that
+        collection in place. Only the blind write in `write` bypasses this, where nothing needs the old value.
         """
-        if isinstance(value, Collection) and value.pages:
-            if isinstance(successor, Collection) and successor.collection_id == value.collection_id:
-                return
-            self.records.drop([pages_of(self.generation, value.collection_id)], value.pages)
-            self.count_pages(-value.pages)
+        databases = self.databases
+        if databases.counts_bytes:
+            self.sizes.change(self.database, name, old, new, deadline_ms)
+        if old is not new:
+            if old is None or new is None:
+                databases.count_keys(self.database, -1 if new is None else 1)
+            if isinstance(old, Collection):
+                self.count_kind(old.kind, -1)
+            if isinstance(new, Collection):
+                self.count_kind(new.kind, 1)
+        if had_ttl != (deadline_ms != 0):
+            self.count_volatile(name, -1 if had_ttl else 1)
+        if is_seen:
+            self.observed.note(name, self.position)
+
+    def _drop_pages(self, collection: Collection) -> None:
+        """Delete the pages of a collection, in constant time."""
+        if collection.pages:
+            self.writable.drop([pages_of(self.generation, collection.collection_id)], collection.pages)
+            self.count_pages(-collection.pages)
 
     def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> ErrorReply | None:
         """Set a key's value and expiry time (0 for no expiry); return the error reply if that fails.
@@ -447,7 +429,7 @@ class Keyspace(RecordSpace):
         name = self.name(key)
         if isinstance(value, Page):
             if former is not None and value is former[VALUE]:
-                value = self.records.own(name, self.index, self.position)
+                value = self.writable.own(name, self.index, self.position)
             else:
                 # Copy the collection: for RENAME and COPY it is still the source key's value.
                 value = value.copy()
@@ -460,7 +442,7 @@ class Keyspace(RecordSpace):
     def schedule_field_expiry(self, key: bytes, deadline_ms: int) -> None:
         """Add a hash to the expiry index, so that its fields are checked for expiry at `deadline_ms`."""
         if deadline_ms:
-            self.records.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
+            self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
 
     def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
         if 0 < former_ms < deadline_ms and self.features.lazy_expiry_index:
@@ -469,9 +451,9 @@ class Keyspace(RecordSpace):
             return
         if former_ms != deadline_ms:
             if former_ms:
-                self.records.set_expiry_entry(make_expiry_entry(former_ms, name), False)
+                self.writable.set_expiry_entry(make_expiry_entry(former_ms, name), False)
             if deadline_ms:
-                self.records.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
+                self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
 
     def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
         """Set a key to a string and keep its TTL; return the error reply if that fails."""
@@ -547,22 +529,16 @@ class Keyspace(RecordSpace):
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
         """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
         self.meter.add(1)
-        if self.databases.counts_bytes:
-            self._resize(name, record[VALUE], None, GONE)
-        self.records.remove(name)
+        value, deadline_ms = record[VALUE], deadline_of(record)
+        self.writable.remove(name)
+        self._changed(name, value, deadline_ms != 0, None, 0)
+        if isinstance(value, Collection) and not moved:
+            self._drop_pages(value)
+        if deadline_ms:
+            self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
         self.effects.append((self.database, self.key(name), None))
         if len(self.effects) >= EFFECTS_MAX:
             self.fold_effects()
-        self.observed.note(name, self.position)
-        value = record[VALUE]
-        if isinstance(value, Collection):
-            self.count_kind(value.kind, -1)
-            if not moved:
-                self._release(value)
-        self.databases.count_keys(self.database, -1)
-        if deadline_ms := deadline_of(record):
-            self.count_volatile(name, -1)
-            self.records.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
 
     # -------------------------------------------------------------- collections
 
@@ -629,32 +605,29 @@ class Keyspace(RecordSpace):
                 # The next checkpoint rewrites this large root record, so the first command of an entry that
                 # changes it is charged its whole size. The charge is not checked: `own` must not fail here.
                 self.spent += self.rewritten_bytes(found)
-        self.observed.note(name, self.position)
-        page = self.own_page(name)
-        assert isinstance(page, Collection)
-        self._note_owned(key, page)
-        return page
+        return self.own_stored(name)
+
+    def own_stored(self, name: bytes) -> Collection:
+        """Return the collection under a storage key for writing."""
+        return self._owned(name, self.own_page(name), True)
 
     def own_unseen(self, key: bytes) -> Collection:
         """Return an existing collection for a change that must not trigger WATCH or wake blocked clients."""
-        record = self.get(key)
+        record, name = self.get(key), self.name(key)
         assert record is not None
-        page = self.records.own(self.name(key), record[INDEX], record[POSITION])
-        assert isinstance(page, Collection)
-        self._note_owned(key, page)
-        return page
+        return self._owned(name, self.writable.own(name, record[INDEX], record[POSITION]), False)
 
-    def _note_owned(self, key: bytes, collection: Collection) -> None:
-        """Add a collection's key to the running checksum's input, ahead of the changes to its items."""
-        if self.databases.counts_bytes:
-            self.resizing(self.name(key), collection)
+    def _owned(self, name: bytes, collection: Page, is_seen: bool) -> Collection:
+        """Note that a collection will change. Its key enters the checksum ahead of its items' changes."""
+        assert isinstance(collection, Collection)
+        self._changed(name, collection, False, collection, 0, is_seen)
         if len(self.effects) >= EFFECTS_MAX:
             # Hash `effects` before the collection is appended, not after: a newly created stream has no
             # metadata yet, so it can't be encoded.
             self.fold_effects()
-        self.effects.append(
-            (self.database, key, collection if collection.kind == STREAM else collection.kind)
-        )
+        noted = collection if collection.kind == STREAM else collection.kind
+        self.effects.append((self.database, self.key(name), noted))
+        return collection
 
     def settle(self, key: bytes, collection: Collection) -> None:
         """Finish modifying a collection: if it is now empty, delete its key and publish the event `del`."""
@@ -675,9 +648,7 @@ class Keyspace(RecordSpace):
     def renew(self, key: bytes, kind: int, trees: int = 1) -> Collection:
         """Empty a key's collection in constant time, and return it for writing."""
         collection = self.own(key, kind, trees)
-        if collection.pages:
-            self.records.drop([pages_of(self.generation, collection.collection_id)], collection.pages)
-            self.count_pages(-collection.pages)
+        self._drop_pages(collection)
         collection.collection_id, collection.pages, collection.item_bytes = 0, 0, UNKNOWN
         self.effects.append("renew")
         collection.roots[:] = [empty_leaf() for _ in range(trees)]
@@ -698,86 +669,65 @@ class Keyspace(RecordSpace):
 
     def clear(self) -> None:
         """Delete all keys of all databases."""
-        self.records.clear()
-        self.effects.append("clear")
+        self.writable.clear()
         self.databases.clear()
-        self.resized.clear()
-        self.observed.database_replaced = True
-        self.select(self.database)
+        self.sizes.pending.clear()
+        self._replaced("clear")
 
     def clear_database(self) -> None:
         """Delete all keys of the selected database, in constant time."""
-        self.effects.append(("clear", self.database))
+        self._check_writable()
+        self._replaced(("clear", self.database))
         if self.databases.is_alone(self.database):
             self.clear()
             return
         ranges, count = self.databases.drop(self.database, len(self.records))
-        self.records.drop(ranges, count)
+        self.writable.drop(ranges, count)
+        self.select(self.database)
+
+    def swap_databases(self, one: int, other: int) -> None:
+        """Exchange two databases."""
+        self._check_writable()
+        self.databases.swap(one, other)
+        self._replaced(("swap", one, other))
+
+    def _check_writable(self) -> None:
+        if self.is_reader:
+            raise InvariantError("a read has tried to change a database")
+
+    def _replaced(self, effect: object) -> None:
+        self.effects.append(effect)
         self.observed.database_replaced = True
         self.select(self.database)
 
     # ------------------------------------------------------------ memory limits
 
-    def resizing(self, name: bytes, value: Value | None) -> None:
-        """Remember a key's size before it changes; `value` is its current value, or None."""
-        if self.databases.counts_bytes and name not in self.resized:
-            self.resized[name] = 0 if value is None else key_bytes(name, value)
-
-    def _resize(self, name: bytes, former: Value | None, value: Value | None, deadline_ms: int) -> None:
-        """Update the database's size and record the write, for a key that is set or (with None) deleted."""
-        is_pending = len(self.resized) > 0 and name in self.resized
-        if is_pending or (value is not None and not isinstance(value, bytes)):
-            self.resizing(name, former)
-            return
-        if self.databases.is_measured(name):
-            size = 0 if value is None else key_bytes(name, value)
-            self.databases.count_bytes(
-                self.database, size - (0 if former is None else key_bytes(name, former))
-            )
-        self.observed.wrote(name, deadline_ms)
-
-    def settle_usage(self) -> None:
-        """Update the databases' sizes after keys have changed."""
-        databases = self.databases
-        for name, before in self.resized.items():
-            self.meter.add(1)
-            number = databases.find(generation_of(name))
-            if number is not None:
-                cell = self.records.peek(name)
-                if databases.is_measured(name):
-                    databases.count_bytes(
-                        number, (0 if cell is None else key_bytes(name, cell.value)) - before
-                    )
-                self.observed.wrote(name, GONE if cell is None else cell.deadline_ms)
-        self.resized.clear()
-
     def check_memory(self) -> None:
         """Update the databases' sizes, and decide which databases are full."""
-        if len(self.resized) > 0:
-            self.settle_usage()
-        settings = self.settings
+        if len(self.sizes.pending) > 0:
+            self.sizes.settle(self.meter)
+        settings = self.state.settings
         self.full = (1 << DATABASES) - 1 if settings.disks_full else settings.memory.full(self.databases)
 
     def no_room(self) -> ErrorReply | None:
         """Return the error reply for a command that adds data to the selected database, if that is full."""
         if not self.full >> self.database & 1:
             return None
-        return DISKS_FULL if self.settings.disks_full else OUT_OF_MEMORY
+        return DISKS_FULL if self.state.settings.disks_full else OUT_OF_MEMORY
 
     # ------------------------------------------------------------------- events
 
     def choose_events(self, classes: int) -> None:
         """Set the enabled classes of keyspace notifications, from the current entry on."""
-        self.classes = classes
-        self.events = classes if classes & (KEYSPACE | KEYEVENT) else 0
+        self.change_state(classes=classes, events=classes if classes & (KEYSPACE | KEYEVENT) else 0)
         observed, following = self.observed, bool(classes & FOLLOWED)
         if following and not observed.following:
-            self.history.begin(self.index)
+            self.state.history.begin(self.index)
         observed.want(observed.tracking, following)
 
     def is_new(self, key: bytes) -> bool:
         """Tell whether writing a key must publish the event `new`: it is enabled and the key is missing."""
-        return self.events != 0 and self.events & NEW != 0 and self.header(key) is None
+        return self.state.events != 0 and self.state.events & NEW != 0 and self.header(key) is None
 
     def notify(self, kind: int, event: bytes, key: bytes, new: bool = False, database: int = -1) -> None:
         """Publish a keyspace notification if its class is enabled.
@@ -787,12 +737,12 @@ class Keyspace(RecordSpace):
         """
         if new:
             self.notify(NEW, b"new", key, False, database)
-        if self.events & kind:
+        if self.state.events & kind:
             number = self.database if database < 0 else database
             messages = self.observed.messages
-            if self.events & KEYSPACE:
+            if self.state.events & KEYSPACE:
                 messages.append(Publication(b"__keyspace@%d__:%b" % (number, key), event, False))
-            if self.events & KEYEVENT:
+            if self.state.events & KEYEVENT:
                 messages.append(Publication(b"__keyevent@%d__:%b" % (number, event), key, False))
 
     # -------------------------------------------------------------------- scans

@@ -7,6 +7,7 @@ oldest that SCRIPT LOAD added.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from hashlib import sha1
 from typing import Final
 
@@ -53,6 +54,18 @@ class Scripts:
         """Buffer a `redis.log` line for the node's event log, unless the buffer is full."""
         if len(self.lines) < LINES_MAX:
             self.lines.append((level, text[:LINE_BYTES_MAX]))
+
+    def take_steps(self) -> int:
+        """Return how many Lua interpreter steps scripts have run since the last call."""
+        steps, self.steps = self.steps, 0
+        return steps
+
+    def take_lines(self) -> Sequence[tuple[int, bytes]]:
+        """Return the `redis.log` lines that scripts have written since the last call, as (level, text)."""
+        if not self.lines:
+            return ()
+        lines, self.lines = self.lines, []
+        return lines
 
     def for_trial(self) -> Scripts:
         """Return a copy for the dry run of a command during prefetching. Compiled scripts are shared."""

@@ -59,6 +59,10 @@ class AccountView(Protocol):
 class UsersView(Protocol):
     """All ACL users except `default`. `kv.apply.acl.Users` says what each method does."""
 
+    data: bytes
+
+    def load(self, data: bytes) -> None: ...
+
     def __iter__(self) -> Iterator[User]: ...
 
     def get(self, name: bytes) -> AccountView | None: ...

@@ -28,6 +28,10 @@ EFFECTS_MAX: Final = 1_024
 checksum. The running checksum depends on this number, so all replicas must use the same."""
 
 
+_NO_WRITES: Final = Records()
+"""Raises an exception for whatever is asked of it."""
+
+
 class RecordSpace:
     """The records of the selected database."""
 
@@ -37,13 +41,14 @@ class RecordSpace:
         "_overdue",
         "_plain",
         "_prefix",
+        "_store",
         "database",
         "databases",
         "effects",
         "features",
         "generation",
         "index",
-        "legacy_looked",
+        "is_reader",
         "log_time_ms",
         "looked",
         "meter",
@@ -51,14 +56,20 @@ class RecordSpace:
         "position",
         "records",
         "streams",
-        "tree_looked",
+        "writable",
     )
 
-    def __init__(self, records: Records) -> None:
+    def __init__(self, records: Records, is_reader: bool = False) -> None:
         self.records = records
-        """The underlying store. Commands use the methods of `RecordSpace`, and don't call it directly."""
-        self._direct = records if isinstance(records, CachedStore) else None
-        """The node's `CachedStore`, for fast paths; None inside a transaction, whose writes are buffered."""
+        """The underlying store, for reading."""
+        self.is_reader = is_reader
+        """True for the keyspace of the reads that only this node runs."""
+        self.writable = _NO_WRITES if is_reader else records
+        """The underlying store, for writing. Each change begins here, so a reader's fails without a trace."""
+        self._store = records if isinstance(records, CachedStore) else None
+        """The node's `CachedStore`; None inside a transaction, whose writes are buffered."""
+        self._direct = None if is_reader else self._store
+        """The same, for blind writes."""
         self.effects: list[object] = []
         """Changes made by the entry being applied, for its checksum (`kv.state.checksum`)."""
         self.databases = Databases()
@@ -80,12 +91,8 @@ class RecordSpace:
         """True on a read view. Its records never change, so a command may produce its reply in chunks
         (`Streamed`)."""
         self.looked = 0
-        """Number of item reads that count towards a script's step limit at every feature level."""
-        self.tree_looked = 0
-        """Items read that count towards a script's step limit from `features.ROBUST` on. Most are B+-tree
-        items, and the number does not depend on the page layout."""
-        self.legacy_looked = 0
-        """Items and pages read that count towards a script's step limit only below `features.ROBUST`."""
+        """Items read, which count towards a script's step limit and an entry's work limit. Unlike `meter`,
+        this is equal on all replicas."""
         self.meter = WorkMeter()
 
     @property
@@ -123,8 +130,12 @@ class RecordSpace:
 
     def look_in_tree(self, items: int) -> None:
         """Charge B+-tree item reads to the work meter and, from feature level 4 on, to the step limit."""
-        self.tree_looked += items
+        self.count_items(items)
         self.meter.add(items)
+
+    def count_items(self, items: int, legacy_items: int = 0) -> None:
+        """Charge the step limit alone. Below level 4 `legacy_items` counts, which may depend on the pages."""
+        self.looked += items if self.features.logical_steps else legacy_items
 
     def select(self, database: int) -> None:
         """Select the database that commands work on."""
@@ -140,11 +151,6 @@ class RecordSpace:
         # own key count. The total number of keys and that of keys with a TTL are corrected at a checkpoint.
         self._plain = self._direct is not None and self.databases.is_plain(self.database)
         self._has_ttls = self.databases.volatile[self.database] != 0
-
-    @property
-    def is_plain(self) -> bool:
-        """Tell whether SET may overwrite a key of this database without reading its old value."""
-        return self._plain
 
     def name(self, key: bytes) -> bytes:
         """Return the storage key of a user key."""
@@ -170,14 +176,14 @@ class RecordSpace:
     @property
     def store(self) -> CachedStore:
         """The node's `CachedStore`, for node-local work such as prefetching. Raises in a transaction."""
-        if self._direct is None:
+        if self._store is None:
             raise InvariantError("a transaction must not look at what its node alone knows (rule S4)")
-        return self._direct
+        return self._store
 
     @property
     def in_transaction(self) -> bool:
         """Tell whether writes are buffered for a transaction or script."""
-        return self._direct is None
+        return self._store is None
 
     # -------------------------------------------------------------------- pages
 
@@ -187,13 +193,18 @@ class RecordSpace:
 
     def own_page(self, name: bytes) -> Page:
         """Return a B+-tree page that may be modified in place."""
-        return self.records.own(name, self.index, self.position)
+        return self.writable.own(name, self.index, self.position)
 
     def write_page(self, name: bytes, page: Page) -> None:
         """Store a B+-tree page."""
         # Write the page in full, since it may be a copy of one stored under another key.
         page.patchable = False
-        self.records.write(name, page, self.index, self.position, 0)
+        self.writable.write(name, page, self.index, self.position, 0)
+
+    def remove_page(self, name: bytes) -> None:
+        """Delete a B+-tree page."""
+        self.writable.remove(name)
+        self.count_pages(-1)
 
     def count_whole(self, page: Page) -> None:
         """Add a page's size to the delta's changed bytes, because it will be written in full, not patched."""

@@ -171,7 +171,7 @@ class Tree:
             keys, values = leaf.keys[at : at + count], leaf.values[at : at + count]
             yield keys, values
             taken = len(keys) or len(values)
-            self.space.legacy_looked += taken
+            self.space.count_items(0, taken)
             self.space.meter.add(_LEAF_UNITS + leaf.size // _LARGE_BYTES)
             start += taken
             count -= taken
@@ -266,12 +266,12 @@ class Tree:
             some = min(left - taken, leaf.count - at)
             if leaf.size > _LARGE_BYTES:
                 parts = leaf.keys[at : at + some] + leaf.values[at : at + some]
-                space.tree_looked += sum(looks_at(weight(part)) - 1 for part in parts)
+                space.count_items(sum(looks_at(weight(part)) - 1 for part in parts))
             keys += leaf.keys[at : at + some]
             values += leaf.values[at : at + some]
             taken += some
             space.meter.add(1 + some // 8 + content // UNIT_BYTES)
-        space.legacy_looked += taken
+        space.count_items(0, taken)
         if not shown:
             return show(keys, values)
         found += show(keys, values)
@@ -284,7 +284,7 @@ class Tree:
         makes that happen before any time is wasted. The remaining work is counted as each leaf is read, for a
         total of half a unit of work per item.
         """
-        self.space.tree_looked += count
+        self.space.count_items(count)
         units = count * 3 // 8
         if count > LEAF_ITEMS:
             units += self._estimate(count) // UNIT_BYTES
@@ -387,7 +387,7 @@ class Tree:
         self.space.look_in_tree(1)
         # Below feature level 4, a script's step limit is charged for two descents of the tree: one to read
         # the item, and one to remove it.
-        self.space.legacy_looked += 1 + len(path)
+        self.space.count_items(0, 1 + len(path))
         self._note((_REMOVE, position, 1), 0)
         self._cut_out(path, name, at, 1)
         return value
@@ -430,7 +430,7 @@ class Tree:
             while done < count and not overfull:
                 key, value, before = keys[done] if keys else None, values[done] if values else None, leaf.size
                 leaf.insert(at, key, value)
-                space.tree_looked += 1 if key is None else looks_at(len(key))
+                space.count_items(1 if key is None else looks_at(len(key)))
                 effect: object = (_INSERT, length + done, value) if key is None else (_PUT, key, value)
                 self._note(effect, leaf.size - before - ITEM_BYTES)
                 at += 1
@@ -440,7 +440,7 @@ class Tree:
             self._edited(name, leaf, size, patchable)
             if name and added > LEAF_ITEMS // 4:
                 space.count_whole(leaf)
-            space.legacy_looked += (added - 1) * len(path)
+            space.count_items(0, (added - 1) * len(path))
             for parent, place in path:
                 self._own_branch(parent).counts[place] += added
             if overfull:
@@ -629,7 +629,7 @@ class Tree:
         return name
 
     def _page(self, name: bytes) -> Node:
-        self.space.legacy_looked += 1
+        self.space.count_items(0, 1)
         page = self.space.page(name)
         # A tuple of types, because mypyc would rebuild `Leaf | Branch` on each call.
         if isinstance(page, (Leaf, Branch)):
@@ -692,8 +692,7 @@ class Tree:
         return number
 
     def _drop(self, name: bytes) -> None:
-        self.space.records.remove(name)
-        self.space.count_pages(-1)
+        self.space.remove_page(name)
         self._collection.pages -= 1
         if not self._collection.pages:
             self._collection.item_bytes = UNKNOWN

@@ -14,7 +14,7 @@ from collections.abc import Callable, Container
 from contextlib import AbstractAsyncContextManager
 
 from balsadb.errors import LocalFault, ProtocolError
-from balsadb.kv.apply.machine import load_sessions
+from balsadb.kv.apply.stored import load_sessions
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.types import Index, NodeId

@@ -73,7 +73,7 @@ class DiskGuard:
     def start(self) -> None:
         """Measure now, and periodically from now on."""
         # A restart must not reset the hysteresis.
-        self.budget = Budget(is_full=self._replica.machine.settings.disks_full)
+        self.budget = Budget(is_full=self._replica.machine.state.settings.disks_full)
         self._looking.start()
 
     def stop(self) -> None:
@@ -112,8 +112,10 @@ class DiskGuard:
 
     def _is_sweeping(self) -> bool:
         machine, kept = self._replica.machine, 1 - SWEPT_SHARE
-        keys = machine.keys_about
-        records = keys + PAGE_WEIGHT * sum(machine.databases.pages) + PART_WEIGHT * machine.part_count
+        keys = machine.statistics.keys_about
+        records = (
+            keys + PAGE_WEIGHT * sum(machine.databases.pages) + PART_WEIGHT * machine.statistics.part_count
+        )
         self._keys_peak, self._records_peak = max(self._keys_peak, keys), max(self._records_peak, records)
         if self.budget.is_low and (keys < kept * self._keys_peak or records < kept * self._records_peak):
             self._keys_peak, self._records_peak, self._sweep_end = keys, records, monotonic() + SWEEP_SECONDS
@@ -145,7 +147,7 @@ class DiskGuard:
                 spare_bytes=budget.spare,
                 message=_SENTENCES[budget.state],
             )
-        is_refusing = self._replica.machine.settings.disks_full
+        is_refusing = self._replica.machine.state.settings.disks_full
         if is_refusing and not self._is_refusing:
             sentence = "too few voters have room on their disks; delete data or enlarge the disks"
             event_log.say("writes-refused", "error", message=sentence)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.prefetch import Need
+from balsadb.kv.commands.needs import Need
 from balsadb.kv.store.expiry_index import REFILL_ENTRIES
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, header_of
 from balsadb.kv.store.records import VALUE, Record

@@ -161,7 +161,7 @@ class Introspection:
             "recent_leader_changes": self.leadership.recent(parts.clock.wall_ms() - RECENT_CHANGES_MS),
             "commands": parts.registry.scheduler.commands_processed,
             "connections": len(parts.registry.clients()),
-            "sessions": len(parts.replica.machine.sessions),
+            "sessions": len(parts.replica.machine.state.sessions),
             "log_bytes": parts.wal.bytes,
             "state_bytes": parts.checkpoints.store.properties([size]).get(size, 0),
             "memory_bytes": resident_bytes(),
@@ -169,7 +169,7 @@ class Introspection:
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
             "disk_spare_bytes": parts.disk.budget.spare,
             "disk_state": parts.disk.budget.state,
-            "writes_refused": int(parts.replica.machine.settings.disks_full),
+            "writes_refused": int(parts.replica.machine.state.settings.disks_full),
             **self._backups(),
             **fault_facts(parts.replica, parts.incidents),
         }
@@ -208,7 +208,7 @@ class Introspection:
             "records.changed": parts.replica.machine.changed_bytes,
             "records.cached": store.cache.cached_bytes,
             **{shown: properties.get(name, 0) for name, shown in ROCKSDB_MEMORY.items()},
-            "keys.count": parts.replica.machine.keys_about,
+            "keys.count": parts.replica.machine.statistics.keys_about,
         }
 
     def tallies(self) -> dict[str, int]:

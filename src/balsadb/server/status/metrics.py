@@ -211,7 +211,7 @@ class NodeCollector(Collector):
 
     def _memory_limits(self) -> Iterator[Metric]:
         machine = self._introspection.parts.replica.machine
-        memory = machine.settings.memory
+        memory = machine.state.settings.memory
         used = _family("maxmemory_used_bytes", "Size of the data under each memory limit.", "databases")
         limits = _family("maxmemory_bytes", "Each memory limit.", "databases")
         for pool in memory.pools:
@@ -234,7 +234,7 @@ class NodeCollector(Collector):
         for name, keys in status.keys_by_type.items():
             by_type.add_metric([name], keys)
         yield by_type
-        yield _gauge("sessions", "Sessions of Clerks that are open.", len(replica.machine.sessions))
+        yield _gauge("sessions", "Sessions of Clerks that are open.", len(replica.machine.state.sessions))
         yield _gauge("log_bytes", "Bytes of the log's entries on disk.", parts.wal.bytes)
         yield _gauge("newest_cut_bytes", "Bytes of the checkpoint written last.", checkpoints.newest_bytes)
         yield _gauge("cuts_waiting", "Checkpoints that are not in RocksDB yet.", checkpoints.waiting)
@@ -261,7 +261,7 @@ class NodeCollector(Collector):
 
     def _disk(self) -> Iterator[Metric]:
         parts = self._introspection.parts
-        budget, is_refusing = parts.disk.budget, parts.replica.machine.settings.disks_full
+        budget, is_refusing = parts.disk.budget, parts.replica.machine.state.settings.disks_full
         yield _gauge("disk_spare_bytes", "Free disk space beyond the node's reserve.", budget.spare)
         yield _gauge("disk_low", "1 while less than a quarter of the disk space is spare.", budget.is_low)
         yield _gauge("disk_full", "1 while only the reserve is left on this node's disk.", budget.is_full)

@@ -116,7 +116,7 @@ class Replay:
     @property
     def libraries(self) -> list[bytes]:
         """The source code of the function libraries."""
-        return [kept.source for kept in self._scratch.space.libraries.kept]
+        return [kept.source for kept in self._scratch.space.state.libraries.kept]
 
     # ----------------------------------------------------------------- commands
 

@@ -26,10 +26,8 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
-from balsadb.kv.state.change_feed import ChangeFeed
-from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection, Value
@@ -106,11 +104,8 @@ class Scratch:
         self._state = state
         self._now_ms = now_ms
         self._store = CachedStore(state, 0, CACHE_BYTES)
-        self.space = space = Keyspace(self._store, Digests(), Sessions())
-        space.inside, space.users, space.history = run_inside, Users(), ChangeFeed()
-        space.features.set_level(NEWEST)
-        space.ahead_ms = AHEAD_MS
-        space.select(0)
+        self.space = Keyspace(self._store, SharedState(Users(), ahead_ms=AHEAD_MS), run_inside)
+        self.space.features.set_level(NEWEST)
         self.step()
 
     def step(self) -> None:

@@ -190,7 +190,7 @@ def _xnack(scratch: Scratch, argv: list[bytes]) -> None:
         times = {b"SILENT": max(0, times - 1), b"FATAL": INTEGER_MAX}.get(argv[3].upper(), times)
         times = int(options[b"RETRYCOUNT"][0]) if b"RETRYCOUNT" in options else times
         group.take_consumer(NOBODY, scratch.space.log_time_ms)
-        group.deliver(id, NOBODY, scratch.space.ahead_ms, times)
+        group.deliver(id, NOBODY, scratch.space.state.ahead_ms, times)
 
 
 def _ignore(scratch: Scratch, argv: list[bytes]) -> None:

@@ -155,7 +155,7 @@ class ClientRegistry:
 
     def scan_cursor(self, key: bytes) -> int:
         """Return the cursor with which a SCAN on this node begins at `key`."""
-        return self._replica.machine.cursors.cursor(key)
+        return self._replica.machine.state.cursors.cursor(key)
 
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
         """Return whether `maxclients` leaves a slot for this user; `connection` may already hold one."""
@@ -357,7 +357,7 @@ class ClientRegistry:
 
     def finished(self, requests: list[Request]) -> None:
         """Schedule a flush for the connections whose requests were answered in this turn."""
-        policies = self._replica.machine.settings.memory.policies
+        policies = self._replica.machine.state.settings.memory.policies
         if policies != self._policies:
             self._policies = policies
             self.key_frequency.choose(policies)

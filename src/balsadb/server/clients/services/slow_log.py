@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from time import perf_counter_ns
 from typing import Final, NamedTuple
 
-from balsadb.kv.state.side_effects import Stopwatch
+from balsadb.kv.state.observations import Stopwatch
 from balsadb.replica.request import Request
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import SLOW_COMMANDS, SLOWER_THAN_US

@@ -1,4 +1,4 @@
-"""What a command declares about its reads, so that `kv.apply.prefetch` can cache them before it runs.
+"""What a command declares about its reads, so that `kv.apply.cold_keys` can cache them before it runs.
 
 A declaration only saves time: a record or page that is not prefetched is read from disk when the command
 runs.

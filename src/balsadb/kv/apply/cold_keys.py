@@ -2,7 +2,7 @@
 
 The key arguments name the top-level records. The pages below a collection's root are found level by level,
 because each page names its children. The most common commands declare how to find their pages
-(`kv.commands.prefetch`). Any other command gets a dry run against the cache, whose writes are discarded. The
+(`kv.commands.needs`). Any other command gets a dry run against the cache, whose writes are discarded. The
 first uncached page that the dry run reaches is loaded, and the dry run is repeated, at most once for each
 level of the tree.
 
@@ -17,16 +17,20 @@ from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.eviction import EVICT
-from balsadb.kv.commands.prefetch import Need
+from balsadb.kv.commands.key_scans import place
+from balsadb.kv.commands.needs import Need
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, decode_batch
+from balsadb.kv.protocol.batch_types import Batch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.key_specs import key_places
+from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.expiry_index import split_expiry_entry
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.work_meter import WorkMeter
@@ -75,7 +79,7 @@ def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
     if blind and command.prefetch.is_blind(argv):
         return ()
     if len(command.specs) > 1 or not command.first_key:
-        return [argv[place] for place in key_places(command.specs, argv)]
+        return [argv[at] for at in key_places(command.specs, argv)]
     last = command.last_key if command.last_key >= 0 else len(argv) + command.last_key
     return argv[command.first_key : last + 1 : command.step]
 
@@ -86,6 +90,61 @@ def _need(argv: list[bytes]) -> Need:
     if argv[0] in (EXEC, ONCE_EXEC) or command is None:
         return _HEADER  # WATCH compares only a key's revision, so the value is not needed
     return command.prefetch.need(argv if argv[0] in _LOOKING else unwrap_once(argv))
+
+
+class ColdKeys:
+    """Tells what must be read from disk before entries and reads run."""
+
+    def __init__(self, reader: Keyspace) -> None:
+        self._space = reader
+
+    def of_entry(
+        self,
+        payload: bytes,
+        reads: Sequence[tuple[int, list[bytes]]] = (),
+        batch: Batch | None = None,
+        needs: Needs | None = None,
+    ) -> list[bytes]:
+        """Return the storage keys to prefetch for a payload and its reads; also add them to `needs`."""
+        batch = batch or decode_batch(payload)
+        found: list[bytes] = []
+        done = 0
+        if batch is not None:
+            for asker in batch.askers if isinstance(batch, SelectedBatch) else ():
+                found += cold_names(self._space, batch.commands[done : asker.start], 0, needs)
+                done = asker.start + asker.count
+                found += cold_names(self._space, batch.commands[asker.start : done], asker.database, needs)
+            found += cold_names(self._space, batch.commands[done:], 0, needs)
+        return found + self.of_reads([argv for _, argv in reads], needs)
+
+    def of_reads(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
+        """Return the storage keys to prefetch for read commands; also add them to `needs`."""
+        return cold_names(self._space, commands, 0, needs)
+
+    def deadlines(self, time_ms: int) -> bytes | None:
+        """Return where to start prefetching the expiry index for a log entry with log time `time_ms`.
+
+        None if the part of the index that the entry needs is already in memory (rule R5).
+        """
+        return self._space.store.deadlines.unknown(time_ms, EXPIRED_PER_ENTRY_MAX)
+
+    def slices(self, commands: Sequence[list[bytes]]) -> list[tuple[bytes, int]]:
+        """Return the (start, count) key ranges to prefetch for SCAN and KEYS; empty if all is cached."""
+        if self._space.store.table.complete:
+            return []
+        return [found for argv in commands if (found := place(argv, self._space)) is not None]
+
+    def due_keys(self, time_ms: int, entries: int) -> list[bytes]:
+        """Return the uncached keys that expire by `time_ms`, for prefetching.
+
+        Each log entry expires a limited number of keys, so the result covers only the next `entries` entries.
+        """
+        store = self._space.store
+        next_ms = store.deadlines.next_ms
+        if next_ms is None or next_ms > time_ms:
+            return []
+        due = store.deadlines.known_due(time_ms, entries * EXPIRED_PER_ENTRY_MAX)
+        return [name for entry in due for name in split_expiry_entry(entry)[1] if not store.has_header(name)]
 
 
 def cold_names(
@@ -122,11 +181,12 @@ def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[l
     if argv and argv[0] == RUN_AS:
         chosen, argv = run_as_database(argv), unwrap_run_as(argv)
     space.select(chosen)
+    is_plain = space.databases.is_plain(chosen)
     if len(argv) == 3 and argv[0] == b"SET":  # the most common write, without the general case's lists
-        if space.is_plain or store.has_header(name := space.name(argv[1])):
+        if is_plain or store.has_header(name := space.name(argv[1])):
             return [], _HEADER
         return [name], _HEADER
-    names = [space.name(key) for key in islice(_keys(argv, space.is_plain), EXAMINED_MAX)]
+    names = [space.name(key) for key in islice(_keys(argv, is_plain), EXAMINED_MAX)]
     need = _need(argv) if names else _HEADER
     if need is _VALUE:
         missing = [name for name in names if not store.is_resident(name)]
@@ -197,7 +257,7 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
     inner = space.within(_Resident(space.store))
     inner.meter = WorkMeter(_give_up, DRY_RUN_UNITS)
     if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)
-        inner.scripts = space.scripts.for_trial()
+        inner.change_state(scripts=space.state.scripts.for_trial())
     try:
         command.handler(inner, list(argv))
     except (CommandFailed, _TooLong):

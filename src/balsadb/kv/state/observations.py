@@ -126,7 +126,7 @@ class Stopwatch:
             self.slow.append((argv, took_ns))
 
 
-class SideEffects:
+class Observations:
     """Side effects that are collected while entries are applied, and then consumed by the replica."""
 
     __slots__ = (
@@ -178,10 +178,10 @@ class SideEffects:
         """The storage keys that have changed, each with its expiry time or `GONE`. Only a leader that keeps
         `uses` has these, and only its `uses` include the reads of logged commands."""
         self.stopwatch: Stopwatch | None = None
-        """Times commands for the slow log. None if timing is off, and in a transaction's `SideEffects`."""
+        """Times commands for the slow log. None if timing is off, and in a transaction's `Observations`."""
 
-    def follow(self, outer: SideEffects) -> None:
-        """Configure a transaction's `SideEffects` to record the same things as the enclosing `outer`."""
+    def follow(self, outer: Observations) -> None:
+        """Configure a transaction's `Observations` to record the same things as the enclosing `outer`."""
         self.awaited = outer.awaited
         self.uses = outer.uses if outer.reading or outer.writes is not None else None
         self.writes = None if outer.writes is None else {}
@@ -236,7 +236,7 @@ class SideEffects:
         for name in self.changes:
             self.changes[name] = UNOWNED, UNOWNED
 
-    def take(self, inner: SideEffects) -> None:
+    def take(self, inner: Observations) -> None:
         """Add the side effects that a committed transaction has collected to this instance's."""
         if len(inner.changes) > 0:
             for name, (first, last) in inner.changes.items():

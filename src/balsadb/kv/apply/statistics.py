@@ -1,0 +1,63 @@
+"""What a node reports about its data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import takewhile
+
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.key_encoding import NAMED, key_prefix, unquoted
+
+
+class Statistics:
+    """Counts of keys, scripts and parts. Only `keys` reads the disk."""
+
+    def __init__(self, reader: Keyspace) -> None:
+        self._space = reader
+
+    @property
+    def programs(self) -> tuple[int, int, int]:
+        """Return how many scripts, libraries and functions there are."""
+        kept = self._space.state.libraries.kept
+        return len(self._space.state.scripts), len(kept), sum(len(one.functions) for one in kept)
+
+    @property
+    def part_count(self) -> int:
+        """The number of stored parts of large requests."""
+        return sum([count for _, count in self._space.state.parts.counts()])
+
+    @property
+    def keys_about(self) -> int:
+        """The number of keys, estimated without reading the disk (`KeyCount.estimate`)."""
+        return self._space.store.key_count.estimate - sum(self._space.databases.pages)
+
+    @property
+    def keys_by_database(self) -> tuple[int, ...]:
+        """The estimated number of keys in each database."""
+        records, databases = self._space.store.key_count.estimate, self._space.databases
+        return tuple([databases.size(database, records) for database in range(DATABASES)])
+
+    @property
+    def expiring_by_database(self) -> tuple[int, ...]:
+        """The estimated number of keys with a TTL in each database."""
+        databases, ended = self._space.databases, self._space.store.key_count.ended_ttls
+        rows = zip(databases.generations, databases.volatile, self.keys_by_database, strict=True)
+        return tuple([min(keys, count if generation else count - ended) for generation, count, keys in rows])
+
+    @property
+    def keys_by_type(self) -> dict[str, int]:
+        """The estimated number of keys of each type."""
+        return self._space.databases.by_type(self._space.store.key_count.estimate)
+
+    def keys(self, database: int = 0) -> Iterator[bytes]:
+        """Yield all keys of a database in byte order."""
+        generation = self._space.databases.generations[database]
+        if not generation:
+            for name in takewhile(lambda name: name < NAMED, self._space.store):
+                yield unquoted(name)
+            return
+        prefix = key_prefix(generation)
+        for name in self._space.store:
+            if name.startswith(prefix):
+                yield name[len(prefix) :]

@@ -1,0 +1,103 @@
+"""Runs the transactions of a log entry."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from balsadb.kv.apply.runners import (
+    HEADERS,
+    charged_size,
+    run_inside,
+)
+from balsadb.kv.commands.sessions import Attempt
+from balsadb.kv.protocol.errors import (
+    BAD_TRANSACTION,
+    NOT_IN_TRANSACTION,
+    OVER_BUDGET,
+    reply_too_long,
+    transaction_too_large,
+)
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import Blocked, NullArray, Reply
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.session_record import CommandRecord, checksum_of
+
+
+def count_commands(header: list[bytes], available: int) -> int | None:
+    """Return the number of commands in a transaction's header, or None if it is malformed.
+
+    In the header, the count is followed by the watched keys, each with its revision at the time of WATCH
+    (rule S7).
+    """
+    words = HEADERS[header[0]]
+    fits = len(header) >= words and (len(header) - words) % 2 == 0
+    count = integer(header[words - 1]) if fits else None
+    return count if count is not None and 0 <= count <= available else None
+
+
+def run_transaction(
+    space: Keyspace, commands: Sequence[list[bytes]], position: int, count: int | None
+) -> Reply:
+    """Run the transaction whose header is at `position`, atomically.
+
+    As in Redis, a failing command does not stop the others. The whole transaction is rejected, without any
+    change, if it is malformed, adds data to a full database, has too long a reply, or exceeds the write
+    budget (rule S5).
+    """
+    if count is None:
+        return BAD_TRANSACTION  # the rest of the batch is skipped too, since the transaction's end is unknown
+    if space.spent > space.spent_max:
+        return OVER_BUDGET
+    watched = commands[position][HEADERS[commands[position][0]] :]
+    if any(space.version(key) != version for key, version in zip(watched[::2], watched[1::2], strict=True)):
+        return NullArray()
+    try:
+        return _run_queued(space, space.begin(), commands, position + 1, position + 1 + count)
+    finally:
+        space.end()
+
+
+def _run_queued(
+    space: Keyspace, inner: Keyspace, commands: Sequence[list[bytes]], start: int, stop: int
+) -> Reply:
+    """Run an open transaction's commands, and commit unless it exceeds the write budget or reply limit."""
+    replies: list[Reply] = []
+    size, stopwatch = 0, space.observed.stopwatch
+    for inner.position in range(start, stop):
+        reply = run_inside(inner, commands[inner.position], NOT_IN_TRANSACTION)
+        if isinstance(reply, Blocked):
+            reply = reply.otherwise  # commands don't block inside a transaction
+        if inner.full and reply is not None and reply is inner.no_room():
+            return reply
+        if reply is OVER_BUDGET:
+            space.spent = space.spent_max + 1  # the discarded transaction still uses up the write budget
+            return transaction_too_large(space.limits.change_bytes)
+        size += charged_size(space, reply)
+        if size > space.limits.reply_bytes:
+            space.spent += inner.spent
+            return reply_too_long(space.limits.reply_bytes)
+        replies.append(reply)
+        space.meter.add_command(0)
+        if stopwatch is not None:
+            stopwatch.lap(commands[inner.position])
+    space.spent += inner.spent
+    if space.spent > space.spent_max:
+        return OVER_BUDGET
+    space.commit()
+    return replies
+
+
+def run_transaction_once(
+    space: Keyspace, commands: Sequence[list[bytes]], position: int, count: int | None
+) -> Reply:
+    """Run the transaction whose header is at `position` exactly once in its session (rule S2)."""
+    if count is None:
+        return BAD_TRANSACTION
+    if space.spent > space.spent_max:
+        return OVER_BUDGET
+    words = commands[position + 1 : position + 1 + count]
+    attempt = Attempt(CommandRecord(checksum_of(words)))
+    reply = attempt.begin(space, commands[position])
+    if not attempt.admitted:
+        return reply
+    return attempt.end(space, run_transaction(space, commands, position, count))
