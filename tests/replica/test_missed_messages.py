@@ -66,9 +66,9 @@ def test_a_node_that_was_removed_misses_messages_and_lets_no_command_wait():
         command.waits = True
         rig.replica.submit(command)
         rig.turn()
-    assert rig.replica.waiting == 2
+    assert rig.replica.queues.waiting == 2
     rig.replica.step(Removed(3, 1, 1))
     rig.replica.tick(rig.now_ms, rig.wall_ms)
     assert rig.replica.turn(rig.now_ms, rig.wall_ms, True).missed
-    assert rig.replica.waiting == 0
+    assert rig.replica.queues.waiting == 0
     assert all(command.replies[0].text.startswith(b"CLUSTERDOWN node 1 was removed") for command in commands)

@@ -123,7 +123,7 @@ def test_a_follower_applies_the_batches_that_it_decoded_for_a_prefetch(monkeypat
     )
     assert rig.machine.store.value(b"a") == b"12"
     assert decode.call_count == decodings
-    assert not rig.replica._executor.prefetcher._batches
+    assert not rig.replica._prefetcher._batches
 
 
 @pytest.mark.parametrize(("command", "searches"), [(b"DEL a", 1), (b"APPEND a v", 2)])
@@ -147,7 +147,7 @@ def test_keys_of_another_state_are_not_taken(rig):
     rig.replica.submit(read_of("a"))
     rig.turn()
     prefetch = rig.prefetches.pop()
-    rig.replica._executor.prefetcher.reset()
+    rig.replica._prefetcher.reset()
     rig.replica.prefetched(prefetch, [(b"of another state", 1, 0)])
     assert rig.machine.store.get(b"a")[0] == b"v"
 
@@ -297,4 +297,4 @@ def test_no_decoded_batch_stays_behind_when_own_entries_are_applied_together(rig
     while rig.prefetches:
         answer(rig)
     assert all(write.replies for write in writes)
-    assert rig.replica._executor.prefetcher._batches == {}
+    assert rig.replica._prefetcher._batches == {}

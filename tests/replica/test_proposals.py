@@ -303,7 +303,7 @@ def test_a_cluster_goes_to_the_highest_level_that_all_members_know():
         rig.replica.submit(push)
         rig.tick(3)
         assert (rig.machine.level, push.replies == [1]) == (level, level > 0)
-        assert encode_batch(1, 1, 1, [], level=rig.replica._proposals.level)[0] == max(level, 1)
+        assert encode_batch(1, 1, 1, [], level=rig.replica.queues.proposals.level)[0] == max(level, 1)
         assert version_of(b"", rig.machine.level) == state_version
 
 

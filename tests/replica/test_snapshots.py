@@ -345,7 +345,7 @@ def test_payloads_are_of_the_feature_level_that_an_installed_state_says(follower
     base, state = state_of(encode_batch(1, 1, 1, [[RAISE_LEVEL, b"%d" % NEWEST]]))
     assert follower.replica.begin_install(state.index)
     assert follower.replica.install(base, state)
-    assert follower.machine.level == follower.replica._proposals.level == NEWEST
+    assert follower.machine.level == follower.replica.queues.proposals.level == NEWEST
 
 
 def test_payloads_go_on_with_the_next_number_after_an_install(follower):

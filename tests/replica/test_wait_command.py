@@ -66,9 +66,9 @@ def test_a_client_that_has_written_nothing_does_not_wait(follower):
 
 def test_a_wait_can_be_ended(lone):
     request = wait(lone, "WAIT 3 0")
-    assert lone.replica.waiting == 1
-    assert lone.replica.unblock(request, ErrorReply(b"UNBLOCKED"))
-    assert (request.replies, lone.replica.waiting) == ([ErrorReply(b"UNBLOCKED")], 0)
+    assert lone.replica.queues.waiting == 1
+    assert lone.replica.queues.unblock(request, ErrorReply(b"UNBLOCKED"))
+    assert (request.replies, lone.replica.queues.waiting) == ([ErrorReply(b"UNBLOCKED")], 0)
 
 
 @pytest.mark.parametrize(

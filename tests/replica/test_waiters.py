@@ -103,7 +103,7 @@ def test_a_wait_ends_with_its_time(rig):
     assert pop.replies is None
     rig.tick(2)
     assert pop.replies == [NullArray()]
-    assert rig.replica.waiting == 0
+    assert rig.replica.queues.waiting == 0
     do(rig, "RPUSH q a")
     assert rig.machine.read([b"LLEN", b"q"]) == 1
 
@@ -124,8 +124,8 @@ def test_a_waiter_that_was_served_or_left_long_before_its_timeout_takes_no_memor
 
 def test_a_client_that_is_away_takes_nothing(rig):
     gone, stays = begin(rig, "BLPOP q 0"), begin(rig, "BLPOP q 0")
-    assert rig.replica.unblock(gone, ErrorReply(b"UNBLOCKED"))
-    assert not rig.replica.unblock(gone)
+    assert rig.replica.queues.unblock(gone, ErrorReply(b"UNBLOCKED"))
+    assert not rig.replica.queues.unblock(gone)
     do(rig, "RPUSH q a")
     assert stays.replies == [[b"q", b"a"]]
 
@@ -171,9 +171,9 @@ def test_keys_that_are_waited_for_are_counted(rig):
     do(rig, "XGROUP CREATE s g $ MKSTREAM")
     for line in ("BLPOP q other 0", "BLPOP q 0", "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"):
         begin(rig, line)
-    assert rig.replica.waited_keys == (3, 1)
+    assert rig.replica.queues.waited_keys == (3, 1)
     do(rig, "DEL s")
-    assert rig.replica.waited_keys == (2, 0)
+    assert rig.replica.queues.waited_keys == (2, 0)
 
 
 def test_a_blocked_move_to_a_list_takes_nothing_from_a_client_that_waits_for_that_list(rig):
@@ -285,7 +285,7 @@ def test_an_element_in_the_state_of_another_node_is_not_missed():
     begin(rig, "BLPOP q 0")
     [(_, pop)] = rig.proposed()
     rig.append(commands(2, pop), commit=2)
-    assert (rig.replica.waiting, len(rig.proposed())) == (1, 1)
+    assert (rig.replica.queues.waiting, len(rig.proposed())) == (1, 1)
     base, state = state_of(level, pop, encode_batch(1, 1, 2, [[b"RPUSH", b"q", b"a"]]))
     assert rig.replica.begin_install(state.index)
     assert rig.replica.install(base, state)
@@ -310,7 +310,7 @@ def test_a_reader_behind_a_transaction_that_wrote_its_stream_waits(rig):
     rig.replica.submit(Request(ConnectionOrder(), RequestKind.WRITE, [[b"EXEC", b"1"], XADD], (), 1, 20))
     rig.turn()
     read = read_stream(rig)
-    assert (read.replies, rig.replica.waiting) == (None, 1)
+    assert (read.replies, rig.replica.queues.waiting) == (None, 1)
     do(rig, "XADD s 2-0 g w")
     assert b"2-0" in repr(read.replies).encode()
 

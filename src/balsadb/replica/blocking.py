@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -15,6 +14,7 @@ from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.observations import UNOWNED
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
+from balsadb.replica.queues import Answers, Ending, RequestQueue
 from balsadb.replica.request import Request, RequestKind
 from balsadb.replica.waiters import FOREVER, Waiter, Waiters
 
@@ -25,7 +25,7 @@ SESSIONS_MS: Final = 500
 """Interval between two looks at the sessions of blocked commands."""
 
 
-class BlockedCommands:
+class BlockedCommands(RequestQueue):
     """Decides which commands block and when they are retried. `Waiters` indexes them by key."""
 
     def __init__(
@@ -34,19 +34,20 @@ class BlockedCommands:
         waiters: Waiters,
         requests: OpenRequests,
         proposals: Proposals,
-        due: deque[Request],
+        timeout_ms: int,
     ) -> None:
         self._machine = machine
-        self._waiters = waiters
+        self.waiters = waiters
         self._requests = requests
         self._proposals = proposals
         """The proposal queue, to which woken writes are added so that they are retried through the log."""
-        self._due = due
+        self._due = requests.due
         """The queue of runnable reads, to which woken reads are added. They need no new ReadIndex, because
         the entry that woke them is committed."""
         self._passed: dict[bytes, None] = {}
         """Storage keys whose woken command was refused, so that the next one in line must be woken."""
         self._kept_ms = 0
+        self._timeout_ms = timeout_ms
 
     def answer(self, request: Request, replies: list[Reply], now_ms: int) -> None:
         """Handle the replies of a blocking request: finish it, or block it if it found nothing."""
@@ -54,7 +55,7 @@ class BlockedCommands:
         if request.leaving and isinstance(last, Blocked):
             self._requests.finish(request, [*replies[:-1], last.otherwise])
         elif not self._park(request, replies[-1], now_ms):
-            waiter = self._waiters.find(request)
+            waiter = self.waiters.find(request)
             self._requests.finish(request, replies)
             if waiter is not None and type(replies[-1]) is ErrorReply:
                 # The retried command failed and consumed no data, so wake the next waiter on its keys.
@@ -62,7 +63,7 @@ class BlockedCommands:
 
     def refuse(self, request: Request, refusal: ErrorReply) -> None:
         """Refuse a request, which may be a blocking command that was woken to take an element."""
-        waiter = self._waiters.find(request)
+        waiter = self.waiters.find(request)
         if waiter is not None and waiter.retrying:
             self._passed.update(dict.fromkeys(waiter.names))
         self._requests.refuse(request, refusal)
@@ -76,7 +77,7 @@ class BlockedCommands:
     def _park(self, request: Request, reply: Reply, now_ms: int) -> bool:
         """Block a request whose command found nothing. Return False if it can be answered instead."""
         machine = self._machine
-        waiter = self._waiters.find(request)
+        waiter = self.waiters.find(request)
         if reply is WRONG_TYPE and waiter is not None and self._was_too_late(waiter):
             since = machine.applied_index, UNOWNED
             reply = Blocked(waiter.reply.timeout_ms, waiter.reply.otherwise, since)
@@ -86,9 +87,9 @@ class BlockedCommands:
             request.commands = [[*request.commands[0][: -len(reply.argv)], *reply.argv]]
         if waiter is None:
             awaited = awaited_by(request.commands[0], 0 if request.asker is None else request.asker[2])
-            waiter = self._waiters.park(request, awaited, machine.awaited.names_of(awaited), reply, now_ms)
+            waiter = self.waiters.park(request, awaited, machine.awaited.names_of(awaited), reply, now_ms)
         else:
-            self._waiters.park_again(waiter, reply, now_ms)
+            self.waiters.park_again(waiter, reply, now_ms)
         # Later commands of the same entry may have added data, or removed something that the command needs,
         # before this waiter was registered.
         awaited = waiter.awaited
@@ -111,21 +112,21 @@ class BlockedCommands:
     def wake(self, names: Iterable[bytes]) -> None:
         """Retry the commands that are blocked on these changed storage keys."""
         for name in names:
-            if name not in self._waiters.by_name:
+            if name not in self.waiters.by_name:
                 continue
-            for request in self._waiters.wake(name, *self._machine.awaited.offer(name)):
+            for request in self.waiters.wake(name, *self._machine.awaited.offer(name)):
                 request.deadline_ms = FOREVER
                 if request.kind is _WRITE:
                     self._proposals.add(request)
                 else:
-                    waiter = self._waiters.find(request)
+                    waiter = self.waiters.find(request)
                     assert waiter is not None
                     self._skip_others(request, waiter.reply, self._machine.applied_index - 1)
                     self._due.append(request)
 
     def wake_timed(self, now_ms: int) -> None:
         """Retry the writes that wait for time to pass, as XREADGROUP CLAIM does for an entry to be idle."""
-        for request in self._waiters.wake_timed(now_ms):
+        for request in self.waiters.wake_timed(now_ms):
             request.deadline_ms = FOREVER
             self._proposals.add(request)
 
@@ -137,7 +138,7 @@ class BlockedCommands:
         if now_ms < self._kept_ms + SESSIONS_MS:
             return
         self._kept_ms = now_ms
-        for waiter in self._waiters.in_sessions():
+        for waiter in self.waiters.in_sessions():
             request = waiter.request
             id, sequence = request.commands[0][1:3]
             session = self._machine.state.sessions.awaits(id, int(sequence))
@@ -167,26 +168,39 @@ class BlockedCommands:
 
     def wake_following(self, changes: Sequence[Change]) -> None:
         """Retry the CHANGES commands whose prefix matches one of the changed keys."""
-        self.wake(self._waiters.following(changes))
+        self.wake(self.waiters.following(changes))
 
     def wake_all(self) -> None:
         """Recheck all blocked commands, after a database was replaced or a snapshot installed."""
-        self._waiters.rename(self._machine.awaited.names_of)
-        self.wake(list(self._waiters.by_name))
+        self.waiters.rename(self._machine.awaited.names_of)
+        self.wake(list(self.waiters.by_name))
 
-    def end_waits(self, now_ms: int, deadline_ms: int) -> None:
+    def is_idle(self) -> bool:
+        """Return True: these commands are blocked."""
+        return True
+
+    def has_work(self) -> bool:
+        """Return False: an entry wakes a command."""
+        return False
+
+    def end(self, ending: Ending) -> Answers:
+        """Return the affected commands. A node that stops only closes their connections."""
+        return [] if ending.is_final and not ending.removed else ending.refuse(self.waiters.everything())
+
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """End the blocked commands whose timeout has passed.
 
-        A session's command (wrapped in ONCE) is proposed one last time, marked as its final attempt, with
-        `deadline_ms` as its deadline.
+        A session's command (wrapped in ONCE) is proposed one last time, marked as its final attempt.
         """
-        for request, blocked in self._waiters.overdue(now_ms):
+        late: Answers = []
+        for request, blocked in self.waiters.overdue(now_ms):
             if request.kind is _READ:
                 request.leaving = True  # timed out: rerun the read without blocking, for an up-to-date reply
                 self._skip_others(request, blocked, self._machine.applied_index)
                 self._due.append(request)
             elif (last := last_attempt(request.commands[0])) is None:
-                self._requests.finish(request, [blocked.otherwise])
+                late.append((request, blocked.otherwise))
             else:
-                request.commands, request.deadline_ms = [last], deadline_ms
+                request.commands, request.deadline_ms = [last], late_ms + self._timeout_ms
                 self._proposals.add(request)
+        return late

@@ -18,6 +18,7 @@ from balsadb.raft.membership import Verdict
 from balsadb.raft.messages import ChangeResponse
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
+from balsadb.replica.queues import Answers, Ending, RequestQueue
 from balsadb.replica.request import Command, Request
 from balsadb.util.address import format_address, parse_address
 
@@ -141,7 +142,7 @@ class _Pending:
         """Why the leader could not start the change."""
 
 
-class Changes:
+class Changes(RequestQueue):
     """The pending membership changes and leadership transfers requested by this node's clients."""
 
     def __init__(self, node: Node, resend_ms: int) -> None:
@@ -150,8 +151,15 @@ class Changes:
         self._pending: list[_Pending] = []
         self._number = 0
 
-    @property
-    def idle(self) -> bool:
+    def has_work(self) -> bool:
+        """Tell whether a request is pending. Each turn polls it."""
+        return len(self._pending) > 0
+
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Return nothing: `poll` finds the timeouts."""
+        return []
+
+    def is_idle(self) -> bool:
         """Tell whether no membership change or leadership transfer is pending."""
         return not self._pending
 
@@ -216,12 +224,12 @@ class Changes:
         pending.next_ms = now_ms + PAUSE_MS
         return None
 
-    def everything(self, removed: NodeId = NO_NODE) -> list[tuple[Request, Reply]]:
-        """Remove all pending requests, and return each with a reply that says how far its change got.
-
-        Called when this node stops or is removed. In the latter case `removed` is its node id.
-        """
+    def end(self, ending: Ending) -> Answers:
+        """If the ending is final, remove all requests; each reply says how far its change has got."""
+        if not ending.is_final:
+            return []
         pending, self._pending = self._pending, []
+        removed = ending.removed
         return [(one.request, OK if removed in one.goal.remove else _timeout_reply(one)) for one in pending]
 
 

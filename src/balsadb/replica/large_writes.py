@@ -10,19 +10,20 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from balsadb.kv.protocol.reply import OK
+from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.state.parts import PART, split
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
-from balsadb.replica.refusals import NOT_APPLIED
+from balsadb.replica.queues import Answers, Ending, RequestQueue
+from balsadb.replica.refusals import NOT_APPLIED, not_proposed
 from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
 
 PARTS_IN_FLIGHT_MAX: Final = 4
 """Limit on a large request's parts in flight, so that this node's other writes queue behind only a few."""
 
 
-class LargeWrites:
+class LargeWrites(RequestQueue):
     """The large requests of this node's clients, in the order of their arrival."""
 
     def __init__(self, requests: OpenRequests, proposals: Proposals, options: ReplicaOptions) -> None:
@@ -39,11 +40,14 @@ class LargeWrites:
         self._is_proposed = False
         """True once the first request itself is proposed, after which `Proposals` answers it."""
 
+    def exceeds(self, request: Request) -> bool:
+        """Tell whether a request is larger than one log entry should be."""
+        options = self._options
+        return request.size > options.large_bytes or len(request.commands) > options.large_commands
+
     def is_large(self, request: Request) -> bool:
         """Tell whether a request must be logged in parts. A blocking command never is: it may be retried."""
-        options = self._options
-        is_large = request.size > options.large_bytes or len(request.commands) > options.large_commands
-        return is_large and not request.waits
+        return self.exceeds(request) and not request.waits
 
     def holds(self, order: ConnectionOrder) -> bool:
         """Tell whether a connection has an unanswered large request."""
@@ -54,17 +58,19 @@ class LargeWrites:
         request.order.kind = RequestKind.LONG_WRITE
         self.waiting.append(request)
 
-    def advance(self, deadline_ms: int, lacks_room: Callable[[Request, int], bool]) -> None:
+    def advance(self, deadline_ms: int, find_no_room: Callable[[Request, int], ErrorReply | None]) -> None:
         """Propose the next parts of the oldest large request or, once all are applied, the request itself.
 
-        Each applied part extends the deadlines of all large requests to `deadline_ms`. `lacks_room` gets a
-        request and its bytes proposed so far, and refuses it if other writes have taken the disks' room.
+        Each applied part extends the deadlines of all large requests to `deadline_ms`. `find_no_room` gets a
+        request and its bytes proposed so far, and returns an error if other writes have taken the room.
         """
         while self.waiting:
             request = self.waiting[0]
             self._retire_parts(deadline_ms)
             if request.replies is None and not self._is_proposed:
-                lacks_room(request, min(request.size, self._count * self._options.part_bytes))
+                refusal = find_no_room(request, min(request.size, self._count * self._options.part_bytes))
+                if refusal is not None:
+                    self._requests.refuse(request, refusal)
             if request.replies is None:
                 if not self._is_proposed:
                     self._send_parts(request)
@@ -102,11 +108,24 @@ class LargeWrites:
         self._in_flight.append(self._requests.own(argv, len(argv[-1])))
         self._proposals.add(self._in_flight[-1])
 
-    def overdue(self, now_ms: int) -> list[Request]:
-        """Remove and return the requests that are not proposed yet and whose deadline has passed."""
-        return self.remove(lambda request: request.deadline_ms <= now_ms) if self.waiting else []
+    def is_idle(self) -> bool:
+        """Tell whether no large request is unfinished."""
+        return not self.waiting
 
-    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
+    def has_work(self) -> bool:
+        """Return False: a request moves on when a part is applied."""
+        return False
+
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Remove and return the requests that are not proposed yet and whose deadline has passed."""
+        late = self._remove(lambda request: request.deadline_ms <= late_ms) if self.waiting else []
+        return [(request, not_proposed(has_leader)) for request in late]
+
+    def end(self, ending: Ending) -> Answers:
+        """Remove and return the affected requests that are not proposed yet."""
+        return ending.refuse(self._remove(ending.affects))
+
+    def _remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
         """Remove and return the chosen requests among those that are not proposed yet."""
         unproposed = list(self.waiting)[self._is_proposed :]
         removed = [request for request in unproposed if request.replies is None and chosen(request)]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
@@ -18,6 +17,7 @@ from balsadb.replica.large_writes import LargeWrites
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
 from balsadb.replica.membership import Membership
 from balsadb.replica.proposals import Proposals
+from balsadb.replica.queues import Answers, Ending, RequestQueue
 from balsadb.replica.refusals import too_new
 from balsadb.replica.request import Request
 
@@ -49,7 +49,7 @@ def _needed(request: Request) -> int:
     return needed
 
 
-class FeatureLevels:
+class FeatureLevels(RequestQueue):
     """The feature level of each node, and the requests that need a higher one than the cluster has."""
 
     def __init__(
@@ -108,19 +108,25 @@ class FeatureLevels:
             else:
                 proposals.add(request)
 
-    def overdue(self, now_ms: int) -> Iterator[tuple[Request, ErrorReply]]:
-        """Remove and yield the requests that timed out waiting for a feature level, each with its error."""
-        while self._early and self._early[0].deadline_ms <= now_ms:
+    def is_idle(self) -> bool:
+        """Tell whether no request waits for a higher level."""
+        return not self._early
+
+    def has_work(self) -> bool:
+        """Return False: a request moves on when an entry raises the level."""
+        return False
+
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Remove and return the requests that have timed out waiting for a feature level."""
+        self.follow_log()
+        late: Answers = []
+        while self._early and self._early[0].deadline_ms <= late_ms:
             request = self._early.pop(0)
-            yield request, too_new(self._find_older(_needed(request)))
+            late.append((request, too_new(self._find_older(_needed(request)))))
+        return late
 
-    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
-        """Remove and return the chosen requests among those that wait for a higher feature level."""
-        removed = [request for request in self._early if chosen(request)]
-        self._early = [request for request in self._early if not chosen(request)]
-        return removed
-
-    def everything(self) -> list[Request]:
-        """Remove and return all requests that wait for a higher feature level."""
-        early, self._early = self._early, []
-        return early
+    def end(self, ending: Ending) -> Answers:
+        """Remove and return the affected requests."""
+        ended = ending.refuse(self._early)
+        self._early = [request for request in self._early if not ending.affects(request)]
+        return ended

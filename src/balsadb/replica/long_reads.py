@@ -6,7 +6,6 @@ applied when the job began. Then it gets one short slice in each turn.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 from typing import Final
 
@@ -101,13 +100,12 @@ class LongReads:
         machine: StateMachine,
         checkpoints: Checkpoints,
         requests: OpenRequests,
-        due: deque[Request],
         options: ReplicaOptions,
     ) -> None:
         self._machine = machine
         self._checkpoints = checkpoints
         self._requests = requests
-        self._due = due
+        self._due = requests.due
         self._views_max = options.views_max
         self.jobs: list[_Job] = []
         self._turn = 0

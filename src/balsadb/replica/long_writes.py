@@ -11,10 +11,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterator
 
-from balsadb.replica.request import Request
+from balsadb.replica.queues import Answers, Ending, RequestQueue
+from balsadb.replica.refusals import not_proposed
+from balsadb.replica.request import Request, RequestKind
 
 
-class LongWrites:
+class LongWrites(RequestQueue):
     """The queue of writes that run slow scripts."""
 
     def __init__(self, takes_long: Callable[[Request], bool]) -> None:
@@ -29,6 +31,11 @@ class LongWrites:
         """Tell whether no slow write is in flight."""
         return self._running is None or self._running.replies is not None
 
+    def add(self, request: Request) -> None:
+        """Queue a write. Its connection's later requests wait until it is answered."""
+        request.order.kind = RequestKind.LONG_WRITE
+        self.waiting.append(request)
+
     def go(self) -> Iterator[Request]:
         """Yield the queued writes to propose now: one with a slow script, and any that proved quick."""
         while self.waiting:
@@ -41,19 +48,23 @@ class LongWrites:
                 self._running = request
             yield request
 
-    def overdue(self, now_ms: int) -> Iterator[Request]:
-        """Remove and yield the requests whose deadline has passed."""
-        while self.waiting and self.waiting[0].deadline_ms <= now_ms:
-            yield self.waiting.popleft()
+    def is_idle(self) -> bool:
+        """Tell whether no write is queued."""
+        return not self.waiting
 
-    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
-        """Remove and return the chosen requests."""
-        removed = [request for request in self.waiting if chosen(request)]
-        if removed:
-            self.waiting = deque([request for request in self.waiting if not chosen(request)])
-        return removed
+    def has_work(self) -> bool:
+        """Tell whether the next write may be proposed."""
+        return len(self.waiting) > 0 and self.ready
 
-    def everything(self) -> list[Request]:
-        """Remove and return all queued requests."""
-        waiting, self.waiting = self.waiting, deque()
-        return list(waiting)
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Remove and return the requests whose deadline has passed."""
+        late: Answers = []
+        while self.waiting and self.waiting[0].deadline_ms <= late_ms:
+            late.append((self.waiting.popleft(), not_proposed(has_leader)))
+        return late
+
+    def end(self, ending: Ending) -> Answers:
+        """Remove and return the affected requests."""
+        ended = ending.refuse(list(self.waiting))
+        self.waiting = deque([request for request in self.waiting if not ending.affects(request)])
+        return ended

@@ -31,6 +31,8 @@ class OpenRequests:
         """Answered client requests for the driver, in the order answered."""
         self.ready_backlogs: deque[ConnectionOrder] = deque()
         """Connections whose requests in flight are all answered, so their queued requests can start."""
+        self.due: deque[Request] = deque()
+        """Reads that are ready to run on the current state, in order, once their keys are in memory."""
         self.has_gaps = False
         """True if a connection with `gapless` order had a refusal, and its later requests may be queued."""
         self.own_order = ConnectionOrder()

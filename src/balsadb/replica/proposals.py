@@ -33,6 +33,8 @@ from balsadb.replica.batching.wait import Wait
 from balsadb.replica.batching.writes import WriteBatching
 from balsadb.replica.held_writes import HeldWrites
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.queues import Answers, Ending, RequestQueue
+from balsadb.replica.refusals import UNKNOWN, not_proposed
 from balsadb.replica.request import Command, Request
 from balsadb.replica.waiters import FOREVER
 
@@ -71,7 +73,7 @@ def _count_left(request: Request) -> int:
     return len(request.commands) - (0 if request.progress is None else request.progress.commands)
 
 
-class Proposals:
+class Proposals(RequestQueue):
     """This node's queued write requests, and its payloads in flight (the window)."""
 
     def __init__(self, node: Node, boot: int, options: ReplicaOptions) -> None:
@@ -119,8 +121,7 @@ class Proposals:
         """Keep the payloads in flight below `size` bytes, if that is less than the options allow."""
         self._window_bytes_max = min(size, self._options.window_bytes_max)
 
-    @property
-    def waiting(self) -> bool:
+    def has_work(self) -> bool:
         """Tell whether requests are queued that are not yet in a payload."""
         return bool(self._queue)
 
@@ -129,8 +130,7 @@ class Proposals:
         """The number of queued commands, and of payloads in flight."""
         return self._queued_commands, len(self._window)
 
-    @property
-    def idle(self) -> bool:
+    def is_idle(self) -> bool:
         """Tell whether nothing is queued or in flight."""
         return not (self._queue or self._window or self.held.requests)
 
@@ -330,15 +330,8 @@ class Proposals:
             # Resend in one message: separate ones could be reordered, and out-of-order payloads are skipped.
             node.propose_again([payload.data for payload in self._window], node.term)
 
-    def tick(self, now_ms: int, late_ms: int) -> tuple[list[Request], list[Request]]:
-        """Resend stalled payloads, and return the requests that have timed out.
-
-        `late_ms` is `now_ms` minus the time that does not count towards deadlines: time spent with a
-        suspended command or waiting for checkpoints.
-
-        The first list holds requests in flight, whose outcome is unknown. The second holds those that were
-        certainly not applied.
-        """
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Resend stalled payloads, and return the requests that have timed out."""
         if self._window and now_ms - self._progress_ms >= self._options.resend_ms:
             self.resend(now_ms)
         answered = list(takewhile(lambda request: request.replies is not None, self._queue))
@@ -349,13 +342,16 @@ class Proposals:
             in_flight += _overdue(payload.requests, late_ms)
             if late_ms < payload.requests[-1].deadline_ms < FOREVER:
                 break
-        return in_flight, _overdue(self._queue, late_ms) + _overdue(self.held.requests, late_ms)
+        late: Answers = [(request, UNKNOWN) for request in in_flight]
+        for request in _overdue(self._queue, late_ms) + _overdue(self.held.requests, late_ms):
+            late.append((request, not_proposed(request.sent or has_leader)))
+        return late
 
-    def everything(self) -> tuple[list[Request], list[Request]]:
-        """Return the unanswered requests as (in flight, queued), for a node that stops or is removed."""
+    def end(self, ending: Ending) -> Answers:
+        """Return the affected requests. They stay where they are, and are skipped once they are answered."""
         in_flight = [request for payload in self._window for request in payload.requests]
-        queued = self._queue + self.held.requests
-        return [r for r in in_flight if r.replies is None], [r for r in queued if r.replies is None]
+        ended: Answers = [(request, ending.unknown) for request in in_flight if ending.affects(request)]
+        return ended + ending.refuse(self._queue + self.held.requests)
 
 
 def _overdue(requests: Iterable[Request], now_ms: int) -> list[Request]:

@@ -25,6 +25,8 @@ from balsadb.raft.types import Index, Term
 from balsadb.replica.batching.reads import ReadBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.queues import Answers, Ending, RequestQueue
+from balsadb.replica.refusals import NO_LEADER, NOT_CONFIRMED
 from balsadb.replica.request import Request, RequestKind
 
 _READ_INDEX: Final = RequestKind.READ_INDEX
@@ -40,7 +42,7 @@ class ReadIndexBatch:
         self.asked_ms = asked_ms
 
 
-class Reads:
+class Reads(RequestQueue):
     """This node's linearizable reads, from their arrival until their read index is applied."""
 
     def __init__(self, node: Node, options: ReplicaOptions) -> None:
@@ -67,13 +69,11 @@ class Reads:
         """Queue a read for the next ReadIndex request; it must not join one already sent (rule R3)."""
         self._waiting.append(request)
 
-    @property
-    def idle(self) -> bool:
+    def is_idle(self) -> bool:
         """Tell whether no read is waiting for a read index, or for that index to be applied."""
         return next(self.everything(), None) is None
 
-    @property
-    def waiting(self) -> bool:
+    def has_work(self) -> bool:
         """Tell whether reads are queued for the next ReadIndex request."""
         return bool(self._waiting)
 
@@ -168,12 +168,8 @@ class Reads:
             requests += [request for request in batch.requests if request.replies is None]
         return requests
 
-    def tick(self, now_ms: int, late_ms: int) -> Iterator[Request]:
-        """Abandon unanswered ReadIndex requests, and yield the reads that have timed out.
-
-        `late_ms` is `now_ms` minus the time that does not count towards deadlines: time spent with a
-        suspended command or waiting for checkpoints.
-        """
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Abandon unanswered ReadIndex requests, and return the reads that have timed out."""
         lost = [
             context
             for context, batch in self._asked.items()
@@ -183,9 +179,12 @@ class Reads:
             self.drop(lost)
         # Drop timed-out reads: without a leader, which may last for days, nothing else shrinks the queue.
         self._waiting = [request for request in self._waiting if request.replies is None]
-        for request in self.everything():
-            if request.deadline_ms <= late_ms:
-                yield request
+        refusal = NOT_CONFIRMED if has_leader else NO_LEADER
+        return [(request, refusal) for request in self.everything() if request.deadline_ms <= late_ms]
+
+    def end(self, ending: Ending) -> Answers:
+        """Return the affected reads. They stay where they are, and are skipped once they are answered."""
+        return ending.refuse(list(self.everything()))
 
     def everything(self) -> Iterator[Request]:
         """Yield all unanswered reads."""

@@ -58,6 +58,11 @@ NO_ROOM_FOR_COMMAND: Final = ErrorReply(
 _RETRYABLE: Final = (b"CLUSTERDOWN ", b"TRYAGAIN ", b"LOADING ", b"UNKNOWN ")
 
 
+def not_proposed(has_leader: bool) -> ErrorReply:
+    """Return the error for a write whose deadline has passed before it could be proposed."""
+    return NOT_APPLIED if has_leader else NO_LEADER
+
+
 def is_retryable(refusal: ErrorReply) -> bool:
     """Tell whether an error asks the client to send its command again; a command's own reply never does."""
     return refusal.by_node and refusal.text.startswith(_RETRYABLE)

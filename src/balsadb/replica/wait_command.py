@@ -6,16 +6,17 @@ in heartbeats, so any node can count the replicas, slightly later than the leade
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from balsadb.kv.commands.wait import Copies
 from balsadb.kv.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.types import Index
+from balsadb.replica.queues import Answers, Ending, RequestQueue
 from balsadb.replica.request import Command, Request
 
 
-class WaitCommands:
+class WaitCommands(RequestQueue):
     """The WAIT and WAITAOF commands that are blocked until more replicas have their writes."""
 
     def __init__(self, node: Node) -> None:
@@ -72,13 +73,21 @@ class WaitCommands:
             return None
         return self.count(request.commands[0], request.order.written)
 
-    def remove(self, chosen: Callable[[Request], bool]) -> list[Request]:
-        """Remove and return the chosen requests."""
-        removed = [request for request in self._waiting if chosen(request)]
-        for request in removed:
-            del self._waiting[request]
-        return removed
+    def is_idle(self) -> bool:
+        """Return True: these commands are blocked."""
+        return True
 
-    def everything(self) -> list[tuple[Request, Reply]]:
-        """Remove and return all blocked WAIT and WAITAOF requests, each with the reply it would get now."""
-        return [(request, self.forget(request)) for request in list(self._waiting)]
+    def has_work(self) -> bool:
+        """Return False: a command is satisfied by a message."""
+        return False
+
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Return nothing: `poll` finds the timeouts."""
+        return []
+
+    def end(self, ending: Ending) -> Answers:
+        """Remove the affected commands. If the ending is final, each gets the count that it has reached."""
+        ended = [
+            (request, self.forget(request)) for request in list(self._waiting) if ending.affects(request)
+        ]
+        return ended if ending.is_final else ending.refuse([request for request, _ in ended])

@@ -513,12 +513,12 @@ class Node:
     @property
     def waited_keys(self) -> tuple[int, int]:
         """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
-        return self.replica.waited_keys
+        return self.replica.queues.waited_keys
 
     @property
     def waiting(self) -> int:
         """The number of blocked commands."""
-        return self.replica.waiting
+        return self.replica.queues.waiting
 
     def take_snapshot(self) -> None:
         """Make a durable checkpoint soon."""

@@ -21,7 +21,7 @@ async def follow(client, prefix: str = "") -> int:
 
 async def parked(node, count: int = 1) -> None:
     """Wait until clients wait for a change."""
-    while node.replica.waiting < count:  # noqa: ASYNC110
+    while node.replica.queues.waiting < count:  # noqa: ASYNC110
         await asyncio.sleep(0.005)
 
 

@@ -39,7 +39,7 @@ def test_a_client_that_leaves_while_it_waits_takes_nothing(tmp_path, inputs, pau
             for _ in range(5):
                 await leave(node, *inputs, pause=pause)
             async with asyncio.timeout(10):
-                while node.replica.waiting or len(node.registry.clients()):  # noqa: ASYNC110
+                while node.replica.queues.waiting or len(node.registry.clients()):  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
             assert await redis(node, b"RPUSH q a", b"LLEN q") == [b":1", b":1"]
 
@@ -75,7 +75,7 @@ def test_invalidations_and_messages_reach_a_client_while_it_is_blocked(tmp_path,
             writer.write(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET k\r\nSUBSCRIBE news\r\n")
             await reader.readuntil(b"news\r\n:1\r\n")
             writer.write(blocked + b"\r\nECHO last\r\n")
-            while not node.replica.waiting:  # noqa: ASYNC110
+            while not node.replica.queues.waiting:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
             await redis(node, b"SET k v")
             assert await reader.readuntil(b"k\r\n") == b">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n"

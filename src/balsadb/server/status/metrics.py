@@ -249,7 +249,7 @@ class NodeCollector(Collector):
         yield _gauge(
             "request_held_bytes", "Bytes of requests that have no answer yet.", replica.requests.held_bytes
         )
-        yield _gauge("waiting_commands", "Blocked commands, such as BLPOP.", replica.waiting)
+        yield _gauge("waiting_commands", "Blocked commands, such as BLPOP.", replica.queues.waiting)
         depth = _family("queue_depth", "Queue length at each stage of the request path.", "queue")
         for name, number in replica.depths.items():
             depth.add_metric([name], number)

@@ -106,7 +106,7 @@ class ClientPort(asyncio.Protocol):
         if self._replies.awaited is not None and self._replies.blocking:
             request = self._replies.awaited[0]
             request.leaving = True
-            self._replica.unblock(request)
+            self._replica.queues.unblock(request)
             self._server.wake()
 
     def _advance(self) -> None:

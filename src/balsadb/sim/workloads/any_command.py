@@ -81,7 +81,7 @@ class AnyCommandClient(Visitor):
     def _leave(self, server: ServerView, request: Request) -> None:
         if self.request is request and server.replica is not None:
             request.leaving = True
-            server.replica.unblock(request)
+            server.replica.queues.unblock(request)
             server.wake()
 
     def answered(self, request: Request) -> None:

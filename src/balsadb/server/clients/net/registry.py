@@ -331,13 +331,13 @@ class ClientRegistry:
 
     def unblock(self, request: Request, refusal: ErrorReply | None) -> bool:
         """Unblock a blocking command; return whether it was blocked."""
-        waited = self._replica.unblock(request, refusal)
+        waited = self._replica.queues.unblock(request, refusal)
         self._driver.wake()
         return waited
 
     def is_blocked(self, request: Request) -> bool:
         """Tell whether a blocking command has found nothing and waits."""
-        return self._replica.is_blocked(request)
+        return self._replica.queues.is_blocked(request)
 
     def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool:
         """Unblock the command of the client with this ID; return whether it was blocked."""
@@ -349,7 +349,7 @@ class ClientRegistry:
         connection = self._connections.get(client)
         index = 0 if connection is None else connection.written
         try:
-            return self._replica.durability.count(argv, index)
+            return self._replica.queues.waits.count(argv, index)
         except CommandFailed as refused:
             return refused.refusal
 

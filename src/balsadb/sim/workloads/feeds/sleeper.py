@@ -17,7 +17,7 @@ class Sleeper(Visitor):
         server = self._world.servers.get(self.server)
         if self.request is None or server is None or server.replica is None or server.paused:
             return
-        self.woken |= server.replica.unblock(self.request)
+        self.woken |= server.replica.queues.unblock(self.request)
         server.wake()
 
     def unblocking_write(self, element: bytes) -> Command | None:
