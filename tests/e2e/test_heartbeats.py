@@ -41,7 +41,9 @@ def test_subscribers_count_everywhere_and_a_node_that_is_left_alone_sends_its_cl
         beats = [b"-" + line.ask("HEARTBEAT", 2) for line in (blocked, subscriber)]
         assert plain_blocked.ask("PING\r\nBLPOP jobs 0") == b"+PONG"
         assert blocked.ask("BLPOP jobs 0") == beats[0]
-        assert subscriber.ask("SUBSCRIBE news", 6) == plain_subscriber.ask("SUBSCRIBE news", 6) == b":1"
+        if subscriber.ask("SUBSCRIBE news") == beats[1]:
+            subscriber.read_past(beats[1])
+        assert [subscriber.read() for _ in range(5)][-1] == plain_subscriber.ask("SUBSCRIBE news", 6) == b":1"
         publisher = Line(stack, cluster.servers[1])
         assert any(publisher.ask("PUBSUB NUMSUB news", 4) == b":2" for _ in range(10_000))
         assert publisher.ask("MULTI\r\nPUBSUB NUMSUB news\r\nPUBLISH news x\r\nEXEC", 9) == b":2"

@@ -2,29 +2,46 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 import redis
 
 from balsadb.util.address import parse_address
 
-
-def connect(address: str) -> redis.Redis:
-    return redis.Redis(*parse_address(address), socket_timeout=30)
+KINDS = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"]
 
 
-@pytest.mark.parametrize("kind", ["subscribe", "psubscribe", "ssubscribe"])
-def test_a_subscriber_gets_no_message_from_before_it_subscribed(cluster, kind):
-    leader = cluster.leader()
-    behind = leader % 3 + 1
-    with connect(cluster.servers[leader - 1]) as publisher, connect(cluster.servers[behind - 1]) as client:
-        publish = publisher.spublish if kind == "ssubscribe" else publisher.publish
-        client.set("connected", 1)
-        cluster.pause(behind)
-        for number in range(20):
-            publish("news", number)
-        with client.pubsub() as subscription:
-            getattr(subscription, kind)("news")
-            cluster.resume(behind)
-            assert subscription.get_message(timeout=30)["type"] == kind
-            publish("news", "new")
-            assert subscription.get_message(timeout=30)["data"] == b"new"
+def connect(address: str) -> redis.Connection:
+    host, port = parse_address(address)
+    connection = redis.Connection(host=host, port=port, socket_timeout=30, protocol=2)
+    connection.on_connect = connection.on_connect_check_health = lambda *_, **__: (
+        connection._parser.on_connect(connection)  # no handshake, which a frozen node would not answer
+    )
+    connection.connect()
+    return connection
+
+
+def ask(connection: redis.Connection, *words):
+    connection.send_command(*words)
+    return connection.read_response()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_subscriber_gets_no_message_from_before_it_connected(cluster, kind):
+    leader = cluster.wait_leader()
+    behind, publish = leader % 3 + 1, "SPUBLISH" if kind == "SSUBSCRIBE" else "PUBLISH"
+    publisher = connect(cluster.servers[leader - 1])
+    ask(publisher, "SET", "connected", 1)
+    cluster.pause(behind)
+    for number in range(20):
+        ask(publisher, publish, "news", number)
+    subscriber = connect(cluster.servers[behind - 1])
+    subscriber.send_command(kind, "news")
+    time.sleep(0.01)  # log time counts milliseconds
+    cluster.resume(behind)
+    assert subscriber.read_response()[0] == kind.lower().encode()
+    ask(publisher, publish, "news", "new")
+    assert subscriber.read_response()[-1] == b"new"
+    publisher.disconnect()
+    subscriber.disconnect()

@@ -79,8 +79,8 @@ class OpenRequests:
 
     def refuse(self, request: Request, refusal: ErrorReply) -> None:
         """Answer all remaining commands of a request with the same error."""
-        if request.kind is RequestKind.READ_INDEX:
-            self.finish(request, [0])
+        if request.kind is RequestKind.CLOCK:
+            self.finish(request, [None])
             return
         done = 0 if request.progress is None else len(request.progress.replies)
         if request.order.gapless and is_retryable(refusal):

@@ -27,7 +27,7 @@ from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.request import Request, RequestKind
 
-_READ_INDEX: Final = RequestKind.READ_INDEX
+_CLOCK: Final = RequestKind.CLOCK
 
 
 class ReadIndexBatch:
@@ -112,25 +112,26 @@ class Reads:
         else:
             self._waiting = requests
 
-    def confirm(self, states: Iterable[ReadState]) -> list[tuple[Request, Index]]:
+    def confirm(self, states: Iterable[ReadState]) -> list[tuple[Request, int]]:
         """Handle ReadIndex responses, ignoring those to abandoned requests.
 
         A response also confirms all older requests, since its index was taken after their reads began. So the
         reads of one connection never run out of order (rule P6).
 
-        Returns the requests that asked for nothing but the read index, each with its index.
+        Returns the confirmed CLOCK requests, each with its reply.
         """
-        answered: list[tuple[Request, Index]] = []
+        answered: list[tuple[Request, int]] = []
         for state in states:
             newest, clock_ms = state.context, state.clock_ms
             if newest not in self._asked:
                 continue
+            asked_ms = self._asked[newest].asked_ms
             for context in [c for c in self._asked if c <= newest]:
                 batch = self._asked.pop(context)
                 for request in batch.requests:
                     request.clock_ms = clock_ms
-                    if request.kind is _READ_INDEX and request.replies is None:
-                        answered.append((request, state.index))
+                    if request.kind is _CLOCK and request.replies is None:
+                        answered.append((request, clock_ms - asked_ms))
                 self._confirmed.append((state.index, state.term, batch))
                 self._batching.answered(len(batch.requests), len(self._waiting))
         return answered

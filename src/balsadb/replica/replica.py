@@ -62,7 +62,7 @@ from balsadb.replica.waiters import FOREVER, Waiters
 
 # Aliases of enum members: an enum attribute lookup costs more than the rest of dispatching a request.
 _READ: Final = RequestKind.READ
-_READ_INDEX: Final = RequestKind.READ_INDEX
+_CLOCK: Final = RequestKind.CLOCK
 _WRITE: Final = RequestKind.WRITE
 _CHANGE: Final = RequestKind.CHANGE
 _LONG_WRITE: Final = RequestKind.LONG_WRITE
@@ -309,7 +309,7 @@ class Replica:
             requests.refuse(request, self.membership.outside)
         elif self.repair.refusal is not None:
             requests.refuse(request, self.repair.refusal)
-        elif self._executor.loading and request.kind is not _READ_INDEX:
+        elif self._executor.loading and request.kind is not _CLOCK:
             requests.refuse(request, LOADING)
         elif order.gapless and self.contact.cut_off and (request.kind is not _STALE_READ or request.waits):
             requests.refuse(request, CUT_OFF)  # rule M5
@@ -331,7 +331,7 @@ class Replica:
                 self._long.waiting.append(request)
             else:
                 self._proposals.add(request)
-        elif request.kind is _READ or request.kind is _READ_INDEX:
+        elif request.kind is _READ or request.kind is _CLOCK:
             self._reads.add(request)
         elif request.kind is _CHANGE:
             refusal = self._changes.add(request)
@@ -789,8 +789,8 @@ class Replica:
         if ready.dropped_reads:
             self._reads.drop(ready.dropped_reads)
         if ready.reads:
-            for request, index in self._reads.confirm(ready.reads):
-                self.requests.finish(request, [index])
+            for request, ahead_ms in self._reads.confirm(ready.reads):
+                self.requests.finish(request, [ahead_ms])
 
     def _complete(self, effects: Effects) -> None:
         """Add the output accumulated during the turn to `effects`, and say when the next turn must run."""

@@ -34,8 +34,9 @@ class RequestKind(IntEnum):
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6
     """Used only as `ConnectionOrder.kind`, so that no write overtakes a slow script or a large request."""
-    READ_INDEX = 7
-    """No command. The one reply is a read index, which need not be applied yet; 0 if there is none to get."""
+    CLOCK = 7
+    """No command. The one reply is how far log time is ahead of this node's monotonic clock at most, as a
+    ReadIndex request shows; None if that has failed."""
 
 
 class Progress:

@@ -150,7 +150,7 @@ def test_a_node_that_is_cut_off_closes_listeners_with_heartbeats_first(server, s
     clients = [connect(server)[:2], server.connect(kernel_bytes=1 << 30), connect(server)[:2]]
     for connection, _ in clients[:2]:
         connection.data_received(sent)
-    server.answer(0)
+    server.answer(None)
 
     def closed(**contact: bool) -> list[bool]:
         server.replica.contact = SimpleNamespace(**contact)

@@ -16,15 +16,15 @@ import msgspec
 class Publication:
     """A pub/sub message."""
 
-    __slots__ = ("channel", "content", "index", "is_counted", "receivers", "shard")
+    __slots__ = ("channel", "content", "is_counted", "receivers", "shard", "time_ms")
 
     def __init__(self, channel: bytes, content: bytes, shard: bool) -> None:
         self.channel = channel
         self.content = content
         self.shard = shard
         """Whether the message is for a shard channel."""
-        self.index = 0
-        """The log index of the entry that published the message; 0 for a message of the node itself."""
+        self.time_ms = 0
+        """The log time of the entry that published the message; 0 for a message of the node itself."""
         self.receivers = 0
         """Number of clients that receive the message, as far as this node knows."""
         self.is_counted = False

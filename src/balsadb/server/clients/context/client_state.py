@@ -82,6 +82,7 @@ class ClientState:
         "name",
         "no_evict",
         "no_touch",
+        "opened_ms",
         "queued",
         "readonly",
         "replies",
@@ -136,8 +137,10 @@ class ClientState:
         """Subscribed channels and patterns, by `subscriptions.Kind`."""
         self.subscribed_bytes = 0
         """Memory of the client's subscriptions."""
+        self.opened_ms = 0
+        """Monotonic time at which the connection was accepted."""
         self.subscribed_since: Request | None = None
-        """The request for the read index at which the client's first subscription begins."""
+        """The CLOCK request of the first subscription, whose reply converts `opened_ms` to log time."""
         self.tracking: TrackingState | None = None
         """The options of CLIENT TRACKING; None while tracking is off."""
         self.monitoring = False

@@ -58,7 +58,7 @@ class UserChange:
 
 
 class FirstSubscription:
-    """A connection's first subscription, whose confirmation waits for a read index."""
+    """A connection's first subscription, whose confirmation waits for the leader's log time."""
 
     __slots__ = ("client",)
 
@@ -229,8 +229,8 @@ class CommandGroup:
             return
         self.local_replies().add(self.answers, tagged(reply, state.tag) if state.tag else reply, state.resp3)
 
-    def confirm_after_read_index(self, state: ClientState) -> None:
-        """Hold back the group's local replies until the replica has a read index, which is not sent."""
+    def confirm_after_clock(self, state: ClientState) -> None:
+        """Hold back the group's local replies until the replica has answered a CLOCK request."""
         local = self.local_replies()
         local.literals = [(1, literal) for _, literal in local.literals]
         self.special, self.answers, self.silent = FirstSubscription(state), 1, True
@@ -290,7 +290,9 @@ class CommandGroup:
             kind = RequestKind.STALE_READ if readonly else _ASK
             return Request(order, kind, special.commands, (), 1, self.size, transaction=True)
         if isinstance(special, FirstSubscription):
-            special.client.subscribed_since = request = Request(order, RequestKind.READ_INDEX, [], (), 1, 0)
+            # With an order of its own, the request does not wait for the connection's writes.
+            request = Request(ConnectionOrder(order.owner), RequestKind.CLOCK, [], (), 1, 0)
+            special.client.subscribed_since = request
             return request
         # `ClientConnection` builds the requests for a `Login` or `UserChange`.
         assert isinstance(special, ClusterCommand)

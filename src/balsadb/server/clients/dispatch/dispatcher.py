@@ -298,7 +298,7 @@ class Dispatcher:
             if group.stands_alone():
                 self._run_here(group, command, argv)
                 if any(self._state.subscribed.values()):
-                    group.confirm_after_read_index(self._state)
+                    group.confirm_after_clock(self._state)
         elif command.name == b"QUIT":
             group.say(self._state, self._counts, OK)
             group.closing = group.ended = True

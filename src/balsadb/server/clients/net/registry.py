@@ -195,6 +195,7 @@ class ClientRegistry:
             local_address=sockets.local(transport) or "",
             created_ms=self._clock.wall_ms(),
         )
+        connection.state.opened_ms = self._clock.monotonic_ms()
         self._connections[self.connections_received] = connection
         return True
 
@@ -386,6 +387,8 @@ class ClientRegistry:
             self.resume()
         while self._barriers:
             self._barriers.pop(0).flush()
+        if self.subscriptions.held:
+            self.subscriptions.release()
         if self.subscriptions.changed:
             self.subscribers.flush()
         to_flush, self._to_flush = self._to_flush, []

@@ -4,13 +4,15 @@ Every node delivers a message when it applies the log entry that publishes it. S
 get the same messages in the same order. Messages published in a transaction are delivered if and only if it
 commits.
 
-A node may be behind when a client subscribes, as after a restart. So a connection's first subscription is
-confirmed only after a ReadIndex request, and the connection gets no message from the entries up to that
-index. A client that reconnects to another node therefore gets no message twice.
+A node may be behind when a client subscribes, as after a restart. So a connection gets no message that was
+published before it was opened, and a client that reconnects gets none twice. To tell that time in log time,
+the first subscription asks the leader; its confirmation and its messages wait for the answer. The time of the
+SUBSCRIBE would not do: many programs publish right after it, without waiting for the confirmation.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from typing import Final
@@ -27,6 +29,8 @@ CLIENT_BYTES_MAX: Final = 32 * 1024 * 1024
 """Memory limit for the subscriptions of one client."""
 NODE_BYTES_MAX: Final = 128 * 1024 * 1024
 """Memory limit for the subscriptions of all clients."""
+HELD_BYTES_MAX: Final = 1024 * 1024
+"""Of the messages that precede the confirmation of a first subscription, the newest of this size stay."""
 SUBSCRIPTION_BYTES: Final = 320
 """Memory overhead of a subscription, on top of its name."""
 _TOO_LARGE: Final = ErrorReply(b"ERR subscriptions take too much memory, of this client or of all")
@@ -74,6 +78,9 @@ class Subscriptions:
         """Memory of all subscriptions."""
         self.changed: dict[tuple[int, bytes], None] = {}
         """The kind and name of each subscription whose count has changed since `SubscriberCounts` looked."""
+        self.held: dict[ClientState, tuple[int, deque[tuple[int, bytes]]]] = {}
+        """For a client whose first subscription is unconfirmed, the size of its messages, and each with its
+        log time."""
         self.refusal: ErrorReply | None = None
         """If set, the error reply to every new subscription. It is set once this node is removed from the
         cluster."""
@@ -125,6 +132,7 @@ class Subscriptions:
                 self._forget(client, Kind(kind), name)
         client.subscribed.clear()
         client.subscribed_since = None
+        self.held.pop(client, None)
 
     def _forget(self, client: ClientState, kind: Kind, name: bytes) -> None:
         clients = self._clients[kind][name]
@@ -141,31 +149,55 @@ class Subscriptions:
 
     def publish(self, messages: Iterable[Publication]) -> None:
         """Deliver published messages to this node's subscribers, and count each message's receivers."""
+        if self.held:
+            self.release()
         for message in messages:
             kind = Kind.SHARD if message.shard else Kind.CHANNEL
-            if listeners := self._listeners(kind, message.channel, message.index):
-                self._send(listeners, [WORDS[kind][2], message.channel, message.content])
+            if listeners := self._listeners(kind, message.channel, message.time_ms):
+                self._send(listeners, [WORDS[kind][2], message.channel, message.content], message.time_ms)
                 message.receivers += len(listeners)
             if message.shard:
                 continue
             for pattern, glob in list(self._globs.items()):
                 if glob.matches(message.channel):
-                    listeners = self._listeners(Kind.PATTERN, pattern, message.index)
-                    self._send(listeners, [b"pmessage", pattern, message.channel, message.content])
+                    listeners = self._listeners(Kind.PATTERN, pattern, message.time_ms)
+                    self._send(
+                        listeners, [b"pmessage", pattern, message.channel, message.content], message.time_ms
+                    )
                     message.receivers += len(listeners)
 
-    def _listeners(self, kind: Kind, name: bytes, index: int) -> list[ClientState]:
-        """Return the subscribers of a channel or pattern that get a message of the entry at `index`."""
+    def _listeners(self, kind: Kind, name: bytes, time_ms: int) -> list[ClientState]:
+        """Return the subscribers of a channel or pattern that may get a message of this log time."""
         command, clients = [WORDS[kind][0], name], [*self._clients[kind].get(name, ())]
-        return [client for client in clients if _is_new(client, index) and self._may_hear(client, command)]
+        return [client for client in clients if _is_new(client, time_ms) and self._may_hear(client, command)]
 
-    def _send(self, clients: Iterable[ClientState], items: list[Reply]) -> None:
+    def _send(self, clients: Iterable[ClientState], items: list[Reply], time_ms: int) -> None:
         encoded: dict[bool, bytes] = {}
         for client in clients:
             data = encoded.get(client.resp3)
             if data is None:
                 data = encoded[client.resp3] = encode_reply(Push(items), client.resp3)
-            self._deliver(client, data)
+            if client.subscribed_since is not None and client.subscribed_since.replies is None:
+                self._hold(client, time_ms, data)
+            else:
+                self._deliver(client, data)
+
+    def _hold(self, client: ClientState, time_ms: int, data: bytes) -> None:
+        size, messages = self.held.get(client) or (0, deque())
+        messages.append((time_ms, data))
+        size += len(data)
+        while size > HELD_BYTES_MAX and len(messages) > 1:
+            size -= len(messages.popleft()[1])
+        self.held[client] = size, messages
+
+    def release(self) -> None:
+        """Deliver the held messages of the clients whose first subscription has got its answer."""
+        for client in list(self.held):
+            since = client.subscribed_since
+            if client in self.held and (since is None or since.replies is not None):
+                for time_ms, data in self.held.pop(client)[1]:
+                    if _is_new(client, time_ms):
+                        self._deliver(client, data)
 
     # ------------------------------------------------------------------ PUBSUB
 
@@ -182,13 +214,11 @@ class Subscriptions:
         return len(self._clients[kind].get(name, ()))
 
 
-def _is_new(client: ClientState, index: int) -> bool:
-    """Tell whether the entry at `index` follows a client's first subscription."""
+def _is_new(client: ClientState, time_ms: int) -> bool:
+    """Tell whether a message may have been published after a client has connected."""
     since = client.subscribed_since
-    if since is None or not index:
-        return True
-    read_index = None if since.replies is None else since.replies[0]
-    return isinstance(read_index, int) and index > read_index
+    ahead_ms = None if since is None or since.replies is None else since.replies[0]
+    return not time_ms or not isinstance(ahead_ms, int) or time_ms >= client.opened_ms + ahead_ms
 
 
 def count(client: ClientState, kind: Kind) -> int:

@@ -1,0 +1,47 @@
+"""The messages that a node applies before it knows when, in log time, a subscriber has connected."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.protocol.reply import Publication
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.subscriptions import HELD_BYTES_MAX, Kind, Subscriptions
+
+
+class Subscriber:
+    """Has connected at 100 on its node's clock."""
+
+    def __init__(self) -> None:
+        self.heard = []
+        self.subscriptions = Subscriptions(lambda _, data: self.heard.append(int(data.split()[-1])))
+        client = ClientState(1)
+        client.opened_ms = 100
+        client.subscribed_since = self.request = Request(ConnectionOrder(), RequestKind.CLOCK, [], (), 1, 0)
+        self.subscriptions.subscribe(client, Kind.CHANNEL, [b"news"])
+
+    def publish(self, *times_ms: int, size: int = 0) -> None:
+        for time_ms in times_ms:
+            message = Publication(b"news", (b"%d" % time_ms).rjust(size), False)
+            message.time_ms = time_ms
+            self.subscriptions.publish([message])
+
+
+@pytest.mark.parametrize(("ahead_ms", "expected"), [(5_000, [5_100, 5_101]), (None, [5_099, 5_100, 5_101])])
+def test_they_wait_for_the_answer_and_only_the_old_ones_are_dropped(ahead_ms, expected):
+    subscriber = Subscriber()
+    subscriber.publish(5_099, 5_100)
+    subscriber.subscriptions.release()
+    assert subscriber.heard == []
+    subscriber.request.replies = [ahead_ms]
+    subscriber.publish(5_101)
+    assert subscriber.heard == expected
+
+
+def test_the_newest_stay_if_there_are_too_many():
+    subscriber = Subscriber()
+    subscriber.publish(*range(200, 210), size=HELD_BYTES_MAX * 2 // 5)
+    subscriber.request.replies = [0]
+    subscriber.subscriptions.release()
+    assert subscriber.heard == [208, 209]
