@@ -79,9 +79,12 @@ def test_error_codes_of_scripts_are_counted_up_to_a_limit(client):
     for code in ["A:B", "A:B", *(f"E{number}" for number in range(200))]:
         pipeline.eval("return redis.error_reply(ARGV[1] .. ' text')", 0, code)
     pipeline.execute(raise_on_error=False)
-    errors = client.info("errorstats")
-    assert (errors["errorstat_A_B"], len(errors)) == ({"count": 2}, 129)
-    assert sum(error["count"] for error in errors.values()) == client.info()["total_error_replies"] == 202
+    counts = {  # redis-py 5.0 leaves a lone `count=2` as text
+        name: int(error.removeprefix("count=")) if isinstance(error, str) else error["count"]
+        for name, error in client.info("errorstats").items()
+    }
+    assert (counts["errorstat_A_B"], len(counts)) == (2, 129)
+    assert sum(counts.values()) == client.info()["total_error_replies"] == 202
 
 
 @pytest.mark.slow
