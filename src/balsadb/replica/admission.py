@@ -30,7 +30,7 @@ from balsadb.replica.room import CHECKED_BYTES, Room
 
 # Aliases of enum members: an enum attribute lookup costs more than the rest of dispatching a request.
 _READ: Final = RequestKind.READ
-_READ_INDEX: Final = RequestKind.READ_INDEX
+_CLOCK: Final = RequestKind.CLOCK
 _WRITE: Final = RequestKind.WRITE
 _CHANGE: Final = RequestKind.CHANGE
 _WAIT: Final = RequestKind.WAIT
@@ -109,7 +109,7 @@ class Admission:
             pass
         elif self._repair.refusal is not None:
             refusal = self._repair.refusal
-        elif self._status.loading and kind is not _READ_INDEX:
+        elif self._status.loading and kind is not _CLOCK:
             refusal = LOADING
         elif order.gapless and self._contact.cut_off and (kind is not _STALE_READ or request.waits):
             refusal = CUT_OFF  # rule M5
@@ -119,7 +119,7 @@ class Admission:
             refusal = NOT_APPLIED  # the request timed out in its connection's backlog
         elif kind is _WRITE:
             refusal = self._queue_write(request)
-        elif kind is _READ or kind is _READ_INDEX:
+        elif kind is _READ or kind is _CLOCK:
             self._queues.reads.add(request)
         else:
             refusal = self._queue_other(request)

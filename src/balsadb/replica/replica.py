@@ -565,8 +565,8 @@ class Replica:
         if ready.dropped_reads:
             self.queues.reads.drop(ready.dropped_reads)
         if ready.reads:
-            for request, index in self.queues.reads.confirm(ready.reads):
-                self.requests.finish(request, [index])
+            for request, ahead_ms in self.queues.reads.confirm(ready.reads):
+                self.requests.finish(request, [ahead_ms])
 
     def _complete(self, effects: Effects) -> None:
         """Add the output accumulated during the turn to `effects`, and say when the next turn must run."""
