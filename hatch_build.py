@@ -116,7 +116,7 @@ COLD = {
     "kv/apply": "notifications",
     "kv/commands": "acl changes cluster config connection copy databases define describe dump "
     "functions lcs memory raft sentinel server stream_info subcommands transactions value_copies wait",
-    "kv/protocol": "errors event_classes features hash_slots setting_types",
+    "kv/protocol": "errors event_classes hash_slots setting_types",
     "kv/state": "libraries",
     "kv/store": "memory_backend merge",
     "raft": "handover invariants membership",

@@ -13,6 +13,7 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.features import NEWEST, ROBUST
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
+from balsadb.kv.types.btree import Tree
 
 
 def plain(reply: Reply) -> Any:
@@ -103,6 +104,14 @@ class Fed:
     def data(self) -> dict[bytes, tuple[bytes, int, int]]:
         """Return all records."""
         return dict(self.machine.store.sorted_items())
+
+
+@pytest.fixture
+def pages_read(monkeypatch) -> list[bytes]:
+    """The names of the B+-tree pages that have been read."""
+    names, read = [], Tree._page
+    monkeypatch.setattr(Tree, "_page", lambda tree, name: names.append(name) or read(tree, name))
+    return names
 
 
 @pytest.fixture

@@ -8,6 +8,7 @@ from balsadb.kv.apply.expiring_keys import ExpiringKeys
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.messages import Append
 from balsadb.replica.appliers import VERDICTS_MAX
+from balsadb.replica.phase import Phase
 from balsadb.replica.refusals import DIVERGED
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bugs import DRIFTS, RAISES, Bugs, PlantedError
@@ -132,9 +133,9 @@ def test_a_slow_node_that_the_majority_needs_does_not_stand_back():
         lab.crash(dead)
         lab.run(100)
         request = lab.send(lab.leader(), "a:,")
-        lab.replica(slow)._executor.installing = True  # stands for whatever keeps it from applying
+        lab.replica(slow)._status.enter(Phase.INSTALLING)  # stands for whatever keeps it from applying
         lab.run(1_500)
-        lab.replica(slow)._executor.installing = False
+        lab.replica(slow)._status.enter(Phase.IDLE)
         assert undone(lab.answers(request, 300)[0])
 
 

@@ -108,7 +108,7 @@ class Machines:
         if step.measured:
             self._follow_measured(index)
         else:
-            self._follow(index)
+            self._follow(index, step.lone_reads)
         require(
             self.warm.spent <= 2 * (LEGACY.change_bytes + LEGACY.reply_bytes),
             "bounded writes",
@@ -125,10 +125,17 @@ class Machines:
         origin = self.warm.origins.get(1)
         return 1 if origin is None else origin.last + 1
 
-    def _follow(self, index: int) -> None:
-        """Let the cold machine apply an entry."""
+    def _follow(self, index: int, reads=()) -> None:
+        """Let the cold machine apply an entry. Its `reads` must leave no trace."""
         time_ms, payload, expected = self._log[index - 1]
-        _, shown = _apply(self.cold, index, time_ms, payload)
+        _, shown = _apply(self.cold, index, time_ms, payload, reads)
+        if reads:
+            del shown["replies"]  # which include those of the reads
+            for _, argv in reads:
+                self.cold.read(argv)
+            self.cold.read_transaction([argv for _, argv in reads])
+            require(not self.cold.observed.failed_reads, "no read raises", self.cold.observed.failed_reads)
+            self.cold.observed.messages.clear()
         for what, value in shown.items():
             require(value == expected[what], f"equal {what}", index, expected[what], value)
 
@@ -225,16 +232,20 @@ def recount(machine: StateMachine) -> tuple[tuple[int, ...], tuple[int, ...]]:
     return tuple(sizes), tuple(volatile)
 
 
-def _apply(machine: StateMachine, index: int, time_ms: int, payload: bytes) -> tuple[list[Reply], dict]:
+def _apply(
+    machine: StateMachine, index: int, time_ms: int, payload: bytes, reads=()
+) -> tuple[list[Reply], dict]:
     """Apply an entry; return its replies, and all of it on which nodes must agree."""
     machine.state.scripts.take_steps()
-    outcome = machine.apply_commands(index, 1, time_ms, payload)
+    outcome = machine.apply_commands(index, 1, time_ms, payload, reads)
     require(outcome.ran, "an entry runs")
     steps, messages = machine.state.scripts.take_steps(), machine.observed.messages
     shown = {
         "replies": [_encoded(reply) for reply in outcome.replies],
-        "messages": [(message.channel, message.content) for message in messages],
-        "bytes written": machine.spent,
+        "messages": [
+            (one.channel, one.content) for one in messages if b"keymiss" not in one.channel + one.content
+        ],
+        "bytes written": machine._space.spent,
         "checksums": machine.checksum,
     }
     if b"script ended because" not in b"".join(shown["replies"]):  # a step that is refused counts, too

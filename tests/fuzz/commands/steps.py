@@ -14,6 +14,7 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
+from balsadb.kv.store.database_view import EFFECTS_MAX
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.sim.commands import CommandGenerator
 
@@ -24,6 +25,7 @@ STEPS = 400
 LARGE_KEYS = [b"large%d" % number for number in range(64)]
 LARGE_BYTES = 20_000
 """Of the one element in each of them."""
+CALL = b"return redis.call(unpack(ARGV))"
 ADD_ELEMENT = {
     b"string": b"SET %b",
     b"hash": b"HSET %b field",
@@ -61,12 +63,15 @@ class Step:
     """Whether the cold machine reads records before it needs them, as a node does."""
     measured: bool = False
     """Whether its commands are on `LARGE_KEYS`, which the cold machine must not hold all at once."""
+    lone_reads: tuple[tuple[int, list[bytes]], ...] = ()
+    """Reads that only the cold machine runs, each at its position in the entry, and again after the entry."""
 
     def __str__(self) -> str:
         if self.do not in (Do.ENTRY, Do.READ):
             return self.do.value
         notes = f"at {self.time_ms - START_MS} ms, database {self.database}" + ", prefetched" * self.prefetch
-        return "\n    ".join([f"{self.do.value} ({notes})", *map(shown, self.commands)])
+        reads = [f"only one machine, at {position}: {shown(argv)}" for position, argv in self.lone_reads]
+        return "\n    ".join([f"{self.do.value} ({notes})", *map(shown, self.commands[:100]), *reads])
 
 
 def shown(argv: list[bytes]) -> str:
@@ -89,6 +94,8 @@ class Plan:
     def __init__(self, seed: int) -> None:
         self._rng = rng = random.Random(f"commands {seed}")
         self.generator = CommandGenerator(rng, DATABASES)
+        self._lone_rng = random.Random(f"reads {seed}")
+        self._reads = CommandGenerator(self._lone_rng, DATABASES)
         self._level = TYPES if seed % 3 == 2 else NEWEST
         self._limits_memory = seed % 4 == 3
         self._time_ms = START_MS
@@ -105,9 +112,10 @@ class Plan:
                 yield self._step(Do.ENTRY, [RAISE_LEVEL, b"%d" % NEWEST])
             if number == large:
                 yield from self._on_large_keys()
+                yield self._long_pipeline()
             self._time_ms += rng.choice((0, 0, 1, 20, 20, 1_500))
             self.generator.values.now_ms = self._time_ms
-            yield from self._draw()
+            yield from map(self._with_lone_reads, self._draw())
             if self._limits_memory and rng.random() < 0.15:
                 yield from (Step(Do.ENTRY, (self._about_memory(),), 0, self._time_ms), Step(Do.RECOUNT))
             if remedies := self.generator.remedies():
@@ -135,6 +143,24 @@ class Plan:
             )
         if rng.random() < 0.2:
             yield self._alone(generator.blocking())
+
+    def _with_lone_reads(self, step: Step) -> Step:
+        rng = self._lone_rng
+        if step.do is not Do.ENTRY or rng.random() < 0.8:
+            return step
+        positions = sorted(rng.randint(0, len(step.commands)) for _ in range(2))
+        return replace(step, lone_reads=tuple((position, self._lone_read()) for position in positions))
+
+    def _lone_read(self) -> list[bytes]:
+        while not is_read(argv := self._reads.call()):
+            pass
+        return argv if self._lone_rng.random() < 0.7 else [b"EVAL_RO", CALL, b"0", *argv]
+
+    def _long_pipeline(self) -> Step:
+        """Return more writes than the checksum's input holds unfolded, with reads near the end."""
+        count = EFFECTS_MAX + 10
+        reads = (count - 2, self._lone_read()), (count - 1, [b"EVAL_RO", CALL, b"0", b"GET", b"pipelined"])
+        return Step(Do.ENTRY, ([b"SET", b"pipelined", b"1"],) * count, 0, self._time_ms, lone_reads=reads)
 
     def _about_memory(self) -> list[bytes]:
         """Return one of the internal commands that limit, measure and evict."""

@@ -109,13 +109,12 @@ def test_a_large_sample_is_distinct_and_spread_evenly(count):
 
 
 @pytest.mark.slow
-def test_removing_nearly_all_members_keeps_the_others_as_they_were():
+def test_removing_nearly_all_members_keeps_the_others_as_they_were(pages_read):
     machine = filled("z")
     machine.batch("ZADD z -0 ! inf last", "PEXPIRE z 100000")
-    space = machine.machine._space
-    space.legacy_looked = 0  # counts the pages that are read
+    pages_read.clear()
     assert machine.do("ZREMRANGEBYRANK z 1 -2") == SIZE
-    assert space.legacy_looked < 100
+    assert len(pages_read) < 100
     assert repr(machine.do("ZMSCORE z ! last 5")) == "[-0.0, inf, None]"
     assert machine.do("ZRANGE z 0 -1") == [b"!", b"last"]
     assert machine.do("PTTL z") > 0
@@ -133,9 +132,9 @@ def test_removing_nearly_all_members_keeps_the_others_as_they_were():
 )
 def test_a_search_stops_at_its_last_match(kind, command, reply):
     machine = filled(kind, 2_000)
-    machine.machine._space.tree_looked = 0
+    machine.machine._space.looked = 0
     assert machine.do(command.format(last=names(2_000)[-1].decode())) == reply
-    assert machine.machine._space.tree_looked < 10
+    assert machine.machine._space.looked < 10
 
 
 def test_idle_pending_entries_are_found_behind_many_others():

@@ -102,13 +102,13 @@ def test_expired_fields_are_neither_counted_nor_streamed(command):
 
 @pytest.mark.parametrize("limits", [CURRENT, Limits(items=50)])
 @pytest.mark.parametrize("command", [*WHOLE, "KEYS *"])
-def test_a_long_read_is_aborted_before_it_reads_a_range_or_meets_a_limit(filled, command, limits):
+def test_a_long_read_is_aborted_before_it_reads_a_range_or_meets_a_limit(filled, command, limits, pages_read):
     def abort() -> None:
         raise CommandFailed(MOVED)
 
-    filled.machine._space.legacy_looked = 0
+    pages_read.clear()
     assert read(filled, command, False, limits, WorkMeter(abort, SIZE // 4)) == MOVED
-    assert filled.machine._space.legacy_looked < 10
+    assert len(pages_read) < 10
 
 
 @pytest.mark.parametrize("command", WHOLE)

@@ -176,7 +176,7 @@ def test_extending_gives_the_pages_steps_and_effects_of_single_inserts(kind):
             tree.extend(keys[70:], values[70:])
         for at, value in enumerate([] if at_once else values):
             tree.put(keys[at], value) if keys else tree.insert(at, value)
-        found.append((machine.digest(), space.tree_looked, space.legacy_looked, space.effects))
+        found.append((machine.digest(), space.looked, space.effects))
     assert found[0] == found[1]
 
 
@@ -207,15 +207,16 @@ def test_ranges_of_any_length_are_removed(kind, value_bytes, monkeypatch):
                 assert root.size == make_branch(root.numbers, root.firsts, root.counts).size
 
 
-def test_a_long_removal_does_not_read_the_leaves_that_it_drops():
+@pytest.mark.patches
+def test_a_long_removal_does_not_read_the_leaves_that_it_drops(pages_read):
     _, space = machine_and_space()
     space.features.set_level(ROBUST)
     collection = space.own(KEY, LIST)
     tree = Tree(space, collection)
     tree.extend([], [b"%d" % number for number in range(30_000)])
-    space.legacy_looked = 0  # counts the pages that are read
+    pages_read.clear()
     tree.remove(10, 29_000)
-    assert space.legacy_looked < 20
+    assert len(pages_read) < 20
     assert tree.value_range(9, 2) == [b"9", b"29010"]
     assert size_of(space, collection, 64) == pytest.approx(1_000 * (ITEM_BYTES + 5), rel=0.1)
     check(space, collection)

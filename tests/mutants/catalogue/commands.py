@@ -32,7 +32,11 @@ COMMANDS = (
         "a collection grows without counting towards the memory limit",
         "S4",
         100,
-        ("kv.state.keyspace:Keyspace._note_owned", "if self.databases.counts_bytes:", "if False:"),
+        (
+            "kv.state.keyspace:Keyspace._changed",
+            "if databases.counts_bytes:",
+            "if databases.counts_bytes and old is not new:",
+        ),
     ),
     fuzzed(
         "DEL holds all values at once",

@@ -41,11 +41,7 @@ FEED_BUGS = (
         "a blocking command never times out",
         "P4",
         10,
-        (
-            "replica.blocking:BlockedCommands.end_waits",
-            "self._waiters.overdue(now_ms)",
-            "self._waiters.overdue(0)",
-        ),
+        ("replica.blocking:BlockedCommands.tick", "self.waiters.overdue(now_ms)", "self.waiters.overdue(0)"),
         focus=FEEDS,
     ),
     mutant(
@@ -53,11 +49,12 @@ FEED_BUGS = (
         "P1",
         10,
         (
-            "replica.replica:Replica._dispatch",
-            "self._proposals.add(request)",
-            "self._proposals.add(request); from balsadb.kv.state.observations import Publication; "
-            "self._observed.messages += "
-            "[Publication(argv[1], argv[2], False) for argv in request.commands if argv[0] == b'PUBLISH']",
+            "replica.admission:Admission._queue_write",
+            "    is_small = ",
+            "    from balsadb.kv.protocol.reply import Publication\n"
+            "    published = [argv for argv in request.commands if argv[0] == b'PUBLISH']\n"
+            "    self._machine.observed.messages += [Publication(*argv[1:], False) for argv in published]\n"
+            "    is_small = ",
         ),
         focus=FEEDS,
     ),
@@ -76,14 +73,14 @@ FEED_BUGS = (
         "subscribers are not told that their node installed a snapshot",
         "C4",
         40,
-        ("replica.executor:Executor.install", "self.missed = True", "pass"),
+        ("replica.origin:Origin.installed", "self.missed = True", "pass"),
         focus=FEEDS,
     ),
     mutant(
         "a restart republishes the messages that it replays",
         "S4",
         40,
-        ("replica.executor:Executor._apply_entry", "if index <= self._loaded_index:", "if False:"),
+        ("replica.executor:Executor._apply_entry", "if index <= self._status.loaded_index:", "if False:"),
         focus=FEEDS,
     ),
     mutant(
@@ -119,7 +116,7 @@ FEED_BUGS = (
         "the change feed silently skips changes after a snapshot",
         "C4",
         40,
-        ("kv.apply.machine:StateMachine._load", "self._space.state.history.begin(metadata.index)", "pass"),
+        ("kv.apply.machine:StateMachine._load", "space.state.history.begin(metadata.index)", "pass"),
         focus=FEEDS,
     ),
     mutant(
@@ -159,7 +156,7 @@ FEED_BUGS = (
         "S4",
         20,
         (
-            "replica.executor:Executor._tell_changes",
+            "replica.origin:Origin.tell_changes",
             "blocked.wake_following(self._machine.awaited.keep_changes())",
             "self._machine.awaited.keep_changes()",
         ),

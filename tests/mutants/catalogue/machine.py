@@ -7,7 +7,11 @@ MACHINE = (
         "a revision counts the local reads of its payload",
         "S4",
         40,
-        ("kv.apply.execution:_run", "commands[position], position\n", "commands[position], len(replies)\n"),
+        (
+            "kv.apply.execution:Execution._run",
+            "commands[position], position\n",
+            "commands[position], len(replies)\n",
+        ),
     ),
     scripted(
         "an entry has no write budget",

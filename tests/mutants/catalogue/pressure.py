@@ -44,7 +44,11 @@ PRESSURE = (
         "a read runs while an entry is suspended",
         "B4",
         "replica/test_time_slices.py",
-        ("replica.executor:Executor.answer_reads", "self.is_usable and not self.is_busy", "self.is_usable"),
+        (
+            "replica.read_runner:ReadRunner.answer",
+            "self._status.is_usable",
+            "self._status.is_usable or self._status.is_busy",
+        ),
     ),
     scripted(
         "durable entries never leave the cache",

@@ -54,7 +54,7 @@ REPLICA = (
         "a client gets the reply to a write of a cloned node",
         "P2",
         "replica/test_replica.py::test_rule_p2_no_client_is_answered_with_what_a_copy_of_the_node_wrote",
-        ("replica.executor:Executor._apply_commands", "if own is None:", "if outcome.boot > self.boot:"),
+        ("replica.origin:Origin.answer", "if own is None:", "if outcome.boot > self.boot:"),
     ),
     mutant(
         "the boot counter is not incremented",
@@ -78,11 +78,10 @@ REPLICA = (
         "scenario 33",
         40,
         (
-            "replica.executor:Executor._apply_commands",
-            "if not outcome.ran or outcome.node != self._node.id or outcome.boot < self._boot:\n"
-            "        return False\n"
-            "    if own is None:",
-            "window = self._proposals._window\n"
+            "replica.origin:Origin.answer",
+            "if not outcome.ran or outcome.node != self._node or outcome.boot < self._boot:\n"
+            "        return False\n    if own is None:",
+            "window = self.proposals._window\n"
             "    due = sum(request.answers for request in window[0].requests) if window else 0\n"
             "    if not outcome.ran or not window or due != len(outcome.replies):\n"
             "        return False\n"
@@ -94,11 +93,7 @@ REPLICA = (
         "an unknown outcome is reported as not applied",
         "P1",
         40,
-        (
-            "replica.replica:Replica.tick",
-            "requests.refuse(request, UNKNOWN)",
-            "requests.refuse(request, NOT_APPLIED)",
-        ),
+        ("replica.proposals:Proposals.tick", "(request, UNKNOWN)", "(request, not_proposed(True))"),
         first=8,
     ),
     mutant(
@@ -137,13 +132,17 @@ REPLICA = (
         "a write in flight outlives the refusal of the write before it",
         "P9",
         "replica/test_gapless.py",
-        ("replica.replica:Replica._pass_requests", "self._close_gaps()", "requests.has_gaps = False"),
+        ("replica.replica:Replica._pass_requests", "queues.close_gaps()", "requests.has_gaps = False"),
     ),
     mutant(
         "a connection's writes run again after one was refused",
         "P9",
         30,
-        ("replica.replica:Replica._dispatch", "order.refused_from and order.is_refused(request)", "False"),
+        (
+            "replica.admission:Admission._dispatch",
+            "order.refused_from and order.is_refused(request)",
+            "False",
+        ),
         focus={"gapless": True, "bulk": False, "raises": 0.0, "drifts": 0.0, "partitions": 60.0},
     ),
     scripted(

@@ -7,11 +7,7 @@ SESSIONS = (
         "sessions are not part of a checkpoint",
         "C1",
         40,
-        (
-            "kv.apply.machine:StateMachine.freeze",
-            "checkpoint.sessions = self.sessions.freeze()",
-            "self.sessions.freeze()",
-        ),
+        ("kv.apply.stored:_Sessions.freeze", "checkpoint.sessions = ", ""),
         focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
@@ -19,7 +15,7 @@ SESSIONS = (
         "C1",
         40,
         (
-            "kv.apply.machine:load_sessions",
+            "kv.apply.stored:load_sessions",
             "base.sessions(),",
             "(),",
         ),
@@ -36,7 +32,7 @@ SESSIONS = (
         "a checkpoint does not know when the term began",
         "S6",
         40,
-        ("kv.apply.machine:StateMachine._metadata", "term_time_ms=self.sessions.term_ms,", ""),
+        ("kv.apply.stored:_Sessions.fields", "space.state.sessions.term_ms", "0"),
         focus={"small_checkpoints": True, "nodes": 3, "crashes": 60.0},
     ),
     mutant(
@@ -75,9 +71,9 @@ SESSIONS = (
         "S2",
         40,
         (
-            "kv.apply.execution:_run_transaction_once",
-            "attempt.end(space, _run_transaction(space, commands, position, count))",
-            "_run_transaction(space, commands, position, count)",
+            "kv.apply.transactions:run_transaction_once",
+            "attempt.end(space, run_transaction(space, commands, position, count))",
+            "run_transaction(space, commands, position, count)",
         ),
         focus={"nodes": 3},
     ),

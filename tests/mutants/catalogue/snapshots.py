@@ -110,9 +110,9 @@ SNAPSHOTS = (
         "P4",
         "replica/test_snapshots.py",
         (
-            "replica.executor:Executor.install",
+            "replica.origin:Origin.installed",
             "self._requests.refuse(request, UNKNOWN)",
-            "self._requests.refuse(request, NOT_APPLIED)",
+            "from balsadb.replica.refusals import NOT_APPLIED; self._requests.refuse(request, NOT_APPLIED)",
         ),
     ),
     mutant(
@@ -128,9 +128,9 @@ SNAPSHOTS = (
         "W5",
         100,
         (
-            "replica.replica:Replica.turn",
-            "not (executor.handed or executor.installing or node.stateless)",
-            "not (executor.handed or executor.installing)",
+            "replica.replica:Replica._run_round",
+            "status.is_installing or node.stateless",
+            "status.is_installing",
         ),
         focus={"small_checkpoints": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},
     ),
@@ -144,6 +144,6 @@ SNAPSHOTS = (
         "reads of cold keys are answered out of order",
         "P6",
         "replica/test_prefetch.py",
-        ("replica.executor:Executor._answer_due", "request = due.popleft()", "request = due.pop()"),
+        ("replica.read_runner:ReadRunner._answer_due", "request = due.popleft()", "request = due.pop()"),
     ),
 )

@@ -10,8 +10,8 @@ USERS = (
         "S7",
         20,
         (
-            "kv.apply.execution:_run_for",
-            "account.refuse(argv, space.features.level) if account is not None and checked else None",
+            "kv.apply.execution:Execution._run_as",
+            "account.refuse(argv, space.features.level) if checked else None",
             "None",
         ),
         focus=WITH_USERS,
@@ -20,7 +20,7 @@ USERS = (
         "users are not part of a checkpoint",
         "C1",
         40,
-        ("kv.apply.machine:StateMachine._metadata", "users=self._users.data,", ""),
+        ("kv.apply.stored:_Users.fields", "space.state.users.data", 'b""'),
         focus=WITH_USERS | {"small_checkpoints": True, "crashes": 60.0},
     ),
     scripted(

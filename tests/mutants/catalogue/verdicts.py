@@ -22,7 +22,11 @@ VERDICTS = (
         "a command that raised is not rolled back",
         "S9",
         30,
-        ("kv.apply.machine:StateMachine._load", "self.store.restore(base, metadata.keys)", "pass"),
+        (
+            "kv.apply.stored:_RecordCount.load",
+            "space.store.restore(source.base, source.metadata.keys)",
+            "pass",
+        ),
         focus=RAISING,
     ),
     scripted(
@@ -35,6 +39,6 @@ VERDICTS = (
         "a checkpoint forgets the checksum",
         "S10",
         30,
-        ("kv.apply.machine:StateMachine._metadata", "checksum=self.checksum,", ""),
+        ("kv.apply.stored:Safeguards.fields", '"checksum": self.checksum,', ""),
     ),
 )
