@@ -114,7 +114,7 @@ HOT = (
 """The modules that every command or log entry passes through, relative to src/balsadb."""
 COLD = {
     "kv/apply": "notifications",
-    "kv/commands": "acl changes cluster config connection copy databases define describe dump "
+    "kv/commands": "acl changes cluster config connection copy data_types databases define describe dump "
     "functions lcs memory raft sentinel server stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes hash_slots setting_types",
     "kv/state": "libraries",

@@ -8,8 +8,8 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import OK
 from balsadb.replica import ConnectionOrder, Request, RequestKind
+from balsadb.replica.deadlines import STALL_MS_MAX
 from balsadb.replica.refusals import NOT_APPLIED, UNKNOWN
-from balsadb.replica.replica import STALL_MS_MAX
 from replica.rig import Rig
 
 KEYS = [b"key%d" % number for number in range(2_000)]

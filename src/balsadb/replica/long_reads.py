@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import UNSHARED
@@ -30,7 +31,7 @@ SLICE_UNITS: Final = 256
 """Units of work that a long read or digest does per turn, about a millisecond. Kept small because a client's
 write takes several turns on the leader and on a follower, and each turn may include one such slice."""
 _DATA_GROUPS: Final = frozenset(
-    b"bitmap generic geo hash hyperloglog list set sorted-set stream string".split()
+    [*b"bitmap generic geo hyperloglog string".split(), *(one.group for one in DATA_TYPES.values())]
 )
 """The Redis command groups (as in COMMAND DOCS) whose reads need only records, and so can use a read view."""
 

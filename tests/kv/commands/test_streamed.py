@@ -46,8 +46,8 @@ def filled() -> Machine:
 
 
 def read(machine: Machine, command: str, streams=False, limits=CURRENT, meter=None):
-    space = machine.machine._space
-    space.streams, space.limits, space.meter = streams, limits, meter or WorkMeter()
+    space = machine.machine._reader
+    space.streams, space.features.limits, space.meter = streams, limits, meter or WorkMeter()
     return machine.machine.read(command.encode().split())
 
 
@@ -95,7 +95,7 @@ def test_large_elements_make_short_chunks():
 def test_expired_fields_are_neither_counted_nor_streamed(command):
     machine = Machine(4)
     machine.batch("HSET h a 1 b 2 c 3", "HPEXPIRE h 50 FIELDS 1 a", "HPEXPIRE h 5000 FIELDS 1 b")
-    machine.machine._space.pass_time(1_000, True)
+    machine.machine._reader.pass_time(1_000, True)
     whole = read(machine, command)
     assert check_streamed(read(machine, command, True), whole) == [2]
 

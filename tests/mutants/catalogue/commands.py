@@ -4,7 +4,11 @@ import sys
 
 from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
 
-_SPINNING_READ = ("kv.apply.execution:_run", "space.position = position  # so a following", "pass  #")
+_SPINNING_READ = (
+    "kv.apply.execution:Execution._run_uncommon",
+    "space.position = position  # so a following",
+    "pass  #",
+)
 
 COMMANDS = (
     fuzzed(

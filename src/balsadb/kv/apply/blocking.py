@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import RUN_AS
@@ -12,7 +13,7 @@ from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_ru
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import followed, is_followed
-from balsadb.kv.store.pages import LIST, SORTED_SET, STREAM, Collection
+from balsadb.kv.store.pages import STREAM, Collection
 from balsadb.kv.store.records import VALUE
 
 ANY_KIND: Final = -1
@@ -20,7 +21,7 @@ ANY_KIND: Final = -1
 ALL_SERVED: Final = 2**62
 """A count of blocked commands to wake that means "all". Used for streams and the change feed, where one
 reader takes nothing away from the others."""
-_KINDS: Final = {b"list": LIST, b"sorted-set": SORTED_SET, b"stream": STREAM}
+_KINDS: Final = {one.group: one.kind for one in DATA_TYPES.values()}
 """The type of collection that a blocking command waits for, by the command's `group` in COMMAND DOCS."""
 
 
@@ -87,7 +88,7 @@ class AwaitedKeys:
         if record is None or not isinstance(record[VALUE], Collection):
             return 0, 0
         kind = record[VALUE].kind
-        return kind, record[VALUE].count if kind in (LIST, SORTED_SET) else ALL_SERVED
+        return kind, record[VALUE].count if DATA_TYPES[kind].pops else ALL_SERVED
 
     def has_followed(self, index: int) -> bool:
         """Tell whether this node has recorded every change after log index `index` for the change feed."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.options import each_option
@@ -15,7 +16,7 @@ from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection
+from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
 
 _generic = Family("generic")
@@ -62,13 +63,6 @@ OBJECT: Final = (
 )
 _SMALL_ITEMS: Final = 128
 _SMALL_BYTES: Final = 44
-_ENCODINGS: Final = {
-    HASH: (b"listpack", b"hashtable"),
-    LIST: (b"listpack", b"quicklist"),
-    SET: (b"listpack", b"hashtable"),
-    SORTED_SET: (b"listpack", b"skiplist"),
-    STREAM: (b"stream", b"stream"),
-}
 
 
 def object_(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -90,7 +84,7 @@ def object_(space: Keyspace, argv: list[bytes]) -> Reply:
         return int(name == b"REFCOUNT")
     value = record[VALUE]
     if isinstance(value, Collection):
-        return _ENCODINGS[value.kind][value.count > _SMALL_ITEMS]
+        return DATA_TYPES[value.kind].encodings[value.count > _SMALL_ITEMS]
     assert isinstance(value, bytes)
     if integer(value) is not None:
         return b"int"

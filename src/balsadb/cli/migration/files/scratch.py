@@ -20,7 +20,8 @@ from typing import Any, Final
 from balsadb.errors import LocalFault, StorageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.runners import run_inside
-from balsadb.kv.commands.dump import store, stream_content
+from balsadb.kv.commands.data_types import stream_content
+from balsadb.kv.commands.dump import store
 from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, CommandFailed
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
