@@ -176,6 +176,7 @@ def command_line(command=None, name: str = "balsadb") -> Iterator[str]:
             yield f"cli {name} {flag} {'is a switch' if parameter.is_flag else 'takes a value'}"
         variables = [parameter.envvar] if isinstance(parameter.envvar, str) else parameter.envvar or ()
         yield from (f"cli {name} {parameter.opts[-1]} reads {variable}" for variable in variables)
+        yield from (f"variable {variable}" for variable in variables)
     yield f"cli {name}{_words(arguments, options)}"
     for word, below in getattr(command, "commands", {}).items():
         yield from command_line(below, f"{name} {word}")

@@ -18,7 +18,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from balsadb.cli.flags import Servers, talks
+from balsadb.cli.flags import Servers, optional, set_parameters, talks
 from balsadb.client.ask import ask
 from balsadb.client.call import Address
 from balsadb.client.credentials import Credentials, make_credentials
@@ -155,14 +155,11 @@ def _replace(
         given[name] = make(**{flag: given.pop(flag) for flag in flags})
         return command(**given)
 
-    kind = inspect.Parameter.KEYWORD_ONLY
     parameters = []
     for parameter in signature.parameters.values():
         if parameter.name == name:
-            parameters += [inspect.Parameter(f, kind, default=None, annotation=flags[f]) for f in flags]
+            parameters += [optional(flag, annotation) for flag, annotation in flags.items()]
         else:
-            parameters.append(parameter.replace(kind=kind))
-    new = signature.replace(parameters=parameters)
-    run.__signature__ = new  # type: ignore[attr-defined]
-    run.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+            parameters.append(parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY))
+    set_parameters(run, parameters)
     return run

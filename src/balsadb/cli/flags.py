@@ -5,12 +5,15 @@ from __future__ import annotations
 import functools
 import inspect
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Annotated, Any
 
 import typer
 
 from balsadb.client.tls import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE
+from balsadb.settings.serve import SETTINGS
+from balsadb.settings.setting import Setting
+from balsadb.settings.values import flag
 from balsadb.util.certs_directory import CERTS_VARIABLE, find_files
 
 Servers = Annotated[
@@ -39,15 +42,25 @@ Database = Annotated[
 ]
 Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print JSON.")]
 
-Certs = Annotated[
-    str | None,
-    typer.Option(
-        "--certs",
-        metavar="DIR",
-        envvar=CERTS_VARIABLE,
-        help="A directory from balsadb certs; it replaces the TLS flags and --password-file.",
-    ),
-]
+
+def option(setting: Setting) -> Any:
+    """Return the flag, with its variable, for a setting of a server."""
+    variable = f"BALSADB_{setting.name.upper()}"
+    return typer.Option(
+        flag(setting.name), metavar=setting.metavar or None, envvar=variable, help=setting.help
+    )
+
+
+def optional(name: str, annotation: Any) -> inspect.Parameter:
+    """Return the parameter for a flag whose default is None."""
+    return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotation)
+
+
+def set_parameters(command: Callable[..., Any], parameters: Iterable[inspect.Parameter]) -> None:
+    """Replace the signature from which Typer makes a command's flags."""
+    signature = command.__signature__ = inspect.Signature(list(parameters))  # type: ignore[attr-defined]
+    command.__annotations__ = {one.name: one.annotation for one in signature.parameters.values()}
+
 
 _TLS_FLAGS = {
     CA_VARIABLE: ("--tls-ca", 'The CAs of the servers\' certificates; "system": those of this machine.'),
@@ -74,19 +87,10 @@ def talks(command: Callable[..., None]) -> Callable[..., None]:
                 os.environ[variable] = value
         command(*args, **options)
 
-    signature = inspect.signature(command, eval_str=True)
-    parameters = [
-        inspect.Parameter(
-            variable.lower(),
-            inspect.Parameter.KEYWORD_ONLY,
-            default=None,
-            annotation=Annotated[str | None, typer.Option(flag, metavar="FILE", envvar=variable, help=text)],
-        )
-        for variable, (flag, text) in _TLS_FLAGS.items()
-    ]
-    parameters.insert(
-        0, inspect.Parameter("certs", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=Certs)
-    )
-    run.__signature__ = signature.replace(parameters=[*signature.parameters.values(), *parameters])  # type: ignore[attr-defined]
-    run.__annotations__ = {p.name: p.annotation for p in run.__signature__.parameters.values()}  # type: ignore[attr-defined]
+    parameters = [*inspect.signature(command, eval_str=True).parameters.values()]
+    parameters.append(optional("certs", Annotated[str | None, option(SETTINGS["certs"])]))
+    for variable, (name, text) in _TLS_FLAGS.items():
+        file = typer.Option(name, metavar="FILE", envvar=variable, help=text)
+        parameters.append(optional(variable.lower(), Annotated[str | None, file]))
+    set_parameters(run, parameters)
     return run

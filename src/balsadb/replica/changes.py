@@ -29,7 +29,7 @@ leave the outcome unknown."""
 NODES_MAX: Final = 16
 """Maximum number of nodes in one change; more are assumed to be a typo."""
 NODE_ID_MAX: Final = 65_535
-"""Highest node id. Must equal `NODE_ID_MAX` in `server.config.values`."""
+"""Highest node id. Must equal `NODE_ID_MAX` in `settings.values`."""
 
 SYNTAX: Final = ErrorReply(
     b"ERR syntax: RAFT ADD id peer-address client-address | REMOVE id | "

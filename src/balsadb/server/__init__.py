@@ -10,7 +10,7 @@
     peers/       the other nodes: connections, admission, snapshot transfers
     tls/         certificates and handshakes
     runtime/     the drive loop, the disk, the clocks
-    config.py    settings, checked before anything is opened
+    config/      settings, checked before anything is opened
     telemetry/   the event log and counters
     sockets.py   socket options
 

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.server.telemetry.event_log import BURST, FORMATS, JSON, LINE_BYTES_MAX, TEXT, EventLog
+from balsadb.server.telemetry.event_log import BURST, JSON, LINE_BYTES_MAX, TEXT, EventLog
 
 
 class Kept:
@@ -66,7 +66,7 @@ def test_what_is_none_is_left_out_and_so_is_a_node_that_is_not_known():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("format", FORMATS)
+@pytest.mark.parametrize("format", [TEXT, JSON])
 @given(text=st.text(max_size=200))
 def test_no_text_leaves_its_line_or_moves_a_cursor(format, text):
     line = Kept(format).say("x", message=text, other="end")
@@ -94,7 +94,7 @@ def test_a_file_name_that_is_no_text_is_shown_as_its_bytes():
     assert "\\\\udcff" in Kept().say("x", message=os.fsdecode(b"a\xff"))
 
 
-@pytest.mark.parametrize("format", FORMATS)
+@pytest.mark.parametrize("format", [TEXT, JSON])
 @pytest.mark.parametrize("value", ["x" * 100_000, "\0" * 100_000, "\U0001f6f6" * 100_000])
 def test_a_line_is_never_too_long_for_a_pipe_and_keeps_both_ends_of_a_long_text(format, value):
     line = Kept(format).say("x", message=f"begin {value} end", after="after")

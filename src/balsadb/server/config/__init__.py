@@ -1,14 +1,13 @@
-"""Server settings and their validation.
+"""Turns the settings that a server is given into its configuration. `balsadb.settings` declares them.
 
 Flags override `BALSADB_*` environment variables, which override a TOML file. The CLI merges the three, and
-`make_config` turns them into a `ServeConfig` or raises UsageError. The names are the same everywhere: flag
-`--peer-listen`, variable `BALSADB_PEER_LISTEN`, file key `peer-listen`.
+`make_config` turns them into a `ServeConfig` or raises UsageError.
 """
 
 from balsadb.server.config.file import read_config_file
 from balsadb.server.config.making import Identity, make_config, make_identity
-from balsadb.server.config.settings import SETTINGS, ServeConfig
-from balsadb.server.config.values import AUTO, format_members, parse_members
+from balsadb.settings.serve import SETTINGS, ServeConfig
+from balsadb.settings.values import AUTO, format_members, parse_members
 
 __all__ = [
     "AUTO",

@@ -8,12 +8,12 @@ import unicodedata
 from pathlib import Path
 
 from balsadb.errors import UsageError
-from balsadb.server.config.settings import SETTINGS
+from balsadb.settings.serve import SETTINGS
 from balsadb.util.text_file import read_text
 
 
 def read_config_file(path: str | Path) -> dict[str, object]:
-    """Read a TOML file into settings by field name. An unknown key raises UsageError."""
+    """Read a TOML file into settings by name. An unknown key raises UsageError."""
     data = read_text(str(path), "--config")
     try:
         text = data.decode().replace("\r\n", "\n").replace("\r", "\n")

@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 from balsadb.errors import UsageError
-from balsadb.server.config.settings import MIB, ServeConfig
-from balsadb.server.config.values import (
-    AUTO,
-    flag,
-)
+from balsadb.settings.serve import MIB, ServeConfig
+from balsadb.settings.values import AUTO, CLUSTER_MEMBERS_MAX, flag
 from balsadb.util.address import parse_address
 
-CLUSTER_MEMBERS_MAX = 64
-"""Maximum number of initial members. Five or seven are sensible; this only catches mistakes."""
 ELECTION_HEARTBEATS_MIN = 3
 """Minimum election timeout, in heartbeats: one lost heartbeat must not depose a leader."""
 SNAPSHOT_LOG_BYTES_MIN = 4 * MIB

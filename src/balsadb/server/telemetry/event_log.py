@@ -32,8 +32,6 @@ from balsadb.raft.types import NO_NODE, NodeId
 
 TEXT: Final = "text"
 JSON: Final = "json"
-FORMATS: Final = (TEXT, JSON)
-"""What `--log-format` may be."""
 BURST: Final = 30
 """Burst size of the rate limit, per kind of event."""
 LINES_PER_SECOND: Final = 1.0

@@ -9,12 +9,12 @@ import re
 from collections.abc import Mapping, Sequence
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.setting_types import BadSettingError
-from balsadb.kv.state.memory_limits import MEMORY_SETTINGS
 from balsadb.util.address import format_address, is_ip_address, parse_address
 
 NODE_ID_MAX = 65_535
 """Upper bound of `--id`. Operators choose node ids by hand, so a larger one is most likely a typo."""
+CLUSTER_MEMBERS_MAX = 64
+"""Maximum number of initial members. Five or seven are sensible; this only catches mistakes."""
 MASTER_NAMES_MAX = 64
 """Limit on the number of `--master-names`; each name is a separate entry in Sentinel replies."""
 
@@ -73,12 +73,12 @@ def parse_host_port(value: object, name: str) -> str:
     return format_address(*parse_address(parse_text(value, name), flag(name)))
 
 
-def parse_http_address(value: object) -> str | None:
+def parse_http_address(value: object, name: str) -> str | None:
     """Parse `--http-listen`: an address, `AUTO`, or None for `OFF`."""
     word = str(value).strip().lower()
     if word == OFF:
         return None
-    return AUTO if word == AUTO else parse_host_port(value, "http_listen")
+    return AUTO if word == AUTO else parse_host_port(value, name)
 
 
 def parse_number(value: object, name: str, low: int, high: int) -> int:
@@ -136,8 +136,21 @@ def parse_host(value: object, name: str) -> str:
     return host
 
 
+def parse_hosts(value: object, name: str) -> tuple[str, ...]:
+    """Parse the host names of a cluster's nodes from a string or a TOML list."""
+    text = ",".join(map(str, value)) if isinstance(value, list | tuple) else parse_text(value, name)
+    hosts = tuple(parse_host(host, name) for host in re.split(r"[,;\s]+", text) if host)
+    if not 1 <= len(set(hosts)) == len(hosts) <= CLUSTER_MEMBERS_MAX:
+        raise UsageError(f"{flag(name)} must name 1 to {CLUSTER_MEMBERS_MAX} nodes, each of them once")
+    return hosts
+
+
 def parse_by_database(text: str, name: str) -> list[tuple[bytes, bytes]]:
     """Parse a value such as `2gb,db1=500mb` into the names and values of CONFIG SET."""
+    # Imported late, because every `balsadb` command loads this module.
+    from balsadb.kv.protocol.setting_types import BadSettingError
+    from balsadb.kv.state.memory_limits import MEMORY_SETTINGS
+
     found: dict[bytes, bytes] = {}
     for part in filter(None, text.lower().replace(" ", "").split(",")):
         database, _, value = part.rpartition("=")
@@ -149,6 +162,12 @@ def parse_by_database(text: str, name: str) -> list[tuple[bytes, bytes]]:
         except BadSettingError as error:
             raise UsageError(f"{flag(name)} {part}: {error.args[0].decode()}") from None
     return sorted(found.items())
+
+
+def check_by_database(value: object, name: str) -> str:
+    """Return a value as text, once `parse_by_database` has accepted it."""
+    parse_by_database(str(value), name)
+    return str(value)
 
 
 def parse_members(text: str, what: str = "--cluster") -> dict[int, str]:
