@@ -29,17 +29,11 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 HOT = (
-    "client/call.py",
-    "client/call_queue.py",
-    "client/core.py",
-    "client/encoding.py",
+    "client/core/*.py",
     "client/failover/*.py",
-    "client/link.py",
-    "client/operations.py",
-    "client/server_selector.py",
-    "client/session.py",
-    "client/verdicts.py",
-    "client/waiting.py",
+    "client/protocol/encoding.py",
+    "client/protocol/error_classes.py",
+    "client/protocol/operations.py",
     "kv/apply/*.py",
     "kv/commands/*.py",
     "kv/protocol/*.py",
@@ -113,6 +107,7 @@ HOT = (
 )
 """The modules that every command or log entry passes through, relative to src/balsadb."""
 COLD = {
+    "client/core": "topology",
     "kv/apply": "notifications",
     "kv/commands": "acl changes cluster config connection copy databases define describe dump "
     "functions lcs memory raft sentinel server stream_info subcommands transactions value_copies wait",

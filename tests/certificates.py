@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.client.tls import Tls
+from balsadb.client.config.tls import Tls
 from installed import require
 
 SCRIPT = Path(__file__).with_suffix(".sh")

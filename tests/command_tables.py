@@ -12,7 +12,7 @@ from balsadb.kv.apply.runners import INSIDE
 from balsadb.kv.commands.table import COMMANDS, Kind
 
 DOCUMENTATION = Path(__file__).parents[1] / "docs" / "commands.md"
-OF_CLIENTS = Path(__file__).parents[1] / "src" / "balsadb" / "client" / "command_table.py"
+OF_CLIENTS = Path(__file__).parents[1] / "src/balsadb/client/protocol/command_table.py"
 TABLE = re.compile(r"(<!-- commands: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 
 

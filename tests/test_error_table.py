@@ -1,17 +1,13 @@
 """docs/errors.md has every error that a node can send, and tells what the Clerk really does with it."""
 
 import re
-import sys
 from pathlib import Path
 
 import pytest
 
+from balsadb.client.protocol.error_classes import Verdict, judge
+from client.core.test_session import SessionPlay
 from error_texts import HOLE, sent_errors, texts_of
-
-sys.path.append(str(Path(__file__).parent / "client"))
-from test_session import SessionPlay
-
-from balsadb.client.verdicts import Verdict, judge
 
 PAGE = (Path(__file__).parent.parent / "docs" / "errors.md").read_text()
 

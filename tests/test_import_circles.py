@@ -12,10 +12,7 @@ ALLOWED = {
         "lua.runtime.arrays lua.runtime.loops lua.runtime.replies lua.stdlib.base lua.stdlib.coroutines "
         "lua.stdlib.json lua.stdlib.registration"
     ): "A run of a script holds the state of the libraries, whose functions count their steps in the run.",
-    (
-        "client.aio client.blocking client.batch client.changes client.methods client.commands* "
-        "client.recipes*"
-    ): (
+    ("client.aio client.blocking client.batch client.commands* client.recipes*"): (
         "A method or recipe is written once for all kinds of Clerk, and its overloads name them, so that a "
         "type checker knows whether a result has to be awaited. Only annotations close this circle."
     ),

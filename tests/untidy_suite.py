@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from balsadb import AuthenticationError, BlockingClerk, CommandError
-from balsadb.client.ask import SyncConnection, ask, pairs, parse_info
-from balsadb.client.credentials import make_credentials
+from balsadb.client.config.credentials import make_credentials
+from balsadb.client.tools.ask import SyncConnection, ask, pairs, parse_info
 from balsadb.util.address import parse_address
 
 SECONDS = 60

@@ -93,11 +93,11 @@ _HOMES = {
     "WorkQueue": "balsadb.client.recipes.work_queue",
     "BlockingClerk": "balsadb.client.blocking",
     "Clerk": "balsadb.client.aio",
-    "ClerkOptions": "balsadb.client.call",
+    "ClerkOptions": "balsadb.client.core.call",
     "ClusterError": "balsadb.testing",
     "Node": "balsadb.server.node",
     "ServeConfig": "balsadb.server.config",
-    "Tls": "balsadb.client.tls",
+    "Tls": "balsadb.client.config.tls",
 }
 
 

@@ -14,10 +14,10 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
-from balsadb.client.ask import SyncConnection, pairs, parse_info
-from balsadb.client.credentials import make_credentials
-from balsadb.client.encoding import Word, to_python
-from balsadb.client.verdicts import Verdict, judge
+from balsadb.client.config.credentials import make_credentials
+from balsadb.client.protocol.encoding import Word, to_python
+from balsadb.client.protocol.error_classes import Verdict, judge
+from balsadb.client.tools.ask import SyncConnection, pairs, parse_info
 from balsadb.errors import ClientError, CommandError
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS
 from balsadb.testing import POLL_SECONDS, LocalCluster, LocalNode

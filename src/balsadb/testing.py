@@ -35,7 +35,7 @@ from balsadb.errors import BalsaError, UsageError
 from balsadb.util.address import parse_address
 
 if TYPE_CHECKING:
-    from balsadb.client.tls import TlsSetting
+    from balsadb.client.config.tls import TlsSetting
 
 EXIT_WITH_STDIN = "BALSADB_EXIT_WITH_STDIN"
 """Environment variable that makes `balsadb serve` exit when its standard input closes."""
@@ -481,8 +481,8 @@ def _is_ready(http_address: str) -> bool:
 
 
 def _raft_facts(client_address: str, password: str | None = None, tls: TlsSetting = None) -> dict[str, str]:
-    from balsadb.client.ask import ask, parse_info
-    from balsadb.client.credentials import make_credentials
+    from balsadb.client.config.credentials import make_credentials
+    from balsadb.client.tools.ask import ask, parse_info
     from balsadb.errors import ClientError, ProtocolError
 
     try:

@@ -122,7 +122,7 @@ def test_a_node_that_joins_others_on_this_machine_is_told_its_directory_alone(tm
         asked.append((address, command))
         return {b"voters": [1, 2], b"learners": [], b"outgoing_voters": [], b"removed": [3]}
 
-    monkeypatch.setattr("balsadb.client.ask.ask", ask)
+    monkeypatch.setattr("balsadb.client.tools.ask.ask", ask)
     joining = {"join": "127.0.0.1:7001", "data_dir": str(tmp_path)}
     config = make_config(complete(joining))
     assert (config.id, config.join, config.cluster) == (4, "127.0.0.1:7001", {})
@@ -155,7 +155,7 @@ def test_a_node_waits_for_the_one_that_it_joins_and_leaves_an_id_that_was_used_m
             raise answer
         return answer
 
-    monkeypatch.setattr("balsadb.client.ask.ask", ask)
+    monkeypatch.setattr("balsadb.client.tools.ask.ask", ask)
     assert complete({"join": "127.0.0.1:7001", "data_dir": str(tmp_path)})["id"] == 3
 
 
@@ -174,7 +174,7 @@ def test_an_address_that_is_no_client_port_is_named_with_its_flag(tmp_path, monk
     def ask(*_):
         raise ProtocolError("a reply begins with b'HTTP/1.0 400 Bad Request'")
 
-    monkeypatch.setattr("balsadb.client.ask.ask", ask)
+    monkeypatch.setattr("balsadb.client.tools.ask.ask", ask)
     with pytest.raises(UsageError, match="no cluster answers clients there"):
         complete({"join": "127.0.0.1:9001", "data_dir": str(tmp_path)})
 

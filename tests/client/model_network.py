@@ -14,8 +14,8 @@ from collections import deque
 
 from model_database import Conversation, Database
 
-from balsadb.client.call import ClerkOptions, Close, Connect, Probe, Send
-from balsadb.client.core import ClerkCore
+from balsadb.client.core.call import ClerkOptions, Close, Connect, Probe, Send
+from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.resp.parser import CommandParser
 
 SERVERS = [("a", 1), ("b", 2), ("c", 3)]

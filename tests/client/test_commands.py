@@ -11,7 +11,7 @@ import redis
 
 from balsadb.client import BlockingClerk, Clerk
 from balsadb.client.commands import Commands
-from balsadb.client.methods import Method, Scan
+from balsadb.client.commands.methods import Method, Scan
 from balsadb.errors import CommandError, UsageError
 from balsadb.testing import LocalCluster
 

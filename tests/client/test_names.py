@@ -9,7 +9,7 @@ import sys
 import pytest
 from scripted_server import ScriptedServer
 
-from balsadb.client.servers import Turns
+from balsadb.client.config.servers import Turns
 from balsadb.errors import NoServer
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only there is all of 127.0.0.0/8 at hand")

@@ -13,7 +13,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from scripted_server import ScriptedServer
 
-from balsadb.client.verdicts import Verdict, judge
+from balsadb.client.protocol.error_classes import Verdict, judge
 from balsadb.resp.parser import CommandParser
 from installed import require
 

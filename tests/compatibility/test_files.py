@@ -11,7 +11,7 @@ import pytest
 from rocksdict import Options, Rdict
 
 import installed
-from balsadb.client.ask import ask
+from balsadb.client.tools.ask import ask
 from balsadb.kv.store.databases import keys_among
 from balsadb.kv.store.key_encoding import is_patch
 from balsadb.replica.appliers import decode_appliers

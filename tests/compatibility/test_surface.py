@@ -9,7 +9,7 @@ import pytest
 
 import balsadb
 from balsadb.cli.main import app
-from balsadb.client import call
+from balsadb.client.core import call
 from compatibility import surface
 from compatibility.breaks import breaks
 from compatibility.releases import RELEASES

@@ -10,7 +10,7 @@ import pytest
 
 from balsadb import BlockingClerk, Clerk, CommandError, OutcomeUnknown
 from balsadb.client import ClerkOptions
-from balsadb.client.ask import ask, pairs
+from balsadb.client.tools.ask import ask, pairs
 from balsadb.util.address import parse_address
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from balsadb import BlockingClerk
 from balsadb.client import ClerkOptions
-from balsadb.client.ask import ask, pairs
+from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError
 from balsadb.util.address import parse_address
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from balsadb.client.ask import ask, pairs
+from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError
 from balsadb.sim.checkers.ledger import check_ledger
 from balsadb.sim.checkers.linearizability import Verdict, check

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from balsadb import BlockingClerk, Clerk
-from balsadb.client.ask import ask, pairs
+from balsadb.client.tools.ask import ask, pairs
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e import named_server

@@ -15,8 +15,8 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from balsadb import AuthenticationError, BlockingClerk, Clerk
-from balsadb.client.ask import ask
-from balsadb.client.credentials import Credentials
+from balsadb.client.config.credentials import Credentials
+from balsadb.client.tools.ask import ask
 from balsadb.testing import LocalCluster
 from installed import require
 

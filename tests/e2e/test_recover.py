@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.client.ask import ask, pairs
+from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError
 from balsadb.util.address import parse_address
 from e2e.load import call, wait_until

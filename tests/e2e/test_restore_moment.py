@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import pytest
 import redis
 
-from balsadb.client.ask import pairs
+from balsadb.client.tools.ask import pairs
 from balsadb.testing import LocalCluster
 from e2e.load import wait_until
 from e2e.test_backup import balsadb, read_types, succeed, write_types

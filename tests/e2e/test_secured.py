@@ -15,7 +15,7 @@ import urllib.request
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.client.ask import ask, parse_info
+from balsadb.client.tools.ask import ask, parse_info
 from balsadb.errors import ClientError
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from balsadb.client.encoding import NODE_READS, READS
 from balsadb.client.failover import routes
+from balsadb.client.protocol.encoding import NODE_READS, READS
 from balsadb.kv.apply.runners import INSIDE
 from balsadb.kv.commands.table import COMMANDS
 from proxy.wire import Wire, encoded, eventually

@@ -12,8 +12,8 @@ from functools import partial
 import pytest
 import redis
 
-from balsadb.client.call import ClerkOptions
-from balsadb.client.encoding import encode
+from balsadb.client.core.call import ClerkOptions
+from balsadb.client.protocol.encoding import encode
 from balsadb.redis import Redis, failover, sockets
 from balsadb.redis import asyncio as twin
 from balsadb.testing import LocalCluster

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from balsadb.client.ask import ask
+from balsadb.client.tools.ask import ask
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.link_proxy import Links, cluster_behind_proxies

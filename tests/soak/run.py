@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from balsadb.client.ask import parse_info
+from balsadb.client.tools.ask import parse_info
 from soak import report
 from soak.deployment import LAGGING, STEADY, Deployment, balsadb, deployed
 from soak.faults import Faults

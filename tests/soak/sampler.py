@@ -13,7 +13,7 @@ from typing import TextIO
 
 import psutil
 
-from balsadb.client.ask import parse_info
+from balsadb.client.tools.ask import parse_info
 from balsadb.errors import ClientError
 from balsadb.testing import LocalNode
 from soak.deployment import STEADY, Deployment

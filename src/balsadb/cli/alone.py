@@ -96,8 +96,8 @@ def _next_id(given: Mapping[str, object]) -> int:
 def _known_ids(given: Mapping[str, object]) -> set[int]:
     """Ask the cluster for the ids that its members have or had."""
     # These modules are imported late, because only a joining node needs them.
-    from balsadb.client.ask import ask, pairs
-    from balsadb.client.credentials import make_credentials
+    from balsadb.client.config.credentials import make_credentials
+    from balsadb.client.tools.ask import ask, pairs
     from balsadb.util.password_file import read_password_file
 
     file = given.get("password_file")

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from balsadb.cli.contact import Contact
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.call import ClerkOptions
+from balsadb.client.core.call import ClerkOptions
 
 Kind = TypeVar("Kind", bound=BlockingClerk[bytes])
 

@@ -19,12 +19,12 @@ from typing import Annotated, Any, Final
 import typer
 
 from balsadb.cli.flags import Servers, optional, set_parameters, talks
-from balsadb.client.ask import ask
-from balsadb.client.call import Address
-from balsadb.client.credentials import Credentials, make_credentials
-from balsadb.client.encoding import Word
-from balsadb.client.servers import SERVERS_VARIABLE, find_target
-from balsadb.client.tls import CA_VARIABLE, from_environment
+from balsadb.client.config.credentials import Credentials, make_credentials
+from balsadb.client.config.servers import SERVERS_VARIABLE, find_target
+from balsadb.client.config.tls import CA_VARIABLE, from_environment
+from balsadb.client.core.call import Address
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.tools.ask import ask
 from balsadb.errors import ClientError, NoServer, OutcomeUnknown, UsageError
 from balsadb.util.address import format_address, format_addresses, is_loopback
 from balsadb.util.certs_directory import CERTS_VARIABLE, find_files
@@ -92,7 +92,7 @@ class Contact:
         return self.servers is None and not os.environ.get(SERVERS_VARIABLE)
 
     def ask(self, address: Address, command: Sequence[Word], seconds: float) -> Any:
-        """Query one server, as `client.ask` does. Raises `MissingFlags` if TLS flags are needed."""
+        """Query one server, as `ask` does. Raises `MissingFlags` if TLS flags are needed."""
         began = time.monotonic()
         try:
             return ask(address, command, seconds, self.credentials)

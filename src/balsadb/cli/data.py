@@ -14,7 +14,7 @@ from balsadb.cli.contact import Contact
 from balsadb.cli.output import say_value
 from balsadb.cli.survey import explain
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.call import ClerkOptions
+from balsadb.client.core.call import ClerkOptions
 from balsadb.errors import NotApplied, OutcomeUnknown
 
 T = TypeVar("T")

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
-from balsadb.client.tls import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE
+from balsadb.client.config.tls import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE
 from balsadb.settings.serve import SETTINGS
 from balsadb.settings.setting import Setting
 from balsadb.settings.values import flag

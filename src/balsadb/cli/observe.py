@@ -11,7 +11,7 @@ from balsadb.cli.contact import Contact, reason
 from balsadb.cli.diagnosis import Answer
 from balsadb.cli.output import print_json, say
 from balsadb.cli.survey import answers_of, ask_all, survey, text_of
-from balsadb.client.call import Address
+from balsadb.client.core.call import Address
 from balsadb.errors import BalsaError, ClientError, NoServer, ProtocolError
 from balsadb.util.address import format_address, parse_address
 from balsadb.util.printable import printable

@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from balsadb.cli.flags import Servers, talks
-from balsadb.client.servers import find_target
-from balsadb.client.tls import from_environment
+from balsadb.client.config.servers import find_target
+from balsadb.client.config.tls import from_environment
 from balsadb.errors import UsageError
 
 

@@ -10,9 +10,9 @@ from typing import Any
 
 from balsadb.cli.contact import Contact, MissingFlags, reason
 from balsadb.cli.diagnosis import Answer, Cluster
-from balsadb.client.ask import pairs
-from balsadb.client.call import Address
-from balsadb.client.encoding import Word
+from balsadb.client.core.call import Address
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.tools.ask import pairs
 from balsadb.errors import (
     ClientError,
     CommandError,

@@ -1,14 +1,18 @@
 """The Clerk: BalsaDB's own client, which makes a cluster look like a single server.
 
-1. An operation is one encoded command plus a function that parses its reply (`operations.py`, `encoding.py`).
-   A `Batch` holds several (`batch.py`).
-2. The core decides which server gets a command, what may be retried after a failure, and what the caller is
-   told. It is a pure state machine, events in and actions out: `core.py` tracks connections, `call_queue.py`
-   calls, `session.py` the sequence numbers of writes and `server_selector.py` the servers; `verdicts.py`
-   classifies error replies.
-3. Two thin frontends perform its actions: `Clerk` with asyncio (`aio.py`) and `BlockingClerk` with plain
-   sockets (`blocking.py`, `sockets.py`). They have the same methods and settings (`front.py`).
-4. Operator tools query one particular server instead, without retries (`ask.py`).
+    aio.py, blocking.py   the frontends, `Clerk` and `BlockingClerk`; front.py has their common settings
+    batch.py              pipelines and transactions
+    commands/             the methods, each defined once for both frontends and for batches
+    recipes/              locks, queues and the like, also written once
+    failover/             a Redis connection that survives a move, for the proxy and `balsadb.redis`
+    tools/                queries to one particular server, for operator tools
+    transport/            the socket I/O
+    core/                 which server gets a command, what may be retried, and what the caller is told
+    config/               addresses, credentials and TLS settings
+    protocol/             commands as bytes, and the meaning of replies
+
+A method makes an operation: one encoded command and a parser for its reply. The frontend submits it to the
+core, a pure state machine, and the transport performs the actions that the core returns.
 """
 
 from __future__ import annotations
@@ -18,16 +22,16 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from balsadb.client.aio import Clerk
     from balsadb.client.blocking import BlockingClerk
-    from balsadb.client.call import ClerkOptions
-    from balsadb.client.tls import Tls
+    from balsadb.client.config.tls import Tls
+    from balsadb.client.core.call import ClerkOptions
 
 __all__ = ["BlockingClerk", "Clerk", "ClerkOptions", "Tls"]
 
 _HOMES = {
     "Clerk": "balsadb.client.aio",
     "BlockingClerk": "balsadb.client.blocking",
-    "ClerkOptions": "balsadb.client.call",
-    "Tls": "balsadb.client.tls",
+    "ClerkOptions": "balsadb.client.core.call",
+    "Tls": "balsadb.client.config.tls",
 }
 
 

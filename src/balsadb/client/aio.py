@@ -14,19 +14,19 @@ from threading import get_ident
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
-from balsadb.client import operations
-from balsadb.client.aio_sockets import AsyncSockets, Connection
 from balsadb.client.batch import Batch, as_transaction
-from balsadb.client.call import Call
-from balsadb.client.changes import Changes
 from balsadb.client.commands import Commands
-from balsadb.client.encoding import Command, Word
-from balsadb.client.fork import tell_when_forked
+from balsadb.client.commands.changes import Changes
+from balsadb.client.core.call import Call
 from balsadb.client.front import Front, Servers, Settings, Text
-from balsadb.client.operations import Operation, as_it_is
+from balsadb.client.protocol import operations
+from balsadb.client.protocol.encoding import Command, Word
+from balsadb.client.protocol.operations import Operation, as_it_is
+from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
-from balsadb.client.stream_ends import ask_for_ends, from_ends
+from balsadb.client.transport.aio_sockets import AsyncSockets, Connection
+from balsadb.client.transport.fork import tell_when_forked
 from balsadb.errors import ClientError, CommandError, ReplyLost, UsageError
 
 T = TypeVar("T")

@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, Generic, Self, TypeVar
 
-from balsadb.client import operations
 from balsadb.client.commands import Commands
-from balsadb.client.encoding import Word, to_python, transaction
-from balsadb.client.operations import Operation
+from balsadb.client.protocol import operations
+from balsadb.client.protocol.encoding import Word, to_python, transaction
+from balsadb.client.protocol.operations import Operation
 from balsadb.errors import CommandError
 
 R = TypeVar("R", covariant=True)

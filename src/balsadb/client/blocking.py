@@ -14,19 +14,19 @@ from math import inf
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
-from balsadb.client import operations
 from balsadb.client.batch import Batch, as_transaction
-from balsadb.client.call import Address, Call
-from balsadb.client.changes import Changes
 from balsadb.client.commands import Commands
-from balsadb.client.core import ClerkCore
-from balsadb.client.encoding import Word
+from balsadb.client.commands.changes import Changes
+from balsadb.client.core.call import Address, Call
+from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.client.front import Front, Servers, Settings, Text
-from balsadb.client.operations import Operation, as_it_is
+from balsadb.client.protocol import operations
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is
+from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.threads import BlockingSteps
-from balsadb.client.sockets import Sockets
-from balsadb.client.stream_ends import ask_for_ends, from_ends
+from balsadb.client.transport.sockets import Sockets
 from balsadb.errors import ClientError, CommandError, NotApplied, ReplyLost
 
 T = TypeVar("T")

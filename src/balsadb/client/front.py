@@ -8,14 +8,14 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypedDict, cast
 
-from balsadb.client.call import Address, ClerkOptions
-from balsadb.client.core import ClerkCore
-from balsadb.client.credentials import make_credentials
-from balsadb.client.encoding import to_text
-from balsadb.client.operations import Operation
-from balsadb.client.servers import find_target
-from balsadb.client.tls import TlsSetting, client_context, from_environment
-from balsadb.client.topology import Topology
+from balsadb.client.config.credentials import make_credentials
+from balsadb.client.config.servers import find_target
+from balsadb.client.config.tls import TlsSetting, client_context, from_environment
+from balsadb.client.core.call import Address, ClerkOptions
+from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.topology import Topology
+from balsadb.client.protocol.encoding import to_text
+from balsadb.client.protocol.operations import Operation
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
 

@@ -15,12 +15,12 @@ from functools import partial
 from ssl import SSLContext
 from typing import Final, cast
 
-from balsadb.client.aio_sockets import AsyncSockets
-from balsadb.client.call import Address, Call
-from balsadb.client.core import ClerkCore
-from balsadb.client.encoding import Kind, unchecked
+from balsadb.client.config.tls import Tls, TlsSetting, client_context, load_context
+from balsadb.client.core.call import Address, Call
+from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.client.failover.state import ANONYMOUS
-from balsadb.client.tls import Tls, TlsSetting, client_context, load_context
+from balsadb.client.protocol.encoding import Kind, unchecked
+from balsadb.client.transport.aio_sockets import AsyncSockets
 from balsadb.errors import AuthenticationError, ClientError, NoServer, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
 from balsadb.proxy.upstreams import Upstreams

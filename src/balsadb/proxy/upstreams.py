@@ -11,13 +11,13 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import Any, Final, Protocol, TypeAlias
 
-from balsadb.client.call import Address, Call, ClerkOptions, Random
-from balsadb.client.core import ClerkCore
-from balsadb.client.encoding import NOTHING, Command, Kind
+from balsadb.client.core.call import Address, Call, ClerkOptions, Random
+from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.topology import Topology
 from balsadb.client.failover.connection import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
-from balsadb.client.handshake import Handshake
-from balsadb.client.topology import Topology
+from balsadb.client.protocol.encoding import NOTHING, Command, Kind
+from balsadb.client.protocol.handshake import Handshake
 
 IDLE_SECONDS: Final = 30.0
 """A shared connection that was not used for this long is closed."""

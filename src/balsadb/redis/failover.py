@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import redis
 
-from balsadb.client.encoding import NOTHING
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
+from balsadb.client.protocol.encoding import NOTHING
 from balsadb.errors import AuthenticationError, ClientError, NoServer, NotApplied, OutcomeUnknown
 from balsadb.redis.errors import translate
 from balsadb.redis.parsers import decoder

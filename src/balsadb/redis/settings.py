@@ -11,9 +11,9 @@ from typing import Any
 
 from redis.connection import parse_url
 
-from balsadb.client.call import Address
-from balsadb.client.servers import SCHEMES, SERVERS_VARIABLE, find_target
-from balsadb.client.tls import from_environment
+from balsadb.client.config.servers import SCHEMES, SERVERS_VARIABLE, find_target
+from balsadb.client.config.tls import from_environment
+from balsadb.client.core.call import Address
 from balsadb.errors import UsageError
 from balsadb.util.address import DEFAULT_SERVERS, format_address, is_ip_address, parse_addresses
 

@@ -10,9 +10,9 @@ import struct
 from mmap import mmap
 from typing import Final
 
-from balsadb.client.call import Address
+from balsadb.client.core.call import Address
+from balsadb.client.core.topology import Topology
 from balsadb.client.failover.connection import FailoverConnection
-from balsadb.client.topology import Topology
 
 _SILENCE: Final = struct.Struct("dH255p")
 _latest: Final = mmap(-1, _SILENCE.size)

@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import redis
 
-from balsadb.client.call import Action, Address, ClerkOptions, Close, Connect, Send
-from balsadb.client.core import ClerkCore
-from balsadb.client.servers import describe_failure, is_lasting
+from balsadb.client.config.servers import describe_failure, is_lasting
+from balsadb.client.core.call import Action, Address, ClerkOptions, Close, Connect, Send
+from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.redis.parsers import adapted
 from balsadb.redis.settings import read_servers
 from balsadb.redis.shared_topology import SharedTopology

@@ -11,7 +11,7 @@ from balsadb.cli.migration.files import exporting
 from balsadb.cli.migration.files.rdb_writing import new_file
 from balsadb.cli.migration.target import Target
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.credentials import make_credentials
+from balsadb.client.config.credentials import make_credentials
 from balsadb.errors import UsageError
 from balsadb.kv.rdb.payload import unseal
 from e2e.migration.made_files import (

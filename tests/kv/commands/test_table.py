@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.client.command_table import places_of_keys
-from balsadb.client.encoding import TIMEOUT_AFTER_BLOCK, TIMEOUT_AT
+from balsadb.client.protocol.command_table import places_of_keys
+from balsadb.client.protocol.encoding import TIMEOUT_AFTER_BLOCK, TIMEOUT_AT
 from balsadb.kv.commands.describe import describe
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup, unknown_command, wrong_arity
 from balsadb.kv.protocol.key_specs import key_places

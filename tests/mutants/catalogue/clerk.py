@@ -9,9 +9,9 @@ CLERK = (
     scripted(
         "a rejection after an unknown outcome is reported as not applied",
         "S3",
-        "client/test_exactly_once.py::test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth",
+        "client/core/test_exactly_once.py::test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth",
         (
-            "client.call_queue:CallQueue._act_on",
+            "client.core.call_queue:CallQueue._act_on",
             "call.is_open and call.command.kind is not Kind.READ",
             "False",
         ),
@@ -19,14 +19,14 @@ CLERK = (
     scripted(
         "a script's error is taken for the node's own",
         "S11",
-        "client/test_tags.py::test_a_commands_error_is_its_reply_whatever_it_says",
-        ("client.verdicts:judge_tagged", "if not error.by_node:", "if False:"),
+        "client/core/test_tags.py::test_a_commands_error_is_its_reply_whatever_it_says",
+        ("client.protocol.error_classes:judge_tagged", "if not error.by_node:", "if False:"),
     ),
     mutant(
         "an ordered pipeline is resent in reverse order",
         "P9",
         40,
-        ("client.call_queue:_in_order", "call.serial", "-call.serial"),
+        ("client.core.call_queue:_in_order", "call.serial", "-call.serial"),
         focus={**LOST_REPLIES, "bulk": False},
     ),
     mutant(
@@ -34,7 +34,7 @@ CLERK = (
         "S2",
         100,
         (
-            "client.call_queue:CallQueue.unanswered",
+            "client.core.call_queue:CallQueue.unanswered",
             "again.append(call)",
             "call.session = None; again.append(call)",
         ),
@@ -44,21 +44,21 @@ CLERK = (
         "a sequence number is acknowledged while earlier ones are pending",
         "S2",
         100,
-        ("client.session:Session.encode", 'b"%d" % self._lowest', 'b"%d" % number'),
+        ("client.core.session:Session.encode", 'b"%d" % self._lowest', 'b"%d" % number'),
         focus=LOST_REPLIES,
     ),
     mutant(
         "a sent write that times out is reported as not applied",
         "S3",
         60,
-        ("client.call_queue:CallQueue._unanswered", "if call.kind is Kind.READ:", "if True:"),
+        ("client.core.call_queue:CallQueue._unanswered", "if call.kind is Kind.READ:", "if True:"),
         focus=LOST_REPLIES,
     ),
     mutant(
         "a write with an unknown outcome that awaits a retry is reported as not applied",
         "S3",
         100,
-        ("client.call_queue:CallQueue._gave_up", "if call.is_open:", "if False:"),
+        ("client.core.call_queue:CallQueue._gave_up", "if call.is_open:", "if False:"),
         focus=LOST_REPLIES,
     ),
     mutant(
@@ -66,7 +66,7 @@ CLERK = (
         "P6",
         100,
         (
-            "client.core:ClerkCore.received",
+            "client.core.clerk_core:ClerkCore.received",
             "link = self._links.get(number)",
             "link = self._links.get(number) or self._current",
         ),
@@ -77,7 +77,7 @@ CLERK = (
         "P6",
         60,
         (
-            "client.core:ClerkCore._answer",
+            "client.core.clerk_core:ClerkCore._answer",
             "self._answering, what = link, link.sent.popleft()",
             "self._answering, what = link, link.sent.popleft()\n"
             "    while link.sent and getattr(what, 'done', False): what = link.sent.popleft()",

@@ -7,7 +7,7 @@ PROXY_BUGS = (
         "an error on a tagged connection is judged by its text",
         "S11",
         20,
-        ("client.verdicts:judge_tagged", "return Verdict.ANSWERED", "return judge(error.text)"),
+        ("client.protocol.error_classes:judge_tagged", "return Verdict.ANSWERED", "return judge(error.text)"),
         focus=HEALTHY_PROXY,
     ),
     mutant(
@@ -21,7 +21,7 @@ PROXY_BUGS = (
         "a script's error from a node without tags is taken for a refusal",
         "S11",
         60,
-        ("client.call_queue:_judge_untagged", "if not call.command.runs_script:", "if True:"),
+        ("client.core.call_queue:_judge_untagged", "if not call.command.runs_script:", "if True:"),
         focus={**PROXY, "untagged_ports": (1, 2, 3)},
     ),
     mutant(
@@ -39,7 +39,7 @@ PROXY_BUGS = (
         "a retried blocking pop ends without a final attempt",
         "S2",
         100,
-        ("client.core:ClerkCore._answer", "and reply in NULLS", "and False"),
+        ("client.core.clerk_core:ClerkCore._answer", "and reply in NULLS", "and False"),
         focus=HEALTHY_PROXY,
         first=45,
     ),
@@ -83,7 +83,7 @@ PROXY_BUGS = (
         "a retried XREAD starts from $ again",
         "S3",
         100,
-        ("client.stream_ends:from_ends", "return wait.command(words)", "return wait.command()"),
+        ("client.protocol.stream_ends:from_ends", "return wait.command(words)", "return wait.command()"),
         focus=HEALTHY_PROXY,
     ),
 )

@@ -18,14 +18,14 @@ def fault(*edits, seeds=range(1, 41)):
 FAULTS = {
     "script-error-steers": fault(
         (
-            "client.verdicts:judge_tagged",
+            "client.protocol.error_classes:judge_tagged",
             "if not error.by_node:",
             "if not error.by_node and judge(error.text) is Verdict.REFUSED:",
         ),
     ),
     "exec-retried-without-watches": fault(
         (
-            "client.call_queue:CallQueue._detach_from_session",
+            "client.core.call_queue:CallQueue._detach_from_session",
             "call.session, call.sequence = None, 0",
             "call.session, call.sequence, call.command = None, 0, call.command.older or call.command",
         ),
@@ -58,12 +58,12 @@ FAULTS = {
         ),
     ),
     "xread-misses-entry": fault(
-        ("client.stream_ends:ask_for_ends", "if keys else None", "if False else None"),
+        ("client.protocol.stream_ends:ask_for_ends", "if keys else None", "if False else None"),
     ),
     "waiter-loses-place": fault(
-        ("client.core:ClerkCore._interrupt_at", "bool(link.tag)", "False"),
+        ("client.core.clerk_core:ClerkCore._interrupt_at", "bool(link.tag)", "False"),
         (
-            "client.core:ClerkCore._interrupt",
+            "client.core.clerk_core:ClerkCore._interrupt",
             "if link.tag:",
             "if link.tag and wait._interrupt_at <= self._now:",
         ),

@@ -6,7 +6,7 @@ The proxy then rightly takes its node for frozen, and moves although the seed ha
 import threading
 import time
 
-from balsadb.client.call import ClerkOptions
+from balsadb.client.core.call import ClerkOptions
 
 PING_SECONDS = 0.05
 STALL_SECONDS = ClerkOptions().heartbeat_timeout - 0.2

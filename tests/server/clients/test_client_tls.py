@@ -7,7 +7,7 @@ import asyncio
 import pytest
 import uvloop
 
-from balsadb.client.tls import client_context
+from balsadb.client.config.tls import client_context
 from balsadb.server.clients.net import flow_control
 from certificates import client_tls
 from server.lone_node import lone_node

@@ -8,7 +8,7 @@ import ssl
 
 import pytest
 
-from balsadb.client.tls import client_context
+from balsadb.client.config.tls import client_context
 from balsadb.server.http import server as http
 from balsadb.server.http.access import Access
 from balsadb.server.tls.certificates import Certificates, Files

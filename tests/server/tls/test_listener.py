@@ -10,7 +10,7 @@ import warnings
 import pytest
 import uvloop
 
-from balsadb.client.tls import client_context
+from balsadb.client.config.tls import client_context
 from balsadb.server.tls import listener
 from balsadb.server.tls.certificates import Certificates, Files
 from balsadb.server.tls.listener import TlsListener

@@ -18,10 +18,10 @@ from time import perf_counter_ns
 from typing import cast
 
 from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Schedule, Tally
-from balsadb.client.call import Address
-from balsadb.client.servers import describe_failure
-from balsadb.client.tls import client_context
-from balsadb.client.verdicts import Verdict, judge
+from balsadb.client.config.servers import describe_failure
+from balsadb.client.config.tls import client_context
+from balsadb.client.core.call import Address
+from balsadb.client.protocol.error_classes import Verdict, judge
 from balsadb.errors import AuthenticationError, CommandError, NoServer, ProtocolError
 from balsadb.util.address import format_address, format_addresses
 

@@ -24,10 +24,10 @@ from balsadb.cli.failing import FAILED, INTERRUPTED
 from balsadb.cli.histogram import Histogram
 from balsadb.cli.output import print_json, say
 from balsadb.cli.survey import ask_all, explain
-from balsadb.client.call import Address
-from balsadb.client.servers import describe_failure
-from balsadb.client.tls import client_context
-from balsadb.client.topology import read_members
+from balsadb.client.config.servers import describe_failure
+from balsadb.client.config.tls import client_context
+from balsadb.client.core.call import Address
+from balsadb.client.core.topology import read_members
 from balsadb.errors import (
     AuthenticationError,
     BalsaError,

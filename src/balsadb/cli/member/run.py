@@ -15,9 +15,9 @@ from typing import Any
 from balsadb.cli.contact import Contact
 from balsadb.cli.output import print_json, say, say_columns
 from balsadb.cli.survey import answers_of, explain, text_of
-from balsadb.client.ask import pairs
-from balsadb.client.call import Address
-from balsadb.client.encoding import Word
+from balsadb.client.core.call import Address
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.tools.ask import pairs
 from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, ProtocolError, UsageError
 from balsadb.util.address import format_address, parse_address
 

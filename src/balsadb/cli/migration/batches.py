@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias, TypeVar
 
-from balsadb.client.encoding import Word
+from balsadb.client.protocol.encoding import Word
 
 T = TypeVar("T")
 

@@ -13,7 +13,7 @@ from balsadb.cli.failing import FAILED
 from balsadb.cli.flags import Seconds
 from balsadb.cli.output import say
 from balsadb.cli.signals import stopped_like_ctrl_c
-from balsadb.client.servers import find_target
+from balsadb.client.config.servers import find_target
 from balsadb.errors import UsageError
 
 

@@ -7,7 +7,7 @@ import time
 from typing import Final
 
 from balsadb.cli.migration.server import RETRY_SECONDS, Server, SourceError, SourceUnreachable
-from balsadb.client.ask import SyncConnection
+from balsadb.client.tools.ask import SyncConnection
 from balsadb.errors import BalsaError, CommandError
 
 SETTING: Final = "notify-keyspace-events"

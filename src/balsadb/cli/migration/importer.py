@@ -22,7 +22,7 @@ from balsadb.cli.migration.server import SCANNED, Counts, SourceUnreachable
 from balsadb.cli.migration.source import Source
 from balsadb.cli.migration.target import Target, is_refusal
 from balsadb.cli.output import say
-from balsadb.client.ask import parse_info
+from balsadb.client.tools.ask import parse_info
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.rdb.payload import unseal

@@ -6,10 +6,10 @@ import os
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from balsadb.client.call import Address
-from balsadb.client.credentials import Credentials, make_credentials
-from balsadb.client.servers import find_target
-from balsadb.client.tls import Tls, from_environment
+from balsadb.client.config.credentials import Credentials, make_credentials
+from balsadb.client.config.servers import find_target
+from balsadb.client.config.tls import Tls, from_environment
+from balsadb.client.core.call import Address
 from balsadb.errors import UsageError
 from balsadb.util.password_file import read_password, read_password_file
 

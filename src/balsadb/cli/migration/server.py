@@ -10,8 +10,8 @@ from typing import Any, Final, NamedTuple
 from balsadb.cli.migration.batches import Command
 from balsadb.cli.migration.login import PASSWORD_VARIABLE, Login
 from balsadb.cli.migration.slices import TOO_LONG
-from balsadb.client.ask import SyncConnection, parse_info
-from balsadb.client.encoding import Word, to_python
+from balsadb.client.protocol.encoding import Word, to_python
+from balsadb.client.tools.ask import SyncConnection, parse_info
 from balsadb.errors import (
     AuthenticationError,
     BalsaError,

@@ -12,8 +12,8 @@ from balsadb.cli.migration.batches import Command
 from balsadb.cli.migration.login import Login
 from balsadb.cli.migration.server import Counts, Server, SourceError, SourceUnreachable
 from balsadb.cli.migration.stream_groups import Ask
-from balsadb.client.call import Address
-from balsadb.client.tls import from_environment
+from balsadb.client.config.tls import from_environment
+from balsadb.client.core.call import Address
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 

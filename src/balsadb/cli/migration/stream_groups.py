@@ -9,7 +9,7 @@ from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
 from balsadb.cli.migration.batches import Command
-from balsadb.client.ask import pairs
+from balsadb.client.tools.ask import pairs
 from balsadb.kv.rdb.content import Consumer, Entries, ReadingGroup
 from balsadb.kv.types.streams import make_id, next_id, show_id
 

@@ -14,14 +14,14 @@ from typing import Final
 
 from balsadb.cli.clerk import make_clerk
 from balsadb.cli.contact import Contact
-from balsadb.client import operations
-from balsadb.client.ask import SyncConnection
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.call import Address
-from balsadb.client.credentials import make_credentials
-from balsadb.client.encoding import CONNECTION_STATE, transaction
-from balsadb.client.operations import Operation, as_it_is
-from balsadb.client.topology import read_members
+from balsadb.client.config.credentials import make_credentials
+from balsadb.client.core.call import Address
+from balsadb.client.core.topology import read_members
+from balsadb.client.protocol import operations
+from balsadb.client.protocol.encoding import CONNECTION_STATE, transaction
+from balsadb.client.protocol.operations import Operation, as_it_is
+from balsadb.client.tools.ask import SyncConnection
 from balsadb.errors import (
     AuthenticationError,
     ClientError,

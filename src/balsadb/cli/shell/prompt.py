@@ -19,7 +19,7 @@ from balsadb.cli.quoting import quoted
 from balsadb.cli.shell.answers import plain, shown
 from balsadb.cli.shell.conversation import LISTENING, Conversation
 from balsadb.cli.shell.guidance import candidates, describe, overview
-from balsadb.client.servers import find_target
+from balsadb.client.config.servers import find_target
 from balsadb.errors import BalsaError, NotApplied
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.resp.inline import split_arguments

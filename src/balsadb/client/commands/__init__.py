@@ -1,6 +1,6 @@
 """Redis commands as methods, with redis-py's names, arguments and results.
 
-Each is defined once, for `Clerk`, `BlockingClerk` and batches (`client/methods.py`).
+Each is defined once, for `Clerk`, `BlockingClerk` and batches (`client/commands/methods.py`).
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from balsadb.client.commands.bitmaps import Bitmaps
 from balsadb.client.commands.hashes import Hashes
 from balsadb.client.commands.keys import Keys
 from balsadb.client.commands.lists import Lists
+from balsadb.client.commands.methods import CommandHost
 from balsadb.client.commands.scripts import Scripts
 from balsadb.client.commands.sets import Sets
 from balsadb.client.commands.sorted_sets import SortedSets
 from balsadb.client.commands.streams import Streams
 from balsadb.client.front import Text
-from balsadb.client.methods import CommandHost
 
 __all__ = ["Commands"]
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Generic
 
 from balsadb.client.commands.conversions import Value, done, together
-from balsadb.client.encoding import Word
+from balsadb.client.commands.methods import Method
 from balsadb.client.front import Text
-from balsadb.client.methods import Method
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 
 
 def _given(*words: object) -> list[object]:

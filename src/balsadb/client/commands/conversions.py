@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Any, TypeAlias, TypeVar
 
-from balsadb.client.encoding import Word
+from balsadb.client.protocol.encoding import Word
 from balsadb.errors import UsageError
 
 Value: TypeAlias = Word | float

@@ -16,10 +16,10 @@ from balsadb.client.commands.conversions import (
     pairs,
     several,
 )
-from balsadb.client.encoding import Word
+from balsadb.client.commands.methods import Method, Scan
 from balsadb.client.front import Text
-from balsadb.client.methods import Method, Scan
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.errors import UsageError
 
 

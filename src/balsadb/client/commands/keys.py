@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import Generic
 
-from balsadb.client import operations
 from balsadb.client.commands.conversions import done, duration, flag, options
-from balsadb.client.encoding import Word
+from balsadb.client.commands.methods import Method, Scan
+from balsadb.client.commands.scan_at import ScanAt
 from balsadb.client.front import Text
-from balsadb.client.methods import Method, Scan
-from balsadb.client.operations import Operation, as_it_is, ask
-from balsadb.client.scan_at import ScanAt
+from balsadb.client.protocol import operations
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 
 
 class Keys(Generic[Text]):

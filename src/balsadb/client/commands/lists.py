@@ -11,10 +11,10 @@ from __future__ import annotations
 from typing import Any, Generic
 
 from balsadb.client.commands.conversions import Value, Values, done, options, several
-from balsadb.client.encoding import Word
+from balsadb.client.commands.methods import Method
 from balsadb.client.front import Text
-from balsadb.client.methods import Method
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 
 
 def _pair(reply: Any) -> Any:

@@ -17,10 +17,10 @@ from balsadb.client.commands.conversions import (
     several,
     together,
 )
-from balsadb.client.encoding import Word
+from balsadb.client.commands.methods import Method, Scan
 from balsadb.client.front import Text
-from balsadb.client.methods import Method, Scan
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.errors import UsageError
 
 Cast: TypeAlias = Callable[[Any], Any]

@@ -18,10 +18,10 @@ from balsadb.client.commands.conversions import (
     options,
     pairs,
 )
-from balsadb.client.encoding import Word
+from balsadb.client.commands.methods import Method
 from balsadb.client.front import Text
-from balsadb.client.methods import Method
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.errors import UsageError
 
 

@@ -13,10 +13,9 @@ from functools import partial
 from math import inf
 from typing import Any, Final, Protocol
 
-from balsadb.client import operations
-from balsadb.client.call import Call
-from balsadb.client.core import ClerkCore
-from balsadb.client.encoding import CONNECTION_STATE, Command, Kind, unchecked
+from balsadb.client.core.call import Call
+from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.waiting import NULLS
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import (
     Pending,
@@ -40,8 +39,9 @@ from balsadb.client.failover.routes import (
 )
 from balsadb.client.failover.state import NO_REVISION, SUBSCRIBING, ConnectionState, Identity
 from balsadb.client.failover.transaction import OK, TOO_LARGE, Transaction, is_discard
-from balsadb.client.stream_ends import ask_for_ends, from_ends
-from balsadb.client.waiting import NULLS
+from balsadb.client.protocol import operations
+from balsadb.client.protocol.encoding import CONNECTION_STATE, Command, Kind, unchecked
+from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import AuthenticationError, UsageError
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import decode_frame
@@ -213,7 +213,7 @@ class FailoverConnection:
             pending, self._is_sharing = self._replies.due[0], False
             pending.call = self._submit(pending.call.command)
 
-    # ------------------------------------------------------------------ `client.call.Listener`
+    # ------------------------------------------------------------- `client.core.call.Listener`
 
     def take_push(self, reply: Any, tag: bytes) -> bool:
         """Take a reply if it is a message."""

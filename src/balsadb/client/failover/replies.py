@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.client.call import Call
-from balsadb.client.encoding import Kind
+from balsadb.client.core.call import Call
+from balsadb.client.protocol.encoding import Kind
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.protocol.reply import ErrorReply
 

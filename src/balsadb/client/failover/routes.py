@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.client.command_table import having
-from balsadb.client.encoding import (
+from balsadb.client.protocol.command_table import having
+from balsadb.client.protocol.encoding import (
     CONNECTION_STATE,
     NODE_COMMANDS,
     NODE_QUESTIONS,

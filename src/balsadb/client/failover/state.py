@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from balsadb.client.handshake import Handshake
+from balsadb.client.protocol.handshake import Handshake
 from balsadb.resp.decode import encode_command
 
 SUBSCRIBING: Final = {

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.client.call import Call
-from balsadb.client.encoding import (
+from balsadb.client.core.call import Call
+from balsadb.client.failover import routes
+from balsadb.client.failover.replies import has_failed, last_reply, leading_replies
+from balsadb.client.protocol.encoding import (
     MULTI,
     NOTHING,
     TRANSACTION_BYTES_MAX,
@@ -19,8 +21,6 @@ from balsadb.client.encoding import (
     Kind,
     unchecked,
 )
-from balsadb.client.failover import routes
-from balsadb.client.failover.replies import has_failed, last_reply, leading_replies
 from balsadb.errors import AuthenticationError
 from balsadb.resp.decode import encode_command
 

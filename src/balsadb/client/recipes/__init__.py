@@ -10,8 +10,8 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Generic
 
-from balsadb.client.encoding import Word
 from balsadb.client.front import Text
+from balsadb.client.protocol.encoding import Word
 from balsadb.client.recipes.steps import AnyClerk
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ import time
 from datetime import timedelta
 from typing import Final
 
-from balsadb.client.encoding import Word
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.client.recipes.steps import (
     AnyClerk,
     InSteps,

@@ -7,7 +7,7 @@ import socket
 from collections.abc import Callable
 from datetime import timedelta
 
-from balsadb.client.encoding import Word
+from balsadb.client.protocol.encoding import Word
 from balsadb.client.recipes.leases import LeasedSlots
 from balsadb.client.recipes.steps import AnyClerk, InSteps, Steps
 

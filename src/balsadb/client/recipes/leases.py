@@ -17,8 +17,8 @@ from datetime import timedelta
 from typing import Final
 from weakref import ref
 
-from balsadb.client.encoding import Word
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.client.recipes.renewal import renew
 from balsadb.client.recipes.steps import (
     AnyClerk,

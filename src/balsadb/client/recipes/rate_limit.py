@@ -6,7 +6,7 @@ import os
 from datetime import timedelta
 from typing import Final, NamedTuple
 
-from balsadb.client.encoding import Word
+from balsadb.client.protocol.encoding import Word
 from balsadb.client.recipes.steps import NOW, AnyClerk, InSteps, Recipe, Steps, key, milliseconds, run
 from balsadb.errors import UsageError
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from balsadb.client.operations import Operation
+from balsadb.client.protocol.operations import Operation
 from balsadb.client.recipes.steps import Steps
 from balsadb.errors import ClientError
 

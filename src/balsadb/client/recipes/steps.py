@@ -20,8 +20,8 @@ from math import ceil, inf
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, TypeVar, overload
 
 from balsadb.client.commands.conversions import Value
-from balsadb.client.encoding import Word, to_bytes
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word, to_bytes
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.errors import ClientError, UsageError
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
-from balsadb.client.operations import Operation
+from balsadb.client.protocol.operations import Operation
 from balsadb.client.recipes.steps import Steps
 
 T = TypeVar("T")

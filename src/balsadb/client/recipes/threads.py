@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from balsadb.client.operations import Operation
+from balsadb.client.protocol.operations import Operation
 from balsadb.client.recipes.steps import Steps
 
 T = TypeVar("T")

@@ -13,9 +13,9 @@ from typing import Final, Generic
 from weakref import ref
 
 from balsadb.client.commands.conversions import Value
-from balsadb.client.encoding import Word, to_bytes
 from balsadb.client.front import Text
-from balsadb.client.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.encoding import Word, to_bytes
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.client.recipes.renewal import renew
 from balsadb.client.recipes.steps import (
     NOW,

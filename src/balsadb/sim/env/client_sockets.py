@@ -1,4 +1,4 @@
-"""The I/O of one `ClerkCore` over simulated TCP, in place of `client.aio_sockets.AsyncSockets`."""
+"""The I/O of one `ClerkCore` over simulated TCP, in place of `client.transport.aio_sockets`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import random
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from balsadb.client.call import Address, Call, ClerkOptions, Close, Connect, Probe, Send
-from balsadb.client.core import ClerkCore
+from balsadb.client.core.call import Address, Call, ClerkOptions, Close, Connect, Probe, Send
+from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.env.connections import Connections, End, Host

@@ -10,9 +10,9 @@ import random
 from dataclasses import replace
 from typing import Any
 
-from balsadb.client import operations
-from balsadb.client.call import Call
-from balsadb.client.core import ClerkCore
+from balsadb.client.core.call import Call
+from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.protocol import operations
 from balsadb.errors import OutcomeUnknown, ReplyLost
 from balsadb.kv.protocol.reply import OK
 from balsadb.raft.types import NodeId

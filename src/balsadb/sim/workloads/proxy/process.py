@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Protocol
 
-from balsadb.client.call import Call
-from balsadb.client.core import ClerkCore
+from balsadb.client.core.call import Call
+from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.proxy.client import Clients
 from balsadb.proxy.server import SWEEP_SECONDS
 from balsadb.proxy.upstreams import Upstreams

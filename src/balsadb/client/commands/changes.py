@@ -1,0 +1,61 @@
+"""The change feed: changes to keys, in log order and without gaps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from math import inf
+from typing import Any, Generic, NamedTuple
+
+from balsadb.client.commands.methods import Method, Scan
+from balsadb.client.front import Text
+from balsadb.client.protocol.encoding import Kind, Word, command, to_bytes, to_python
+from balsadb.client.protocol.operations import Operation, Wait
+
+
+class Change(NamedTuple, Generic[Text]):
+    """One change to a key, by a write, a transaction or expiry."""
+
+    revision: int
+    """The change's position in the log. Changes made atomically share a revision."""
+    key: Text | None
+    """The key. None means that a whole database was flushed or swapped, so all keys must be read again."""
+    type: str
+    """The key's type: string, hash, list, set, zset or stream, or none if it was deleted."""
+    value: Text | None
+    """The new value of a string. None for collections, which must be read separately."""
+
+
+def _read(reply: Any) -> tuple[int, Iterable[Any]]:
+    reached, changes = to_python(reply)
+    return reached, [Change(at, key, kind.decode(), value) for at, key, kind, value in changes]
+
+
+class Changes(Generic[Text]):
+    """The Clerk's methods for watching keys."""
+
+    @Method
+    def revision(self) -> Operation[int]:
+        """Return the current revision, for `watch`. Later reads include all changes up to it."""
+        return Operation(command(Kind.READ, b"CHANGES", b"", b"$"), lambda reply: _read(reply)[0])
+
+    @Scan
+    def watch(
+        self, prefix: Word = b"", since: int | None = None
+    ) -> Callable[[int], Operation[tuple[int, Iterable[Change[Text]]]]]:
+        """Iterate forever over the changes to keys that start with `prefix`, after revision `since`.
+
+        Without `since`, only new changes are yielded. The iterator survives server failures without gaps. If
+        the changes are no longer retained, it raises a `CommandError` with the code COMPACTED: get a new
+        `revision`, read the keys again, and watch from there.
+        """
+
+        def part(reached: int) -> Operation[tuple[int, Iterable[Change[Text]]]]:
+            behind = reached or since
+            if behind is None:
+                return Operation(command(Kind.READ, b"CHANGES", prefix, b"$"), _read)
+            words = [b"CHANGES", b"BLOCK", b"0", to_bytes(prefix), to_bytes(behind)]
+            operation = Operation(command(Kind.READ, *words), _read)
+            operation.wait = Wait(Kind.READ, words, 2, 1000, inf)
+            return operation
+
+        return part

@@ -1,0 +1,1 @@
+"""What a user tells a client: server addresses, credentials and TLS settings."""

@@ -1,0 +1,236 @@
+"""The options, actions and calls that the Clerk's core and its frontends share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Final, Protocol, TypeAlias
+
+from balsadb.client.core.session import RENEWALS, Session
+from balsadb.client.core.waiting import Waiting
+from balsadb.client.protocol.encoding import Command, Kind
+from balsadb.errors import ClientError
+
+Address: TypeAlias = tuple[str, int]
+
+
+class Random(Protocol):
+    """The source of randomness of a `ClerkCore`: `random.SystemRandom()`, or a fake in tests."""
+
+    def uniform(self, a: float, b: float) -> float:
+        """Return a random number between `a` and `b`, for backoff jitter."""
+        ...
+
+    def getrandbits(self, k: int, /) -> int:
+        """Return `k` random bits, for session nonces."""
+        ...
+
+
+class Listener(Protocol):
+    """Takes what a server sends unasked, such as Pub/Sub messages."""
+
+    def take_push(self, reply: Any, tag: bytes) -> bool:
+        """Take `reply` and return True if it answers no command. `tag` is that of its connection."""
+        ...
+
+    def restored(self, reply: Any) -> None:
+        """Take the reply to a command that has restored a part of the connection's state."""
+        ...
+
+    def disconnected(self) -> None:
+        """Note that the connection has ended, so that pushes may be lost until the next one is open."""
+        ...
+
+    def closed_by_node(self, killed: bool) -> None:
+        """Note that a node which still serves has closed the connection, by CLIENT KILL if `killed`."""
+        ...
+
+    def shut_out(self) -> None:
+        """Note that the servers reject the handshake."""
+        ...
+
+
+@dataclass(frozen=True)
+class ClerkOptions:
+    """Tuning options of a Clerk. Times are in seconds."""
+
+    connect_timeout: float = 1.0
+    """How long to wait for a connection before trying the next server."""
+    answer_timeout: float = 3.0
+    """How long a connection without heartbeats, or with a call that can't be retried, may stay silent.
+
+    Keep it above the server's request timeout of 2.5 s, after which the server replies with an error.
+    """
+    wait_interval: float = 10.0
+    """A blocking command such as BLPOP has up to this much more time for retries than another.
+
+    An older server, or one without heartbeats, gets the command again after this time, which keeps the
+    session alive. At most a third of `session_ttl` is used.
+    """
+    backoff_min: float = 0.025
+    """Backoff after every server has failed once; doubles with each further round."""
+    backoff_max: float = 1.0
+    """Maximum backoff. Jitter shortens each backoff by up to a half, so that clients spread out."""
+    leader_interval: float = 5.0
+    """Minimum interval between refreshes of the member list and the leader."""
+    prefer_leader: bool = True
+    """Connect to the leader, which saves a network hop. Any server can serve any command."""
+    discover: bool = True
+    """Also use the members that the servers report, not only the configured servers."""
+    sessions: bool = True
+    """Run writes in a session, exactly once. If False, a write whose reply was lost is not retried."""
+    session_ttl: float = 60.0
+    """How long an idle session lives on the servers. The Clerk renews it after a third of this time."""
+    close_timeout: float = 1.0
+    """How long `close` waits for the reply to SESSION CLOSE. An unclosed session expires on its own."""
+    fail_fast: bool | None = None
+    """Fail as soon as no server is reachable, instead of retrying until the deadline.
+
+    With None, a call fails fast only if no server has ever replied, every connection error looks permanent
+    (such as a wrong port), and the Clerk's `timeout` is not None.
+    """
+    calls_max: int = 65_536
+    """Maximum number of pending calls; further calls raise `NotApplied` at once."""
+    bytes_max: int = 64 * 1024 * 1024
+    """Maximum total size of the pending commands; a single call is always admitted."""
+    heartbeat_timeout: float | None = 0.6
+    """How long a server may miss its heartbeats before the Clerk moves on; None asks for no heartbeats.
+
+    A server sends one every 0.2 s to a client that waits. The limit doubles, up to `answer_timeout`, each
+    time that all servers in turn have been silent.
+    """
+
+    def first_wait(self, command: Command) -> float:
+        """Return what a command's deadline must allow for blocking; the core extends it as needed."""
+        seconds = command.seconds
+        return seconds and min(seconds, self.wait_interval, self.session_ttl / RENEWALS)
+
+
+# --------------------------------------------------------------------- actions
+
+
+@dataclass(frozen=True)
+class Connect:
+    """Tells the frontend to open a connection, and to report `connected` or `connect_failed` to the core."""
+
+    number: int
+    address: Address
+
+
+@dataclass(frozen=True)
+class Send:
+    """Tells the frontend to write bytes to a connection. They count as sent even if the write fails."""
+
+    number: int
+    data: bytes = field(repr=False)
+    """The bytes to write. Left out of `repr`, because they may contain a password or user data."""
+
+
+@dataclass(frozen=True)
+class Close:
+    """Tells the frontend to close a connection or stop connecting. The core ignores later events about it."""
+
+    number: int
+
+
+@dataclass(frozen=True)
+class Probe:
+    """Tells the frontend to check whether a server requires TLS, and to report `probed` to the core.
+
+    Issued when the server closed plaintext connection `number` without sending anything.
+    """
+
+    number: int
+    address: Address
+
+
+Action: TypeAlias = Connect | Send | Close | Probe
+
+SPEAKS_TLS: Final = "it speaks TLS; name its CA with tls=, --tls-ca or BALSADB_TLS_CA"
+"""The reason given in error messages when a plaintext client meets a TLS server."""
+
+
+# --------------------------------------------------------------------- calls
+
+
+class Call:
+    """One operation from its submission to its result."""
+
+    __slots__ = (
+        "before",
+        "command",
+        "deadline",
+        "done",
+        "early",
+        "error",
+        "first_sent",
+        "is_open",
+        "kind",
+        "losses",
+        "ordered",
+        "owner",
+        "reason",
+        "refusal",
+        "reply",
+        "sequence",
+        "serial",
+        "session",
+        "then",
+        "wait",
+    )
+
+    def __init__(
+        self,
+        command: Command,
+        kind: Kind,
+        deadline: float,
+        owner: Any = None,
+        then: Callable[[Call], None] | None = None,
+    ) -> None:
+        self.command = command
+        self.kind = kind
+        self.deadline = deadline
+        """When the call times out."""
+        self.owner = owner
+        """Opaque data of the frontend, such as a future; None for the core's internal calls."""
+        self.then = then
+        """Completion callback, for the core's internal calls."""
+        self.serial = 0
+        """The call's position in the order of submission."""
+        self.ordered = False
+        """True if the call must not take effect before the calls submitted earlier."""
+        self.before: list[Any] | None = None
+        """The latest attempt's replies before the last one, if the command has several."""
+        self.refusal = b""
+        """The text of the error reply that ended the latest attempt; empty if there was none."""
+        self.early = b""
+        """For a transaction, the first error reply to MULTI or a queued command; empty if there was none."""
+        self.reason = ""
+        """Why the last attempt failed; empty if none has."""
+        self.session: Session | None = None
+        """The session in which this write was sent; None for other calls, and before it is sent."""
+        self.sequence = 0
+        """The write's sequence number in `session`; 0 before it is sent."""
+        self.first_sent = 0.0
+        """When the call was first sent; 0 before that."""
+        self.is_open = False
+        """True if an attempt ended with an unknown outcome (rule S3)."""
+        self.losses = 0
+        """Number of attempts whose connection was lost."""
+        self.wait = Waiting(command, kind) if command.seconds else None
+        """The progress of a command that may block."""
+        self.done = False
+        """True once `reply` or `error` is final, or the caller has given up."""
+        self.reply: Any = None
+        """The reply, if `error` is None."""
+        self.error: ClientError | None = None
+        """The error that the call failed with, if any."""
+
+
+class Before:
+    """A placeholder in `Link.sent` for a reply that precedes the last one of a call, such as QUEUED."""
+
+    __slots__ = ("call",)
+
+    def __init__(self, call: Call) -> None:
+        self.call = call

@@ -1,0 +1,164 @@
+"""Tracks the servers, picks the next one to try and when, and describes failures to reach them.
+
+A Clerk starts with the configured servers and discovers the other members, so it keeps working even when all
+the original ones have been replaced. A configured address is trusted more than a discovered one, since it may
+go through a proxy or NAT. A configured address is dropped only if the cluster once listed it as a member and
+no longer does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import inf
+
+from balsadb.client.core.call import Address, ClerkOptions, Random
+from balsadb.client.core.topology import Topology
+from balsadb.errors import UsageError
+from balsadb.util.address import format_addresses
+
+
+class Failure:
+    """Why a server could not be reached."""
+
+    __slots__ = ("lasting", "reason")
+
+    def __init__(self, reason: str, lasting: bool) -> None:
+        self.reason = reason
+        self.lasting = lasting
+
+
+class ServerSelector:
+    """A Clerk's list of servers, which decides the next one to connect to and the backoff."""
+
+    def __init__(
+        self, given: Sequence[Address], options: ClerkOptions, random: Random, topology: Topology
+    ) -> None:
+        if not given:
+            raise UsageError("a Clerk needs at least one server")
+        self.given = list(dict.fromkeys(given))
+        self.servers = list(self.given)
+        """All servers, the configured ones first."""
+        self.candidate = self.servers[0]
+        """The server to try next."""
+        self.paused_until = -inf
+        """End of the current backoff; no connection is attempted before this time."""
+        # `_unreachable`, `_answering` and `_tried` are cleared when a command gets a final reply.
+        self._unreachable: dict[Address, Failure] = {}  # the latest connection failure, by server
+        self._answering: set[Address] = set()  # servers that have replied, even if only with an error
+        # Servers that failed to connect since the last successful connection.
+        self._tried: set[Address] = set()
+        self._options = options
+        self._random = random
+        self._topology = topology
+        self._silences = 0  # failures since `succeeded` in which a server did not answer
+        self._failures = 0  # failed attempts on any server since `succeeded`; determines the backoff
+        self._members: set[Address] = set()  # addresses that the cluster has listed as members
+
+    def failed(self, address: Address, now: float, again: bool = False) -> None:
+        """Move on to the next server, or retry this one if `again`. Back off once all have failed in turn."""
+        servers = self.servers
+        if again and address in servers:
+            self.candidate = address
+        elif address in servers:
+            self.candidate = servers[(servers.index(address) + 1) % len(servers)]
+        self._failures += 1
+        rounds, rest = divmod(self._failures, len(servers))
+        if rest == 0:
+            options = self._options
+            longest = min(options.backoff_max, options.backoff_min * 2 ** min(max(rounds, 1) - 1, 20))
+            self.paused_until = now + longest * self._random.uniform(0.5, 1.0)
+
+    def choose(self, now: float) -> Address:
+        """Return the server to connect to. Those found silent come last, until all have failed in turn."""
+        if self._topology.silent and self._failures < len(self.servers):
+            self.candidate = min(self.in_turn(), key=lambda one: self._topology.silent_at(one, now))
+        return self.candidate
+
+    def fell_silent(self, address: Address, now: float) -> None:
+        """Record that a server did not answer in time."""
+        self._silences += 1
+        self._topology.fell_silent(address, now)
+
+    def patience(self) -> float:
+        """Return how long a server that sends heartbeats may be silent.
+
+        If every server in turn is silent, the cause may be the network, or a command that pauses each of
+        them. So the limit doubles with each round.
+        """
+        options = self._options
+        seconds = options.heartbeat_timeout or options.answer_timeout
+        if self._silences:
+            longer: float = seconds * 2 ** min(self._silences // len(self.servers), 20)
+            return max(seconds, min(longer, options.answer_timeout))
+        return seconds
+
+    def succeeded(self) -> None:
+        """Reset the backoff, because a command got a final reply."""
+        self._failures = self._silences = 0
+        if self._answering:
+            self._answering.clear()
+            self._unreachable.clear()
+            self._tried.clear()
+
+    def not_reached(self, address: Address, reason: str, lasting: bool) -> None:
+        """Record a failure to connect. `lasting` marks one likely to persist, such as a wrong port."""
+        self._unreachable[address] = Failure(reason, lasting)
+        self._answering.discard(address)
+        self._tried.add(address)
+
+    def reached(self, address: Address) -> None:
+        """Record a successful connection to a server."""
+        self._topology.reached(address)
+        self._unreachable.pop(address, None)
+        self._tried.clear()
+
+    def heard(self, address: Address) -> None:
+        """Record that a server has sent data."""
+        self._answering.add(address)
+
+    def in_turn(self) -> list[Address]:
+        """Return all servers, in the order in which they would be tried now."""
+        at = self.servers.index(self.candidate)
+        return [*self.servers[at:], *self.servers[:at]]
+
+    def reset_attempts(self) -> None:
+        """Require every server to be tried again before the cluster counts as unreachable."""
+        self._tried.clear()
+
+    def is_out_of_reach(self, lasting: bool = False) -> bool:
+        """Tell whether connecting has failed for every server; with `lasting`, in a way likely to persist."""
+        return all(
+            one in self._tried and (self._unreachable[one].lasting or not lasting) for one in self.servers
+        )
+
+    def describe(self) -> str:
+        """Return the error message for when no server is reachable."""
+        reasons = dict.fromkeys(failure.reason for failure in self._unreachable.values()) or ["no answer"]
+        return f"no server answers at {format_addresses(self.servers)} ({'; '.join(reasons)})"
+
+    def describe_minority(self) -> str:
+        """Return an error message if only a minority of the servers is reachable, else an empty string."""
+        down = [one for one in self.servers if one in self._unreachable]
+        total, left = len(self.servers), len(self.servers) - len(down)
+        if not left or 2 * left > total:
+            return ""
+        known = "only" if left == len(self._answering) else "at most"
+        verb = "answers" if left == 1 else "answer"
+        reasons = "; ".join(dict.fromkeys(self._unreachable[one].reason for one in down))
+        where = f"{format_addresses(down)}: {reasons}"
+        return (
+            f"{known} {left} of {total} servers {verb} ({where}), which is no majority; "
+            "balsadb doctor says what to do"
+        )
+
+    def learn(self, members: Sequence[Address]) -> None:
+        """Update the server list from the members that a server reported."""
+        self._members.update(members)
+        now_members = set(members)
+        stay = [a for a in self.given if a in now_members or a not in self._members]
+        servers = stay + [a for a in dict.fromkeys(members) if a not in stay]
+        self._members = now_members | (self._members & set(self.given))
+        if servers != self.servers:
+            self.servers = servers
+            if self.candidate not in servers:
+                self.candidate = servers[0]

@@ -1,0 +1,40 @@
+"""The commands that a client sends on each new connection, before any call."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from balsadb.client.protocol.encoding import encode
+
+ASK_FOR_TAG: Final = encode("CLERK", "HELLO")
+"""Its reply is read by `read_hello`. An older server replies with an error."""
+
+ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
+"""Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
+
+ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
+"""The query for the members on a connection without a tag. It needs a permission, unlike `ASK_FOR_TAG`."""
+
+
+class Handshake:
+    """The encoded commands that give a new connection its state. Each has one reply, and must succeed."""
+
+    __slots__ = ("for_older", "logins", "state")
+
+    def __init__(self, logins: list[bytes], state: list[bytes], for_older: list[bytes] | None = None) -> None:
+        self.logins = logins
+        """The commands up to the last AUTH, after which the client asks for a tag and for heartbeats."""
+        self.for_older = for_older or []
+        """What a node that gives no tag gets next."""
+        self.state = state
+        """The other commands."""
+
+
+def read_hello(reply: Any) -> list[Any]:
+    """Return the tag, the members and the user's number from the reply to `ASK_FOR_TAG`, or else Nones."""
+    return reply[:3] if isinstance(reply, list) and len(reply) >= 3 else [None, None, None]
+
+
+def is_login(command: bytes) -> bool:
+    """Tell whether an encoded command is AUTH."""
+    return command.startswith(b"\r\n$4\r\nAUTH\r\n", 2)

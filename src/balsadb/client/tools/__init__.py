@@ -1,0 +1,1 @@
+"""For operator tools, which query one particular server without retries."""

@@ -1,0 +1,1 @@
+"""The socket I/O that performs the core's actions, on asyncio or with blocking sockets."""

@@ -1,0 +1,124 @@
+"""How the Clerk's core tells a silent server from a busy one, and keeps the order of retried calls."""
+
+from balsadb.client.core.call import ClerkOptions
+from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.link import GRACE_SECONDS
+from balsadb.errors import OutcomeUnknown
+from balsadb.replica.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
+from client.core.test_core import READ, SERVERS, WRITE, Highest, Play
+
+TAGGED, UNTAGGED = b"*3\r\n$3\r\ntag\r\n*0\r\n:0\r\n", b"-ERR unknown command 'CLERK'\r\n"
+BEATING, BEAT = b"$11\r\nHEARTBEAT x\r\n", b"-HEARTBEAT x\r\n"
+ACCEPTED = TAGGED + BEATING
+
+
+def open_to(play, host, reply=ACCEPTED):
+    assert play.actions()[-1] == f"connect {host}"
+    play.connected()
+    assert play.actions() == [f"send {len(play.open) - 1} tag? heartbeats?"]
+    play.reply(reply)
+
+
+def started(*commands, reply=ACCEPTED):
+    play = Play(heartbeat_timeout=0.7)
+    calls = [play.core.submit(command, play.now + 100, None, True) for command in commands]
+    open_to(play, "a", reply)
+    play.actions()
+    return play, calls
+
+
+def seconds_until_it_acts(play):
+    """Sleep as a frontend does, and leave the resulting actions to the caller."""
+    began, moves = play.now, play.core.moves
+    while play.core.moves == moves:
+        play.wait(play.core.wake_at() - play.now + 1e-6)
+    return round(play.now - began, 3)
+
+
+def test_a_silent_server_is_left_after_the_heartbeat_timeout():
+    play, [call] = started(READ)
+    assert seconds_until_it_acts(play) == 0.7
+    open_to(play, "b")
+    assert play.actions() == ["send 1 read"]
+    play.reply(b"$1\r\nv\r\n")
+    assert (play.ended(), call.reply) == ([call], b"v")
+
+
+def test_a_server_that_sends_heartbeats_may_take_any_time():
+    play, [call] = started(READ)
+    for _ in range(300):
+        play.wait(0.2)
+        play.reply(BEAT)
+    assert play.actions() == play.ended() == []
+    play.reply(b"-HEARTBEAT from a script\r\n")
+    assert play.ended() == [call]
+    assert "from a script" in str(call.error)
+
+
+def test_a_pause_of_the_client_is_not_taken_for_silence():
+    play, _ = started(READ)
+    play.wait(20)
+    play.reply(BEAT)
+    play.wait(2 * GRACE_SECONDS)
+    assert play.actions() == []
+
+
+def test_an_older_server_gets_the_answer_timeout():
+    play, _ = started(READ, reply=UNTAGGED + b"-ERR unknown command 'HEARTBEAT'\r\n")
+    assert seconds_until_it_acts(play) == 3
+
+
+def test_a_call_that_can_not_be_retried_gets_the_answer_timeout():
+    play, [call] = started(WRITE)
+    assert seconds_until_it_acts(play) == 3
+    assert isinstance(call.error, OutcomeUnknown)
+
+
+def test_the_timeout_doubles_when_all_servers_were_silent():
+    play, _ = started(READ)
+    waits = []
+    for host in "bca":
+        waits.append(seconds_until_it_acts(play))
+        play.wait(0.1)  # the backoff after a round
+        open_to(play, host)
+        play.actions()
+    assert [*waits, seconds_until_it_acts(play)] == [0.7, 0.7, 0.7, 1.4]
+
+
+def test_other_connections_of_the_process_avoid_a_server_that_was_silent():
+    play, _ = started(READ)
+    seconds_until_it_acts(play)
+    other = Play()
+    other.core, other.now = (
+        ClerkCore(SERVERS, ClerkOptions(), Highest(), topology=play.core.topology),
+        play.now,
+    )
+    other.submit(READ)
+    assert other.actions() == ["connect b"]
+
+
+def test_a_listener_notices_silence_without_a_call():
+    play, _ = started(READ)
+    play.reply(b"$-1\r\n")
+    assert play.core.wake_at() is None
+    play.core.listening = True
+    assert seconds_until_it_acts(play) == 0.7
+    assert play.actions() == ["close 0", "connect b"]
+
+
+def test_a_read_behind_a_refused_write_is_repeated_after_it():
+    play, calls = started(WRITE, READ)
+    play.reply(b"-tag CLUSTERDOWN no leader\r\n")
+    assert play.actions() == []
+    play.reply(b"$3\r\nold\r\n")
+    open_to(play, "b")
+    assert play.actions() == ["send 1 write read"]
+    play.reply(b"+OK\r\n$1\r\nv\r\n")
+    assert (play.ended(), calls[1].reply) == (calls, b"v")
+
+
+def test_a_server_that_is_cut_off_is_avoided_by_other_connections():
+    for refusal, is_avoided in (CUT_OFF, True), (CUT_OFF_OPEN, True), (BUSY, False):
+        play, _ = started(READ)
+        play.reply(b"-tag %b\r\n" % refusal.text)
+        assert (SERVERS[0] in play.core.topology.silent) == is_avoided
