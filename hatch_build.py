@@ -88,7 +88,7 @@ HOT = (
     "server/runtime/clock.py",
     "server/runtime/disk.py",
     "server/runtime/driver.py",
-    "server/runtime/prefetch.py",
+    "server/runtime/record_reader.py",
     "server/status/introspection.py",
     "server/telemetry/change_reporter.py",
     "server/telemetry/counters.py",

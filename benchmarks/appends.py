@@ -59,7 +59,7 @@ class Ledger:
 
 
 @dataclass(frozen=True)
-class Verdict:
+class Anomalies:
     """Counts of the anomalies found in a value."""
 
     lost: int = 0
@@ -74,10 +74,10 @@ class Verdict:
     @property
     def good(self) -> bool:
         """True when nothing is wrong."""
-        return self == Verdict()
+        return self == Anomalies()
 
-    def __add__(self, other: Verdict) -> Verdict:
-        return Verdict(
+    def __add__(self, other: Anomalies) -> Anomalies:
+        return Anomalies(
             self.lost + other.lost,
             self.doubled + other.doubled,
             self.misplaced + other.misplaced,
@@ -85,7 +85,7 @@ class Verdict:
         )
 
 
-def judge(ledger: Ledger, value: bytes) -> Verdict:
+def judge(ledger: Ledger, value: bytes) -> Anomalies:
     """Compare a value that was read with the ledger."""
     tokens = TOKEN.findall(value)
     counts = Counter(tokens)
@@ -93,7 +93,7 @@ def judge(ledger: Ledger, value: bytes) -> Verdict:
     present = [token for token in dict.fromkeys(tokens) if token in known]
     expected = [token for token in ledger.acknowledged if token in counts]
     rest = value[sum(map(len, tokens)) :]
-    return Verdict(
+    return Anomalies(
         lost=sum(1 for token in ledger.acknowledged if token not in counts),
         doubled=sum(count - 1 for count in counts.values()),
         misplaced=sum(1 for a, b in zip(present, expected, strict=True) if a != b),
@@ -208,8 +208,8 @@ class AppendClient:
 
     def _check_read(self, reply: object) -> None:
         value = reply if isinstance(reply, bytes) else b""
-        if not (verdict := judge(self.ledger, value)).good:
-            self.wrong.append(f"GET {self.ledger.key} at {self.address}: {verdict}")
+        if not (anomalies := judge(self.ledger, value)).good:
+            self.wrong.append(f"GET {self.ledger.key} at {self.address}: {anomalies}")
 
     def _check_length(self, reply: object) -> None:
         # After an append with an unknown outcome, several lengths are valid. The final read checks those

@@ -33,7 +33,7 @@ from harness import (
     split_address,
     wait_for,
 )
-from report import Verdict, print_rows, print_verdicts
+from report import Score, print_rows, print_scores
 from systems import Ours, Redis
 from workloads import EXPIRY, TTL_SECONDS, WORKLOADS, Workload
 
@@ -147,14 +147,14 @@ def measure(targets: list[Target], workload: Workload, size: int, runs: int, sha
     return Cost(workload.name, size, ours, redis)
 
 
-def judge(costs: list[Cost]) -> list[Verdict]:
+def judge(costs: list[Cost]) -> list[Score]:
     """Compare the worst and the median ratio with their aims."""
     worst = max(costs, key=lambda cost: cost.ratio)
     median = statistics.median(cost.ratio for cost in costs)
     what = f"worst: {worst.name} at {worst.size:,}"
     return [
-        Verdict(what, f"{worst.ratio:.1f} x Redis", f"<= {WORST_AIM} x", worst.ratio <= WORST_AIM),
-        Verdict("median", f"{median:.1f} x Redis", f"<= {MEDIAN_AIM} x", median <= MEDIAN_AIM),
+        Score(what, f"{worst.ratio:.1f} x Redis", f"<= {WORST_AIM} x", worst.ratio <= WORST_AIM),
+        Score("median", f"{median:.1f} x Redis", f"<= {MEDIAN_AIM} x", median <= MEDIAN_AIM),
     ]
 
 
@@ -221,7 +221,7 @@ def main() -> None:
     print(f"one node beside Redis {redis.version}; CPU time per operation, medians of {options.runs} runs")
     print_costs(rows)
     costs = [cost for _, some in rows for cost in some]
-    print_verdicts(judge(costs))
+    print_scores(judge(costs))
     if options.json:
         document = {"machine": asdict(machine), "costs": [asdict(cost) for cost in costs]}
         options.json.write_text(json.dumps(document, indent=1) + "\n")

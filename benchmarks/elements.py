@@ -35,7 +35,7 @@ from harness import (
     say,
 )
 from loads import FILL_CHUNK, KEYS, fill, load_resp, write_all
-from report import Verdict, print_rows, print_verdicts
+from report import Score, print_rows, print_scores
 from systems import Ours, Redis
 
 MIB = 1024 * 1024
@@ -182,7 +182,7 @@ class Rates:
         return [f"{statistics.median(self.rates[work.name]):,.0f}", ratio, " / ".join(costs)]
 
 
-def compare(ours: Ours, redis: Redis, kind: str, elements: int, options: argparse.Namespace) -> list[Verdict]:
+def compare(ours: Ours, redis: Redis, kind: str, elements: int, options: argparse.Namespace) -> list[Score]:
     """Compare element commands with SET and GET, on one system at a time while the other is paused."""
     works = [work for work in WORKS if work.kind == kind]
     mine, theirs = (Rates(system, elements, options.seconds) for system in (ours, redis))
@@ -198,21 +198,21 @@ def compare(ours: Ours, redis: Redis, kind: str, elements: int, options: argpars
     rows = [[work.name, *mine.cells(work), *theirs.cells(work)] for work in works]
     print_rows(f"{elements:,} elements", headings, rows)
     aim = RATIO_AIM if elements <= SMALL else LARGE_RATIO_AIM
-    verdicts = []
+    scores = []
     for work in works:
         ratio = statistics.median(mine.ratios[work.name])
         name = f"{work.name}, {elements:,} elements"
-        verdicts.append(Verdict(name, f"{ratio:.2f} x {work.beside}", f">= {aim:g} x", ratio >= aim))
-    return verdicts
+        scores.append(Score(name, f"{ratio:.2f} x {work.beside}", f">= {aim:g} x", ratio >= aim))
+    return scores
 
 
-def measure_kind(directory: Path, kind: str, elements: int, options: argparse.Namespace) -> list[Verdict]:
+def measure_kind(directory: Path, kind: str, elements: int, options: argparse.Namespace) -> list[Score]:
     """Fill one collection on both systems, and run the parts that use it."""
     parts = set(options.only) if elements == max(options.elements) else {"rates"} & set(options.only)
     parts -= {"queue"} if kind == "ranks" else {"queue", "memory"}
-    verdicts: list[Verdict] = []
+    scores: list[Score] = []
     if not parts:
-        return verdicts
+        return scores
     with (
         tempfile.TemporaryDirectory(dir=directory) as name,
         Redis(Path(name) / "redis") as redis,
@@ -223,14 +223,14 @@ def measure_kind(directory: Path, kind: str, elements: int, options: argparse.Na
         mine = _filled(ours, ours.leader_address(), kind, elements)
         ours.rest()
         if "memory" in parts:
-            verdicts.append(judge_memory(elements, mine, theirs))
+            scores.append(judge_memory(elements, mine, theirs))
         if "rates" in parts:
-            verdicts += compare(ours, redis, kind, elements, options)
+            scores += compare(ours, redis, kind, elements, options)
         if "removal" in parts:
-            verdicts.append(remove(ours, ("RENAME", kind, "other"), elements, options))
+            scores.append(remove(ours, ("RENAME", kind, "other"), elements, options))
             resp_call(ours.leader_address(), "RENAME", "other", kind)
-            verdicts.append(remove(ours, REMOVALS[kind], elements, options))
-    return verdicts
+            scores.append(remove(ours, REMOVALS[kind], elements, options))
+    return scores
 
 
 def _filled(system: Ours | Redis, address: str, kind: str, elements: int) -> int:
@@ -248,7 +248,7 @@ def _ours(directory: Path, cache_mib: int) -> Ours:
 # -- a queue ----------------------------------------------------------------------------------------------
 
 
-def part_queue(directory: Path, options: argparse.Namespace) -> list[Verdict]:
+def part_queue(directory: Path, options: argparse.Namespace) -> list[Score]:
     """Compare a list that has had many elements with a new one of the same length."""
     used, new = (f"LPUSH {name} {{value}} , RPOP {name}" for name in ("used", "new"))
     with _ours(directory / "queue", CACHE_MIB) as ours:
@@ -268,13 +268,13 @@ def part_queue(directory: Path, options: argparse.Namespace) -> list[Verdict]:
             ratios.append(one.rate / other.rate)
     ratio = statistics.median(ratios)
     name = f"a queue after {passed:,} pushes and pops"
-    return [Verdict(name, f"{ratio:.2f} x a new one", ">= 0.9 x", ratio >= 0.9)]
+    return [Score(name, f"{ratio:.2f} x a new one", ">= 0.9 x", ratio >= 0.9)]
 
 
 # -- removal ----------------------------------------------------------------------------------------------
 
 
-def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.Namespace) -> Verdict:
+def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.Namespace) -> Score:
     """Remove or rename a collection while clients set keys. SLOWLOG shows whether applying that was slow."""
     address = ours.leader_address()
     resp_call(address, "CONFIG", "SET", "slowlog-log-slower-than", str(APPLIED_US_MAX))
@@ -293,7 +293,7 @@ def remove(ours: Ours, command: Sequence[str], elements: int, options: argparse.
     text = f"{applied} ms in apply, answered in {caller.ms:.1f}; p99 {during:.1f} ms, usually {usual:.1f}"
     text += f"; {stored:,} MiB on disk, then {_state_mib(ours):,}"
     good = not slow and caller.ms > 0 and during <= P99_FACTOR_MAX * usual
-    return Verdict(f"{command[0]} of {elements:,} elements", text, f"p99 <= {P99_FACTOR_MAX:g} x", good)
+    return Score(f"{command[0]} of {elements:,} elements", text, f"p99 <= {P99_FACTOR_MAX:g} x", good)
 
 
 def _state_mib(ours: Ours) -> int:
@@ -323,14 +323,14 @@ class _Caller(threading.Thread):
 # -- memory -----------------------------------------------------------------------------------------------
 
 
-def judge_memory(elements: int, mine: int, theirs: int) -> Verdict:
+def judge_memory(elements: int, mine: int, theirs: int) -> Score:
     """Compare the memory of a sorted set with that in Redis."""
     factor = mine / max(theirs, 1)
     text, aim = f"{mine / MIB:,.0f} MiB, {factor:.1f} x Redis", f"<= {MEMORY_FACTOR_MAX:g} x"
-    return Verdict(f"a sorted set of {elements:,} in memory", text, aim, factor <= MEMORY_FACTOR_MAX)
+    return Score(f"a sorted set of {elements:,} in memory", text, aim, factor <= MEMORY_FACTOR_MAX)
 
 
-def part_bounded(directory: Path, cache_mib: int) -> Verdict:
+def part_bounded(directory: Path, cache_mib: int) -> Score:
     """Store far more than the cache holds."""
     stored = STORED_FACTOR * cache_mib
     with _ours(directory / "bounded", cache_mib) as ours, watching(ours.cluster) as footprint:
@@ -341,7 +341,7 @@ def part_bounded(directory: Path, cache_mib: int) -> Verdict:
     most = max(sample.memory for samples in footprint.samples.values() for sample in samples) // MIB
     bound = cache_mib + BESIDE_CACHE_MIB
     name = f"{stored:,} MiB in a hash, cache-bytes {cache_mib} MiB"
-    return Verdict(name, f"{most:,} MiB resident at most", f"<= {bound:,} MiB", most <= bound)
+    return Score(name, f"{most:,} MiB resident at most", f"<= {bound:,} MiB", most <= bound)
 
 
 def _largest(system: Ours | Redis) -> int:
@@ -381,18 +381,18 @@ def parse_options(arguments: Sequence[str] | None = None) -> argparse.Namespace:
 def main() -> int:
     """Run the selected parts. Missed targets are only printed; failures make the exit status 1."""
     options = parse_options()
-    verdicts = []
+    scores = []
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
         for line in Machine.inspect(Path(name)).lines():
             print(line)
         for elements in options.elements:
             for kind in options.kinds:
-                verdicts += measure_kind(Path(name), kind, elements, options)
+                scores += measure_kind(Path(name), kind, elements, options)
         if "memory" in options.only:
-            verdicts.append(part_bounded(Path(name), options.bounded_mib))
+            scores.append(part_bounded(Path(name), options.bounded_mib))
         if "queue" in options.only:
-            verdicts += part_queue(Path(name), options)
-    print_verdicts(verdicts)
+            scores += part_queue(Path(name), options)
+    print_scores(scores)
     return 0
 
 

@@ -30,7 +30,7 @@ from pathlib import Path
 
 import uvloop
 
-from appends import Ledger, Verdict, judge
+from appends import Ledger, Anomalies, judge
 from balsadb import Clerk, ClientError, OutcomeUnknown
 from balsadb.client import ClerkOptions
 from balsadb.testing import LocalCluster
@@ -85,7 +85,7 @@ class Result:
 
     operations: int
     seconds: float
-    appends: Verdict
+    appends: Anomalies
     counters_lost: int
     """By how much counters are lower than what was acknowledged."""
     counters_doubled: int
@@ -339,7 +339,7 @@ def _judge(
         value = resp_call(next(addresses), "GET", key, seconds=10.0)
         return value if isinstance(value, bytes) else b""
 
-    appends = sum((judge(ledger, read(key)) for key, ledger in books.appends.items()), Verdict())
+    appends = sum((judge(ledger, read(key)) for key, ledger in books.appends.items()), Anomalies())
     lost = doubled = 0
     for name in books.increments | books.open:
         over = int(read(name) or 0) - books.increments[name]

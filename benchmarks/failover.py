@@ -30,7 +30,7 @@ from rich.box import MARKDOWN
 from rich.console import Console
 from rich.table import Table
 
-from appends import AppendClient, Verdict, judge, longest_gap
+from appends import AppendClient, Anomalies, judge, longest_gap
 from harness import BenchError, Machine, raft_fact, resp_call, run_main, wait_for
 from loads import EtcdBench, parse_report
 from systems import Etcd, Ours
@@ -165,16 +165,16 @@ class Failover:
 
         wait_for(caught_up, CATCH_UP_SECONDS, f"node {node_id} to catch up after its restart")
 
-    def final_reading(self) -> Verdict:
+    def final_reading(self) -> Anomalies:
         """Read every key from every node and check it against its ledger."""
-        total = Verdict()
+        total = Anomalies()
         for address in self.cluster.servers:
             for client in self.clients:
                 value = resp_call(address, "GET", client.ledger.key, seconds=10.0)
-                verdict = judge(client.ledger, value if isinstance(value, bytes) else b"")
-                if not verdict.good:
-                    self.wrong.append(f"{client.ledger.key} read at {address}: {verdict}")
-                total += verdict
+                anomalies = judge(client.ledger, value if isinstance(value, bytes) else b"")
+                if not anomalies.good:
+                    self.wrong.append(f"{client.ledger.key} read at {address}: {anomalies}")
+                total += anomalies
         self.wrong += [sentence for client in self.clients for sentence in client.wrong]
         return total
 
@@ -188,13 +188,13 @@ async def _rounds(failover: Failover, count: int) -> list[Round]:
     return rounds
 
 
-def run_ours(directory: Path, options: argparse.Namespace) -> tuple[list[Round], Verdict, list[str]]:
+def run_ours(directory: Path, options: argparse.Namespace) -> tuple[list[Round], Anomalies, list[str]]:
     """Run all rounds against our cluster. Return them, the anomaly counts, and descriptions of anomalies."""
     with Ours(directory) as ours, asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         failover = Failover(ours, options)
         rounds = runner.run(_rounds(failover, options.rounds))
-        verdict = failover.final_reading()
-        return rounds, verdict, failover.wrong
+        anomalies = failover.final_reading()
+        return rounds, anomalies, failover.wrong
 
 
 # -- etcd -------------------------------------------------------------------------------------------------
@@ -335,7 +335,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         directory = Path(name)
         machine = Machine.inspect(directory)
-        rounds, verdict, wrong = run_ours(directory / "ours", options)
+        rounds, anomalies, wrong = run_ours(directory / "ours", options)
         if options.etcd:
             etcd = run_etcd(directory / "etcd", options)
     for line in machine.lines():
@@ -348,7 +348,7 @@ def main() -> int:
     if etcd:
         print_rounds("etcd", etcd)
     errors = dict(sum((Counter(r.errors) for r in rounds), Counter[str]()))
-    print(f"BalsaDB: errors {errors or 0}; final reading of every key at every node: {verdict}")
+    print(f"BalsaDB: errors {errors or 0}; final reading of every key at every node: {anomalies}")
     for sentence in wrong[:20]:
         print(f"WRONG: {sentence}")
     if options.json:
@@ -356,11 +356,11 @@ def main() -> int:
             "machine": asdict(machine),
             "balsadb": [asdict(r) for r in rounds],
             "etcd": [asdict(r) for r in etcd],
-            "verdict": asdict(verdict),
+            "verdict": asdict(anomalies),
             "wrong": wrong,
         }
         options.json.write_text(json.dumps(document, indent=1) + "\n")
-    return 1 if errors or wrong or not verdict.good else 0
+    return 1 if errors or wrong or not anomalies.good else 0
 
 
 if __name__ == "__main__":

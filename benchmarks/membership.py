@@ -30,7 +30,7 @@ from rich.box import MARKDOWN
 from rich.console import Console
 from rich.table import Table
 
-from appends import AppendClient, Verdict, judge, longest_gap
+from appends import AppendClient, Anomalies, judge, longest_gap
 from balsadb.testing import LocalCluster
 from harness import BenchError, Machine, resp_call, run_main
 
@@ -61,7 +61,7 @@ class Cluster:
     def __init__(self, local: LocalCluster, seed: int) -> None:
         self.local = local
         self.rng = random.Random(seed)
-        self.verdict = Verdict()
+        self.anomalies = Anomalies()
         self.wrong: list[str] = []
         self.newest = max(local.nodes)
         """The greatest id that was ever used."""
@@ -164,7 +164,7 @@ class Cluster:
         for client in clients:
             self.wrong += client.wrong
             value = resp_call(address, "GET", client.ledger.key, seconds=10.0)
-            self.verdict += judge(client.ledger, value if isinstance(value, bytes) else b"")
+            self.anomalies += judge(client.ledger, value if isinstance(value, bytes) else b"")
 
 
 async def _operate_all(cluster: Cluster, options: argparse.Namespace) -> list[Operation]:
@@ -245,13 +245,13 @@ def main() -> int:
     print(f"{options.clients} closed-loop clients on each node that stays; three to five voters")
     print_table(done)
     errors = dict(sum((Counter(one.errors) for one in done), Counter[str]()))
-    print(f"errors {errors or 0}; final reading of every key: {cluster.verdict}")
+    print(f"errors {errors or 0}; final reading of every key: {cluster.anomalies}")
     for sentence in cluster.wrong[:20]:
         print(f"WRONG: {sentence}")
     if options.json:
         document = {"machine": asdict(machine), "operations": [asdict(one) for one in done]}
         options.json.write_text(json.dumps(document, indent=1) + "\n")
-    return 1 if errors or cluster.wrong or not cluster.verdict.good else 0
+    return 1 if errors or cluster.wrong or not cluster.anomalies.good else 0
 
 
 if __name__ == "__main__":

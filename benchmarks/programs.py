@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from harness import BenchError, Machine, Server, run_main
-from report import Verdict, print_rows, print_verdicts
+from report import Score, print_rows, print_scores
 from systems import Ours, Redis, System
 
 RATIO_MIN = 0.7
@@ -123,18 +123,18 @@ class Tasks:
 
 def print_tasks(all_tasks: Sequence[Tasks]) -> None:
     """Print a row for each system; the last is the one to compare with."""
-    rows, verdicts, theirs = [], [], all_tasks[-1]
+    rows, scores, theirs = [], [], all_tasks[-1]
     for tasks in all_tasks:
         ratio = statistics.median(a / b for a, b in zip(tasks.rates, theirs.rates, strict=True))
         cuts = [1e3 * cut for cut in statistics.quantiles(tasks.seconds, n=100)]
         rate = statistics.median(tasks.rates)
         rows.append([tasks.name, f"{rate:,.0f}", f"{ratio:.2f}", f"{cuts[49]:.1f}", f"{cuts[98]:.1f}"])
         if tasks is not theirs:
-            verdicts.append(
-                Verdict(tasks.name, f"{ratio:.2f} x Redis", f">= {RATIO_MIN:g} x", ratio >= RATIO_MIN)
+            scores.append(
+                Score(tasks.name, f"{ratio:.2f} x Redis", f">= {RATIO_MIN:g} x", ratio >= RATIO_MIN)
             )
     print_rows("broker", ("tasks/s", "ratio", "p50 ms", "p99 ms"), rows)
-    print_verdicts(verdicts)
+    print_scores(scores)
 
 
 def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:

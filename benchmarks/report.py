@@ -104,7 +104,7 @@ class Findings:
 
 
 @dataclass(frozen=True)
-class Verdict:
+class Score:
     """A measured value, its target, and whether that was met."""
 
     what: str
@@ -139,7 +139,7 @@ AIMS = {
 """The targets, keyed by the cell with clients at the leader. They also apply when clients are spread."""
 
 
-def judge(findings: Findings, cells: Sequence[Cell]) -> Iterator[Verdict]:
+def judge(findings: Findings, cells: Sequence[Cell]) -> Iterator[Score]:
     """Compare the medians with the targets, where both systems were measured."""
     for cell in cells:
         aim, ours = AIMS.get(cell.at_leader()), findings.median(OURS, cell)
@@ -151,18 +151,18 @@ def judge(findings: Findings, cells: Sequence[Cell]) -> Iterator[Verdict]:
         if aim.p99_etcd is not None and etcd is not None:
             share = ours.result.p99 / etcd.result.p99
             text = f"{share:.2f} x etcd's p99"
-            yield Verdict(cell.label, text, f"<= {aim.p99_etcd:g} x", share <= aim.p99_etcd)
+            yield Score(cell.label, text, f"<= {aim.p99_etcd:g} x", share <= aim.p99_etcd)
         if aim.times_redis is not None and redis is not None:
             yield _at_least(cell.label, ours.result.rate / redis.result.rate, aim.times_redis, "x Redis")
         if aim.times_valkey is not None and (valkey := findings.median(VALKEY, cell)) is not None:
             yield _at_least(cell.label, ours.result.rate / valkey.result.rate, aim.times_valkey, "x Valkey")
         if aim.rate is not None:
             text = f"{ours.result.rate:,.0f}/s"
-            yield Verdict(cell.label, text, f">= {aim.rate:,.0f}/s", ours.result.rate >= aim.rate)
+            yield Score(cell.label, text, f">= {aim.rate:,.0f}/s", ours.result.rate >= aim.rate)
 
 
-def _at_least(what: str, ratio: float, aim: float, unit: str) -> Verdict:
-    return Verdict(what, f"{ratio:.2f} {unit}", f">= {aim:g} x", ratio >= aim)
+def _at_least(what: str, ratio: float, aim: float, unit: str) -> Score:
+    return Score(what, f"{ratio:.2f} {unit}", f">= {aim:g} x", ratio >= aim)
 
 
 def paired_ratio(pairs: Sequence[tuple[float, float]]) -> tuple[float, float]:
@@ -172,12 +172,12 @@ def paired_ratio(pairs: Sequence[tuple[float, float]]) -> tuple[float, float]:
     return ratio, statistics.stdev([b - ratio * a for a, b in pairs]) / first / len(pairs) ** 0.5
 
 
-def print_verdicts(verdicts: Sequence[Verdict]) -> None:
+def print_scores(scores: Sequence[Score]) -> None:
     """Print which aims were met."""
-    if verdicts:
-        rows = [[v.measured, v.aim, "met" if v.met else "MISSED"] for v in verdicts]
+    if scores:
+        rows = [[v.measured, v.aim, "met" if v.met else "MISSED"] for v in scores]
         print_rows(
-            "aims", ("measured", "aim", ""), [[v.what, *r] for v, r in zip(verdicts, rows, strict=True)]
+            "aims", ("measured", "aim", ""), [[v.what, *r] for v, r in zip(scores, rows, strict=True)]
         )
 
 

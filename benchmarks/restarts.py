@@ -28,7 +28,7 @@ from rich.box import MARKDOWN
 from rich.console import Console
 from rich.table import Table
 
-from appends import GET_EVERY, AppendClient, Ledger, Verdict, judge, longest_gap
+from appends import GET_EVERY, AppendClient, Ledger, Anomalies, judge, longest_gap
 from balsadb import Clerk
 from balsadb.errors import ClientError
 from harness import Machine, raft_fact, resp_call, run_main, wait_for
@@ -69,9 +69,9 @@ class ClerkClient:
     async def _operate(self, clerk: Clerk, number: int) -> None:
         key = self.ledger.key
         if number % GET_EVERY == 0:
-            verdict = judge(self.ledger, await clerk.get(key) or b"")
-            if not verdict.good:
-                self.wrong.append(f"GET {key}: {verdict}")
+            anomalies = judge(self.ledger, await clerk.get(key) or b"")
+            if not anomalies.good:
+                self.wrong.append(f"GET {key}: {anomalies}")
             return
         token = b"%d;" % number
         self.ledger.open.add(token)  # the outcome stays unknown if the call raises
@@ -196,16 +196,16 @@ class Rolling:
             f"node {node} to catch up after its restart",
         )
 
-    def final_reading(self) -> Verdict:
+    def final_reading(self) -> Anomalies:
         """Read every key from every node and check it against its ledger."""
-        total = Verdict()
+        total = Anomalies()
         for address in self.cluster.servers:
             for ledger in self.books:
                 value = resp_call(address, "GET", ledger.key, seconds=10.0)
-                verdict = judge(ledger, value if isinstance(value, bytes) else b"")
-                if not verdict.good:
-                    self.wrong.append(f"{ledger.key} read at {address}: {verdict}")
-                total += verdict
+                anomalies = judge(ledger, value if isinstance(value, bytes) else b"")
+                if not anomalies.good:
+                    self.wrong.append(f"{ledger.key} read at {address}: {anomalies}")
+                total += anomalies
         return total
 
 
@@ -271,7 +271,7 @@ def main() -> int:
         with Ours(directory / "ours") as ours, asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             rolling = Rolling(ours, options)
             done = runner.run(_rounds(rolling, options.rounds))
-            verdict = rolling.final_reading()
+            anomalies = rolling.final_reading()
     for line in machine.lines():
         print(line)
     print(
@@ -280,18 +280,18 @@ def main() -> int:
     )
     print_table(done)
     errors = dict(sum((Counter(one.errors) for one in done), Counter[str]()))
-    print(f"errors {errors or 0}; final reading of every key at every node: {verdict}")
+    print(f"errors {errors or 0}; final reading of every key at every node: {anomalies}")
     for sentence in rolling.wrong[:20]:
         print(f"WRONG: {sentence}")
     if options.json:
         document = {
             "machine": asdict(machine),
             "restarts": [asdict(one) for one in done],
-            "verdict": asdict(verdict),
+            "verdict": asdict(anomalies),
             "wrong": rolling.wrong,
         }
         options.json.write_text(json.dumps(document, indent=1) + "\n")
-    return 1 if errors or rolling.wrong or not verdict.good else 0
+    return 1 if errors or rolling.wrong or not anomalies.good else 0
 
 
 if __name__ == "__main__":

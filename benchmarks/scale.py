@@ -42,7 +42,7 @@ from footprint import resident
 from harness import BenchError, Machine, cpu_seconds, resp_call, run_main, say, wait_for
 from idle_clients import idle_clients
 from loads import KEYS, VALUE_BYTES, Result, fill, load_resp
-from report import Verdict, print_rows, print_verdicts
+from report import Score, print_rows, print_scores
 from systems import Ours
 
 MIB = 1024 * 1024
@@ -79,7 +79,7 @@ class Sample:
 class Found:
     """What a part has measured."""
 
-    verdicts: list[Verdict]
+    scores: list[Score]
     figures: dict[str, Any]
     """The raw results, for the JSON output."""
     failures: list[str]
@@ -132,10 +132,10 @@ def headings(*operations: str) -> list[str]:
     ]
 
 
-def at_least(what: str, measured: float, aim: float, unit: str) -> Verdict:
+def at_least(what: str, measured: float, aim: float, unit: str) -> Score:
     """Check a measured value against its minimum."""
     digits = 0 if aim >= 100 else 2
-    return Verdict(what, f"{measured:,.{digits}f} {unit}", f">= {aim:,.{digits}f}", measured >= aim)
+    return Score(what, f"{measured:,.{digits}f} {unit}", f">= {aim:,.{digits}f}", measured >= aim)
 
 
 # -- Clerks -----------------------------------------------------------------------------------------------
@@ -213,11 +213,11 @@ def part_clerk(directory: Path, options: argparse.Namespace) -> Found:
         rows.append([name, f"{medians['rate']:,.0f}", *latencies, *costs, ceiling])
     titles = ("put/s", "p50 ms", "p99 ms", "client us/op", "leader us/op", "client alone: put/s at most")
     print_rows("Clerk.put, asyncio, one process", titles, rows)
-    verdicts = [
+    scores = [
         at_least(name, statistics.median(p.rate for p in puts), CLERK_RATE_AIM, "put/s")
         for name, puts in found.items()
     ]
-    return Found(verdicts, {name: [asdict(p) for p in puts] for name, puts in found.items()}, [])
+    return Found(scores, {name: [asdict(p) for p in puts] for name, puts in found.items()}, [])
 
 
 # -- large values -----------------------------------------------------------------------------------------
@@ -247,15 +247,15 @@ def part_nodes(directory: Path, options: argparse.Namespace) -> Found:
             ours.sleep()
         take_turns(loads, options)
     print_rows("size", headings("SET", "GET"), rows_of(loads))
-    verdicts = []
+    scores = []
     for (smaller, before), (larger, after) in zip(
         list(loads.items())[:-1], list(loads.items())[1:], strict=True
     ):
         growth = int(larger.split()[0]) / int(smaller.split()[0])
         for one, other in zip(before, after, strict=True):
             text = f"{one.operation}, {smaller} to {larger}"
-            verdicts.append(at_least(text, other.rate / one.rate * growth, CLIFF, "x (op/s x nodes)"))
-    return Found(verdicts, figures_of(loads), [])
+            scores.append(at_least(text, other.rate / one.rate * growth, CLIFF, "x (op/s x nodes)"))
+    return Found(scores, figures_of(loads), [])
 
 
 def take_turns(loads: Mapping[str, Sequence[Load]], options: argparse.Namespace) -> None:
@@ -300,17 +300,17 @@ def part_idle(directory: Path, options: argparse.Namespace) -> Found:
     ]
     print_rows("connections beside", [*headings("SET", "GET"), "KB for each"], rows)
     alone, *others = loads.items()
-    verdicts = [
+    scores = [
         at_least(f"{load.operation}, {name}", load.rate / base.rate, IDLE_RATE_AIM, "x the rate without")
         for name, some in others
         for base, load in zip(alone[1], some, strict=True)
     ]
     aim, failures = f"<= {IDLE_BYTES_MAX / 1e3:g} KB", []
     for idle, size in memory.items():
-        verdicts.append(Verdict(f"{idle:,} idle", f"{size / 1e3:.1f} KB each", aim, size <= IDLE_BYTES_MAX))
+        scores.append(Score(f"{idle:,} idle", f"{size / 1e3:.1f} KB each", aim, size <= IDLE_BYTES_MAX))
     if max(memory.values()) > IDLE_BYTES_MAX:
         failures.append(f"an idle connection took more than {IDLE_BYTES_MAX / 1e3:g} KB")
-    return Found(verdicts, figures_of(loads) | {"bytes_each": memory}, failures)
+    return Found(scores, figures_of(loads) | {"bytes_each": memory}, failures)
 
 
 @contextmanager
@@ -365,14 +365,14 @@ def part_keys(directory: Path, options: argparse.Namespace) -> Found:
     rows = [[*row, f"{memory[row[0]] / MIB:,.0f}"] for row in rows_of(loads)]
     print_rows(f"values of {size} bytes", [*headings("SET", "GET"), "memory of a node, MiB"], rows)
     (_, few), (name, many) = loads.items()
-    verdicts = [
+    scores = [
         at_least(f"{load.operation}, {name}", load.rate / base.rate, KEYS_RATE_AIM, f"x the rate at {KEYS:,}")
         for base, load in zip(few, many, strict=True)
     ]
     largest, bound = max(memory.values()) / MIB, options.cache_mib + BESIDE_CACHE_MIB_MAX
-    verdicts.append(Verdict("memory of a node", f"{largest:,.0f} MiB", f"<= {bound:,} MiB", largest <= bound))
-    failures = [] if verdicts[-1].met else [f"a node took {largest:,.0f} MiB of memory"]
-    return Found(verdicts, figures_of(loads) | {"memory": memory}, failures)
+    scores.append(Score("memory of a node", f"{largest:,.0f} MiB", f"<= {bound:,} MiB", largest <= bound))
+    failures = [] if scores[-1].met else [f"a node took {largest:,.0f} MiB of memory"]
+    return Found(scores, figures_of(loads) | {"memory": memory}, failures)
 
 
 # -- the whole --------------------------------------------------------------------------------------------
@@ -416,7 +416,7 @@ def main() -> int:
     """Run the selected parts. The exit status is 1 if something failed or memory exceeded its bound."""
     options = parse_options()
     document: dict[str, Any] = {}
-    verdicts: list[Verdict] = []
+    scores: list[Score] = []
     failures: list[str] = []
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir=options.directory) as name:
         machine = Machine.inspect(Path(name))
@@ -429,11 +429,11 @@ def main() -> int:
             except (BenchError, BalsaError, OSError) as error:
                 failures.append(f"{part}: {error}")
                 continue
-            verdicts += found.verdicts
+            scores += found.scores
             failures += found.failures
             document[part] = found.figures
             sys.stdout.flush()
-    print_verdicts(verdicts)
+    print_scores(scores)
     for failure in failures:
         print(f"NOTE: {failure}")
     if options.json:

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from harness import BenchError, Machine, cpu_seconds, resp_call, run_main
 from loads import KEYS, VALUE_BYTES, Result, fill, load_resp
-from report import Verdict, print_rows, print_verdicts
+from report import Score, print_rows, print_scores
 from systems import Ours, Redis
 
 RATIO_MIN = 0.6
@@ -161,7 +161,7 @@ def medians(rows: Sequence[tuple[float, float]]) -> list[float]:
 
 def print_pairs(pairs: Sequence[Pair]) -> None:
     """Print the medians for each script, and whether it meets the target."""
-    rows, verdicts = [], []
+    rows, scores = [], []
     for name in dict.fromkeys(pair.name for pair in pairs):
         some = [pair for pair in pairs if pair.name == name]
         ratios = sorted(pair.ratio for pair in some)
@@ -171,10 +171,10 @@ def print_pairs(pairs: Sequence[Pair]) -> None:
         spread = f"{ratios[0]:.2f} to {ratios[-1]:.2f}"
         rows.append([name, *(f"{rate:,.0f}" for rate in rates), f"{ratio:.2f}", spread])
         rows[-1] += [f"{cost:.0f}" for cost in costs]
-        verdicts.append(Verdict(name, f"{ratio:.2f} x SET", f">= {RATIO_MIN:g} x", ratio >= RATIO_MIN))
+        scores.append(Score(name, f"{ratio:.2f} x SET", f">= {RATIO_MIN:g} x", ratio >= RATIO_MIN))
     headings = ("SET/s", "scripts/s", "ratio", "ratios", "us/SET, all nodes", "us/script, all nodes")
     print_rows("script", headings, rows)
-    print_verdicts(verdicts)
+    print_scores(scores)
 
 
 def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:

@@ -264,7 +264,7 @@ def _mib(size: float) -> str:
     return f"{size / MIB:,.0f}"
 
 
-def _verdict(good: bool) -> str:
+def _met(good: bool) -> str:
     return "met" if good else "MISSED"
 
 
@@ -291,7 +291,7 @@ def print_footprint(found: Sequence[Overwriting]) -> bool:
     good = largest <= LOG_BYTES_MAX
     print(
         f"log: at most {_mib(largest)} MiB; aim: at most {_mib(LOG_BYTES_MAX)} "
-        f"(2 x {_mib(SNAPSHOT_LOG_BYTES)} + a segment of {_mib(SEGMENT_BYTES)}): {_verdict(good)}"
+        f"(2 x {_mib(SNAPSHOT_LOG_BYTES)} + a segment of {_mib(SEGMENT_BYTES)}): {_met(good)}"
     )
     return good
 
@@ -306,7 +306,7 @@ def print_restart(found: Restart, footprint: str) -> None:
     worst = max(found.first_read.values())
     print(
         f"restart with {footprint}, up to {found.entries:,} entries to apply again: {worst:.2f} s; "
-        f"aim: {RESTART_SECONDS_AIM:g} s: {_verdict(worst <= RESTART_SECONDS_AIM)}"
+        f"aim: {RESTART_SECONDS_AIM:g} s: {_met(worst <= RESTART_SECONDS_AIM)}"
     )
 
 
@@ -350,7 +350,7 @@ def print_comparison(pairs: Sequence[Pair]) -> None:
     ratio = statistics.geometric_mean(ratios)
     print(
         f"p99 with checkpoints / without, side by side: mean {ratio:.2f} of {len(pairs)} pairs, "
-        f"{ratios[0]:.2f} to {ratios[-1]:.2f}; aim: {RATIO_AIM}: {_verdict(ratio <= RATIO_AIM)}"
+        f"{ratios[0]:.2f} to {ratios[-1]:.2f}; aim: {RATIO_AIM}: {_met(ratio <= RATIO_AIM)}"
     )
 
 
@@ -364,7 +364,7 @@ def print_steps(steps: Sequence[Step], keys: int) -> None:
     longest = max(steps, key=lambda step: step.longest_ms)
     print(
         f"longest step: {longest.longest_ms:.1f} ms of processor time ({longest.name}); "
-        f"aim: {STEP_MS_AIM:g} ms: {_verdict(longest.longest_ms <= STEP_MS_AIM)}"
+        f"aim: {STEP_MS_AIM:g} ms: {_met(longest.longest_ms <= STEP_MS_AIM)}"
     )
 
 

@@ -26,7 +26,7 @@ from balsadb.errors import BalsaError
 from harness import BenchError, Machine, cpu_seconds, run_main
 from lan import Lan
 from loads import COMMANDS, KEYS, VALUE_BYTES, EtcdBench, Result, fill, load_resp
-from report import PLAIN, Cell, Findings, Measurement, judge, print_table, print_verdicts
+from report import PLAIN, Cell, Findings, Measurement, judge, print_table, print_scores
 from systems import Etcd, Ours, Redis, System, Valkey
 
 CLIENTS = (1, 64, 256)
@@ -310,7 +310,7 @@ def main() -> int:
         "linearizable, those of Valkey are not; 'x 16': 16 commands in flight a client"
     )
     print_table(findings, shown)
-    print_verdicts(list(judge(findings, shown)))
+    print_scores(list(judge(findings, shown)))
     for failure in findings.failures:
         print(f"NOTE: {failure}")
     if options.json:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.client.protocol.error_classes import Verdict, judge
+from balsadb.client.protocol.error_classes import ErrorClass, judge
 from client.core.test_session import SessionPlay
 from error_texts import HOLE, sent_errors, texts_of
 
@@ -41,10 +41,10 @@ def is_local(text):
 
 def row(text):
     """Return the beginning of a row for the table."""
-    verdict = judge(text.encode())
-    if is_local(text) and verdict is Verdict.ANSWERED:
-        verdict = Verdict.REFUSED
-    return f"| `{text.replace('|', chr(92) + '|')}` | {verdict.value} | |"
+    error_class = judge(text.encode())
+    if is_local(text) and error_class is ErrorClass.ANSWERED:
+        error_class = ErrorClass.REFUSED
+    return f"| `{text.replace('|', chr(92) + '|')}` | {error_class.value} | |"
 
 
 @pytest.mark.slow
@@ -58,7 +58,7 @@ def test_the_table_has_no_error_that_the_code_never_sends():
 
 
 def test_the_table_has_every_class_and_each_error_one_of_them():
-    assert set(CLASSES) == {verdict.value for verdict in Verdict}
+    assert set(CLASSES) == {error_class.value for error_class in ErrorClass}
     assert set(ERRORS.values()) <= set(CLASSES)
 
 
@@ -69,22 +69,22 @@ def filled(text):
 def test_the_clerk_takes_each_error_as_the_table_says():
     taken = {}
     for text in ERRORS:
-        verdict = judge(filled(text))
-        if verdict is Verdict.ANSWERED and is_local(text):
-            verdict = Verdict.REFUSED  # to the Clerk that is the same where nothing is sent again
-        taken[text] = verdict.value
+        error_class = judge(filled(text))
+        if error_class is ErrorClass.ANSWERED and is_local(text):
+            error_class = ErrorClass.REFUSED  # to the Clerk that is the same where nothing is sent again
+        taken[text] = error_class.value
     assert taken == ERRORS
 
 
 def test_only_the_state_machine_settles_what_an_earlier_attempt_left_open():
     for text in ERRORS:
-        if judge(filled(text)) is Verdict.ANSWERED and not is_local(text):
+        if judge(filled(text)) is ErrorClass.ANSWERED and not is_local(text):
             assert all(name.startswith("kv/") for name in sent_errors()[text]), text
 
 
 def test_every_error_that_steers_a_client_is_marked_as_the_nodes_own():
     """Rule S11. The errors that a connection makes itself are all tagged."""
-    steering = (Verdict.NOT_APPLIED, Verdict.OPEN, Verdict.EXPIRED, Verdict.DONE)
+    steering = (ErrorClass.NOT_APPLIED, ErrorClass.OPEN, ErrorClass.EXPIRED, ErrorClass.DONE)
     unmarked = [
         (text, name)
         for text, names in sent_errors().items()

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.protocol.encoding import Word, to_python
-from balsadb.client.protocol.error_classes import Verdict, judge
+from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.client.tools.ask import SyncConnection, pairs, parse_info
 from balsadb.errors import ClientError, CommandError
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS
@@ -110,7 +110,7 @@ class _Admin:
 def _is_transient(error: ClientError) -> bool:
     if not isinstance(error, CommandError):
         return True
-    return judge(str(error).encode()) in (Verdict.NOT_APPLIED, Verdict.OPEN)
+    return judge(str(error).encode()) in (ErrorClass.NOT_APPLIED, ErrorClass.OPEN)
 
 
 @dataclass(frozen=True)

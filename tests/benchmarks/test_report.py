@@ -12,8 +12,8 @@ def findings_of(*measured):
     return findings
 
 
-def verdicts_of(findings, *cells):
-    return [(verdict.what, verdict.aim, verdict.met) for verdict in judge(findings, cells)]
+def scores_of(findings, *cells):
+    return [(score.what, score.aim, score.met) for score in judge(findings, cells)]
 
 
 def test_a_load_is_compared_with_etcd_under_the_same_load():
@@ -24,7 +24,7 @@ def test_a_load_is_compared_with_etcd_under_the_same_load():
         (OURS, spread, 399.0, 1.1),
         (ETCD, spread, 100.0, 4.0),
     )
-    assert verdicts_of(findings, leader, spread) == [
+    assert scores_of(findings, leader, spread) == [
         ("SET 64 leader", ">= 4 x", True),
         ("SET 64 leader", "<= 0.25 x", True),
         ("SET 64 spread", ">= 4 x", False),
@@ -35,18 +35,18 @@ def test_a_load_is_compared_with_etcd_under_the_same_load():
 def test_clients_that_are_spread_are_compared_with_the_one_redis():
     spread = Cell("SET", 64, 16, "spread")
     findings = findings_of((OURS, spread, 40.0, 1.0), (REDIS, Cell("SET", 64, 16), 100.0, 1.0))
-    assert verdicts_of(findings, spread) == [("SET 64 x 16 spread", ">= 0.4 x", True)]
+    assert scores_of(findings, spread) == [("SET 64 x 16 spread", ">= 0.4 x", True)]
 
 
 def test_what_was_not_measured_on_both_sides_is_not_judged():
     cell = Cell("SET", 64)
-    assert verdicts_of(findings_of((OURS, cell, 1.0, 1.0)), cell) == []
-    assert verdicts_of(findings_of((ETCD, cell, 1.0, 1.0)), cell) == []
+    assert scores_of(findings_of((OURS, cell, 1.0, 1.0)), cell) == []
+    assert scores_of(findings_of((ETCD, cell, 1.0, 1.0)), cell) == []
 
 
 def test_a_rate_is_an_aim_by_itself():
     cell = Cell("GET", 64, 16)
-    assert verdicts_of(findings_of((OURS, cell, 199_999.0, 1.0)), cell) == [
+    assert scores_of(findings_of((OURS, cell, 199_999.0, 1.0)), cell) == [
         ("GET 64 x 16 leader", ">= 200,000/s", False)
     ]
 
@@ -56,4 +56,4 @@ def test_valkey_is_compared_only_with_clients_at_the_leader():
     findings = findings_of(
         (OURS, leader, 199.0, 1.0), (OURS, spread, 199.0, 1.0), (VALKEY, leader, 100.0, 1.0)
     )
-    assert verdicts_of(findings, leader, spread) == [("SET 64 leader", ">= 2 x", False)]
+    assert scores_of(findings, leader, spread) == [("SET 64 leader", ">= 2 x", False)]

@@ -13,7 +13,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from scripted_server import ScriptedServer
 
-from balsadb.client.protocol.error_classes import Verdict, judge
+from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.resp.parser import CommandParser
 from installed import require
 
@@ -122,7 +122,7 @@ def test_what_any_client_repeats_by_itself_certainly_did_not_happen(row):
     text = error_of(row[0])
     repeats_in_go = text.startswith(tuple(code + b" " for code in GO_REDIS_REPEATS)) or b"max number" in text
     assert (row[3] == "tries again") == repeats_in_go
-    definite = judge(text) is Verdict.NOT_APPLIED
+    definite = judge(text) is ErrorClass.NOT_APPLIED
     if repeats_in_go:
         assert definite
     for cell in row[1:3]:

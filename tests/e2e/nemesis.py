@@ -19,7 +19,7 @@ from itertools import combinations
 
 from balsadb.errors import BalsaError
 from balsadb.sim.checkers.ledger import check_ledger
-from balsadb.sim.checkers.linearizability import Verdict, check
+from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.history import Action, Operation
 from balsadb.testing import LocalCluster
 from e2e.link_proxy import Links
@@ -107,7 +107,7 @@ class Nemesis:
             yield
         except (AssertionError, BalsaError, OSError) as error:
             self._note("failed")
-            safety = check(self.load.history).verdict.value
+            safety = check(self.load.history).outcome.value
             logs = [f"--- node {n.id}: {n.exit_text}\n{n.log_tail()}" for n in self.cluster.nodes.values()]
             lines = [f"seed {self.seed}: {error}", "--- schedule", *self.schedule, *logs]
             raise AssertionError("\n".join([*lines, f"--- the clients' history: {safety}"])) from error
@@ -335,7 +335,7 @@ class Nemesis:
                 final[key] = value
             connection.close()
         finding = check(history)
-        assert finding.verdict is Verdict.LINEARIZABLE, str(finding)
+        assert finding.outcome is CheckResult.LINEARIZABLE, str(finding)
         only_appended = {key: value for key, value in final.items() if key in self.load.appended_only}
         check_ledger(history, only_appended, overwritten=False)
         check_ledger(history, {k: v for k, v in final.items() if k not in only_appended}, overwritten=True)

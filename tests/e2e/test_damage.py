@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from balsadb.sim.checkers.ledger import check_ledger
-from balsadb.sim.checkers.linearizability import Verdict, check
+from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.history import Action, Operation
 from balsadb.storage.repair.inspect import inspect
 from balsadb.testing import LocalCluster, LocalNode
@@ -189,7 +189,7 @@ class Run:
                 history.append(Operation(number, Action.GET, key, b"", value, called, time.monotonic()))
                 final[key] = value
         finding = check(history)
-        assert finding.verdict is Verdict.LINEARIZABLE, str(finding)
+        assert finding.outcome is CheckResult.LINEARIZABLE, str(finding)
         appended = {key: value for key, value in final.items() if key in self.load.appended_only}
         check_ledger(history, appended, overwritten=False)
         check_ledger(history, {k: v for k, v in final.items() if k not in appended}, overwritten=True)

@@ -13,7 +13,7 @@ import time
 
 import pytest
 
-from balsadb.sim.checkers.linearizability import Verdict, check
+from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.link_proxy import cluster_behind_proxies
@@ -42,7 +42,7 @@ def judge(appenders, cluster, *, exact: bool) -> None:
         allowed = {acknowledged} if exact else {acknowledged, expected(appender.acknowledged + 1)}
         assert (value or b"") in allowed, f"{appender.key!r}: {appender.acknowledged} were acknowledged"
     finding = check(operation for appender in appenders for operation in appender.history)
-    assert finding.verdict is Verdict.LINEARIZABLE, str(finding)
+    assert finding.outcome is CheckResult.LINEARIZABLE, str(finding)
 
 
 @pytest.mark.alone

@@ -12,7 +12,7 @@ import pytest
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError
 from balsadb.sim.checkers.ledger import check_ledger
-from balsadb.sim.checkers.linearizability import Verdict, check
+from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.load import Connection, start_appenders
@@ -163,7 +163,7 @@ def _judge(cluster: LocalCluster, life: Life) -> None:
     final = {key: connection.call(b"GET", key) for key in keys}
     connection.close()
     finding = check(history)
-    assert finding.verdict is Verdict.LINEARIZABLE, str(finding)
+    assert finding.outcome is CheckResult.LINEARIZABLE, str(finding)
     appended = life.load.appended_only
     check_ledger(history, {k: v for k, v in final.items() if k in appended}, overwritten=False)
     check_ledger(history, {k: v for k, v in final.items() if k not in appended}, overwritten=True)

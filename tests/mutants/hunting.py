@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 from msgspec import structs
 
-from balsadb.sim.checkers.linearizability import Verdict
+from balsadb.sim.checkers.linearizability import CheckResult
 from balsadb.sim.faults import draw
 from balsadb.sim.runs import Kind, Outcome, run_seed
 from fuzz.commands import seeds as fuzzer
@@ -73,7 +73,7 @@ def _search(mutant: Mutant) -> Catch:
 
 def gave_up(outcome: Outcome) -> bool:
     """Tell whether the checker of linearizability could not judge."""
-    return outcome.problem.startswith(f"linearizability: {Verdict.GAVE_UP.value}")
+    return outcome.problem.startswith(f"linearizability: {CheckResult.GAVE_UP.value}")
 
 
 def failures(seeds: Iterable[int], focus: Mapping[str, float | bool]) -> Iterator[Outcome]:

@@ -19,7 +19,7 @@ from script_text import (
     progress_texts,
     role_text,
     status_lines,
-    verdict_text,
+    status_text,
     write_text,
 )
 
@@ -155,7 +155,7 @@ class Stage(Cluster):
 
     def change_answered(self, server: Server, answer: ChangeResponse) -> None:
         super().change_answered(server, answer)
-        self.note(f"  {server.id} is answered {verdict_text(answer)}")
+        self.note(f"  {server.id} is answered {status_text(answer)}")
 
     def complete_fetch(self, server: Server) -> None:
         fetch = server.fetches[0]

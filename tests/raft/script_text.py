@@ -11,7 +11,7 @@ from raft_cluster import Server
 
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry, payload_of
-from balsadb.raft.membership import Verdict
+from balsadb.raft.membership import ChangeStatus
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
@@ -124,7 +124,7 @@ def message_text(message: Message) -> str:
         case ChangeRequest():
             text = change_text(message)
         case ChangeResponse():
-            text = verdict_text(message)
+            text = status_text(message)
         case _:
             text = ""
     text = f"{kind} t{message.term} {text.removeprefix(', ')}"
@@ -138,10 +138,10 @@ def change_text(message: ChangeRequest) -> str:
     return text or "nothing"
 
 
-def verdict_text(message: ChangeResponse) -> str:
+def status_text(message: ChangeResponse) -> str:
     """Write what became of it."""
-    verdict = Verdict(message.verdict).name.lower()
-    return f"{verdict}: {message.reason}" if message.reason else verdict
+    status = ChangeStatus(message.status).name.lower()
+    return f"{status}: {message.reason}" if message.reason else status
 
 
 def write_text(batch: WriteBatch) -> str:

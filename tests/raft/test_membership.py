@@ -10,7 +10,7 @@ from raft_cluster import FAST, Cluster
 
 from balsadb.errors import InvariantError
 from balsadb.raft.configuration import change_fault, fingerprint
-from balsadb.raft.membership import Denial, Verdict, _append, final, joint, planned
+from balsadb.raft.membership import Denial, ChangeStatus, _append, final, joint, planned
 from balsadb.raft.messages import Removed, VoteRequest
 from balsadb.raft.node import Role
 from balsadb.raft.types import Configuration, Member
@@ -30,7 +30,7 @@ def cluster_of(size: int, configuration: Configuration = THREE) -> Cluster:
     return Cluster(size, options=GOING_ON, configuration=configuration)
 
 
-def ask(cluster: Cluster, node: int, add=(), remove=(), based_on: int | None = None) -> tuple[Verdict, str]:
+def ask(cluster: Cluster, node: int, add=(), remove=(), based_on: int | None = None) -> tuple[ChangeStatus, str]:
     """Ask for a change and return the answer."""
     asked = cluster.node(node)
     number = fingerprint(asked.configuration) if based_on is None else based_on
@@ -38,7 +38,7 @@ def ask(cluster: Cluster, node: int, add=(), remove=(), based_on: int | None = N
     cluster.pump(cluster.servers[node])
     cluster.settle()
     answer = cluster.servers[node].answers.pop()
-    return Verdict(answer.verdict), answer.reason
+    return ChangeStatus(answer.status), answer.reason
 
 
 def go_on(cluster: Cluster, leader: int, ticks: int = 10) -> None:
@@ -88,20 +88,20 @@ def test_what_is_so_already_is_no_change():
 
 
 @pytest.mark.parametrize(
-    ("old", "add", "remove", "verdict", "reason"),
+    ("old", "add", "remove", "status", "reason"),
     [
-        (THREE, [], [9], Verdict.REFUSED, "node 9 is not a member of this cluster"),
-        (THREE, [], [1, 2, 3], Verdict.REFUSED, "the last voter can't be removed"),
-        (THREE, [3], [3], Verdict.REFUSED, "node 3 can't be added and removed at once"),
-        (final(planned(THREE, [], [3])), [3], [], Verdict.REFUSED, "an id never comes back"),
-        (ADDING, [5], [], Verdict.LATER, "node 4 is still catching up"),
-        (ADDING, [], [3], Verdict.LATER, "node 4 is still catching up"),
+        (THREE, [], [9], ChangeStatus.REFUSED, "node 9 is not a member of this cluster"),
+        (THREE, [], [1, 2, 3], ChangeStatus.REFUSED, "the last voter can't be removed"),
+        (THREE, [3], [3], ChangeStatus.REFUSED, "node 3 can't be added and removed at once"),
+        (final(planned(THREE, [], [3])), [3], [], ChangeStatus.REFUSED, "an id never comes back"),
+        (ADDING, [5], [], ChangeStatus.LATER, "node 4 is still catching up"),
+        (ADDING, [], [3], ChangeStatus.LATER, "node 4 is still catching up"),
     ],
 )
-def test_a_change_that_makes_no_sense_is_refused_with_the_reason(old, add, remove, verdict, reason):
+def test_a_change_that_makes_no_sense_is_refused_with_the_reason(old, add, remove, status, reason):
     with pytest.raises(Denial) as denial:
         planned(old, [member(node) for node in add], remove)
-    assert denial.value.verdict is verdict
+    assert denial.value.status is status
     assert reason in denial.value.reason
 
 
@@ -134,10 +134,10 @@ def test_rule_m2_a_change_that_was_made_for_another_configuration_does_nothing()
     cluster = cluster_of(4)
     cluster.elect(1)
     before = fingerprint(THREE)
-    assert ask(cluster, 2, add=[4])[0] is Verdict.BEGUN
+    assert ask(cluster, 2, add=[4])[0] is ChangeStatus.BEGUN
     last = cluster.node(1).last_index
-    verdict, reason = ask(cluster, 2, remove=[3], based_on=before)
-    assert (verdict, reason) == (Verdict.LATER, "the members have changed meanwhile")
+    status, reason = ask(cluster, 2, remove=[3], based_on=before)
+    assert (status, reason) == (ChangeStatus.LATER, "the members have changed meanwhile")
     assert cluster.node(1).last_index == last
 
 
@@ -174,8 +174,8 @@ def test_a_voter_that_a_new_leader_has_not_heard_yet_does_not_count_as_alive():
     cluster.settle()
     cluster.crash(1)
     cluster.elect(2)
-    verdict, reason = ask(cluster, 2, remove=[3])
-    assert verdict is Verdict.REFUSED
+    status, reason = ask(cluster, 2, remove=[3])
+    assert status is ChangeStatus.REFUSED
     assert "node 1 can't be heard" in reason
 
 
@@ -183,7 +183,7 @@ def test_a_leader_that_leaves_hands_over_to_a_node_that_stays():
     five = Configuration(voters=(1, 2, 3, 4, 5), members=tuple(map(member, range(1, 6))))
     cluster = cluster_of(5, five)
     cluster.elect(1)
-    assert ask(cluster, 1, remove=[1, 2])[0] is Verdict.BEGUN
+    assert ask(cluster, 1, remove=[1, 2])[0] is ChangeStatus.BEGUN
     go_on(cluster, 1, 1)
     leaders = [node for node in (2, 3, 4, 5) if cluster.node(node).role is Role.LEADER]
     assert leaders

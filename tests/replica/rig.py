@@ -15,7 +15,7 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from balsadb.server.runtime.prefetch import read_rest
+from balsadb.server.runtime.record_reader import read_rest
 from kv.conftest import at_level
 from kv.delta_model import write as write_checkpoint
 

@@ -7,7 +7,7 @@ import pytest
 from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.raft.configuration import encode_configuration, fingerprint
 from balsadb.raft.entry import encode_entry
-from balsadb.raft.membership import Verdict, final, joint, planned
+from balsadb.raft.membership import ChangeStatus, final, joint, planned
 from balsadb.raft.messages import ChangeRequest, ChangeResponse, Heartbeat, Removed
 from balsadb.raft.types import EntryKind, Member
 from balsadb.replica.changes import ACCEPTED, GIVEN_UP, NO_LEADER, OPEN, SYNTAX, ChangeGoal, parse
@@ -34,8 +34,8 @@ def follower() -> Rig:
     return rig
 
 
-def answer(rig: Rig, verdict: Verdict, reason: str = "") -> None:
-    rig.replica.step(ChangeResponse(1, 2, 1, asked(rig)[-1].number, verdict, reason))
+def answer(rig: Rig, status: ChangeStatus, reason: str = "") -> None:
+    rig.replica.step(ChangeResponse(1, 2, 1, asked(rig)[-1].number, status, reason))
     rig.turn()
 
 
@@ -92,7 +92,7 @@ def test_a_follower_puts_the_wish_to_the_leader_and_answers_from_the_configurati
     [message] = asked(rig)
     assert (message.target, message.add, message.remove) == (1, (NEW,), ())
     assert message.based_on == fingerprint(rig.replica.configuration)
-    answer(rig, Verdict.BEGUN)
+    answer(rig, ChangeStatus.BEGUN)
     adding = planned(rig.replica.configuration, [NEW], [])
     bring(rig, adding, 1)
     assert request.replies is None, "a learner is no voter yet"
@@ -124,11 +124,11 @@ def test_a_lost_answer_is_asked_for_again_under_another_number_so_that_late_answ
 def test_a_refusal_ends_it_and_a_later_chance_does_not():
     rig = follower()
     request = ask(rig, "RAFT REMOVE 3")
-    answer(rig, Verdict.LATER, "another change is being committed")
+    answer(rig, ChangeStatus.LATER, "another change is being committed")
     assert request.replies is None
     rig.tick(10)
     assert len(asked(rig)) == 2
-    answer(rig, Verdict.REFUSED, "that would lose the quorum")
+    answer(rig, ChangeStatus.REFUSED, "that would lose the quorum")
     assert request.replies == [ErrorReply(b"ERR that would lose the quorum")]
 
 
@@ -148,7 +148,7 @@ def test_at_the_deadline_the_answer_says_what_is_certain():
     refused = ask(rig, "RAFT REMOVE 3")
     for _ in range(300):
         if asked(rig):
-            answer(rig, Verdict.LATER, "leadership is being handed over")
+            answer(rig, ChangeStatus.LATER, "leadership is being handed over")
         rig.sent.clear()
         rig.tick()
         rig.follow()
@@ -167,8 +167,8 @@ def test_at_the_deadline_the_answer_says_what_is_certain():
     assert begun.replies == [ACCEPTED]
 
 
-@pytest.mark.parametrize("first", [None, Verdict.BEGUN])
-@pytest.mark.parametrize("later", [Verdict.LATER, Verdict.REFUSED])
+@pytest.mark.parametrize("first", [None, ChangeStatus.BEGUN])
+@pytest.mark.parametrize("later", [ChangeStatus.LATER, ChangeStatus.REFUSED])
 def test_rule_p1_what_is_said_to_a_repetition_does_not_settle_the_first_time(first, later):
     rig = follower()
     request = ask(rig, "RAFT REMOVE 3")
@@ -197,7 +197,7 @@ def test_a_handover_is_over_when_another_node_leads():
     rig = follower()
     request = ask(rig, "RAFT TRANSFER")
     assert asked(rig)[0].transfer
-    answer(rig, Verdict.BEGUN)
+    answer(rig, ChangeStatus.BEGUN)
     assert request.replies is None
     rig.replica.step(Heartbeat(3, 2, 2, 0, 0, 0))
     rig.turn()
@@ -207,7 +207,7 @@ def test_a_handover_is_over_when_another_node_leads():
 def test_a_handover_that_has_begun_may_still_succeed_after_the_deadline():
     rig = follower()
     request = ask(rig, "RAFT TRANSFER")
-    answer(rig, Verdict.BEGUN)
+    answer(rig, ChangeStatus.BEGUN)
     wait_for_the_deadline(rig)
     assert request.replies == [OPEN]
 

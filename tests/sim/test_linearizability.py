@@ -8,7 +8,7 @@ import random
 import msgspec
 import pytest
 
-from balsadb.sim.checkers.linearizability import Verdict, check, check_key
+from balsadb.sim.checkers.linearizability import CheckResult, check, check_key
 from balsadb.sim.history import Action, Operation, step
 
 
@@ -82,20 +82,20 @@ VIOLATIONS = {
 
 @pytest.mark.parametrize("name", LINEARIZABLE)
 def test_linearizable(name):
-    assert check(LINEARIZABLE[name]).verdict is Verdict.LINEARIZABLE
+    assert check(LINEARIZABLE[name]).outcome is CheckResult.LINEARIZABLE
 
 
 @pytest.mark.parametrize("name", VIOLATIONS)
 def test_violation(name):
     finding = check(VIOLATIONS[name])
-    assert finding.verdict is Verdict.VIOLATION
+    assert finding.outcome is CheckResult.VIOLATION
     assert repr(finding.key) in str(finding)
 
 
 def test_giving_up_is_not_a_success():
     operations = [put(0, 100, bytes([65 + i])) for i in range(12)] + [get(101, 102, b"?")]
-    assert check(operations, steps_max=50).verdict is Verdict.GAVE_UP
-    assert check(operations).verdict is Verdict.VIOLATION
+    assert check(operations, steps_max=50).outcome is CheckResult.GAVE_UP
+    assert check(operations).outcome is CheckResult.VIOLATION
 
 
 def naive(operations: list[Operation]) -> bool:
@@ -123,7 +123,7 @@ def _explains(order) -> bool:
 
 
 def test_it_agrees_with_trying_every_order():
-    verdicts = set()
+    outcomes = set()
     for seed in range(600):
         rng = random.Random(seed)
         operations = []
@@ -139,10 +139,10 @@ def test_it_agrees_with_trying_every_order():
                 operations.append(append(called, returned, rng.choice([b"a", b"b"]), rng.randint(1, 2)))
             else:
                 operations.append(delete(called, returned, rng.choice([True, False])))
-        expected = Verdict.LINEARIZABLE if naive(operations) else Verdict.VIOLATION
+        expected = CheckResult.LINEARIZABLE if naive(operations) else CheckResult.VIOLATION
         assert check_key(sorted(operations, key=lambda op: op.called)) is expected, f"seed {seed}"
-        verdicts.add(expected)
-    assert len(verdicts) == 2
+        outcomes.add(expected)
+    assert len(outcomes) == 2
 
 
 def lived(rng: random.Random) -> list[Operation]:
@@ -182,10 +182,10 @@ def lived(rng: random.Random) -> list[Operation]:
 
 @pytest.mark.slow
 def test_its_shortcuts_agree_with_trying_every_order():
-    verdicts = {Verdict.LINEARIZABLE: 0, Verdict.VIOLATION: 0}
+    outcomes = {CheckResult.LINEARIZABLE: 0, CheckResult.VIOLATION: 0}
     for seed in range(1500):
         operations = lived(random.Random(seed))
-        expected = Verdict.LINEARIZABLE if naive(operations) else Verdict.VIOLATION
+        expected = CheckResult.LINEARIZABLE if naive(operations) else CheckResult.VIOLATION
         assert check_key(operations) is expected, f"seed {seed}"
-        verdicts[expected] += 1
-    assert min(verdicts.values()) > 100, verdicts
+        outcomes[expected] += 1
+    assert min(outcomes.values()) > 100, outcomes

@@ -1,6 +1,6 @@
 """A violation is told in few operations, and stays a violation."""
 
-from balsadb.sim.checkers.linearizability import Verdict, check_key
+from balsadb.sim.checkers.linearizability import CheckResult, check_key
 from balsadb.sim.checkers.reduction import explain, reduce
 from balsadb.sim.history import Action, Operation
 
@@ -27,7 +27,7 @@ def stale_read_at_the_end(count: int) -> list[Operation]:
 def test_of_a_long_history_with_a_stale_read_two_answers_are_left():
     history = stale_read_at_the_end(12)
     shorter = reduce(history)
-    assert check_key(shorter) is Verdict.VIOLATION
+    assert check_key(shorter) is CheckResult.VIOLATION
     answered = [operation for operation in shorter if operation.returned is not None]
     assert answered[-1] == history[-1]
     assert len(answered) == 2

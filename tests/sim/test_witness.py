@@ -11,7 +11,7 @@ import pytest
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.batch import ONCE_EXEC, encode_batch
 from balsadb.kv.protocol.reply import OK
-from balsadb.sim.checkers.linearizability import Verdict, check
+from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.checkers.witness import AppliedOrder, explains
 from balsadb.sim.history import Action
 from balsadb.sim.runs import run_seed
@@ -57,27 +57,27 @@ def test_only_the_first_of_several_copies_counts_and_strangers_are_passed_over()
 def test_two_operations_that_look_alike_are_left_to_the_search():
     operations = [append(0, 1, b"a", 1), append(2, 3, b"a", 2)]
     assert not explains(operations, [A, A])
-    assert check(operations, order=[A, A]).verdict is Verdict.LINEARIZABLE
+    assert check(operations, order=[A, A]).outcome is CheckResult.LINEARIZABLE
 
 
 @pytest.mark.slow
 def test_some_order_of_the_writes_explains_a_history_exactly_when_some_order_of_everything_does():
-    verdicts = []
+    outcomes = []
     for seed in range(1500):
         operations = lived(random.Random(seed))
         for number, operation in enumerate(operations):
             if operation.action is Action.DELETE:
                 operations[number] = msgspec.structs.replace(operation, argument=b"deletion %d" % number)
         effects = [(op.key, op.argument) for op in operations if op.action is not Action.GET]
-        verdicts.append(
+        outcomes.append(
             any(
                 explains(operations, order)
                 for count in range(len(effects) + 1)
                 for order in itertools.permutations(effects, count)
             )
         )
-        assert verdicts[-1] == naive(operations), f"seed {seed}"
-    assert 100 < sum(verdicts) < len(verdicts) - 100
+        assert outcomes[-1] == naive(operations), f"seed {seed}"
+    assert 100 < sum(outcomes) < len(outcomes) - 100
 
 
 def test_the_order_is_read_from_what_the_state_machine_answered():
@@ -128,4 +128,4 @@ def test_the_log_spares_the_search_whatever_the_faults_were():
         history = [operation for client in world.clients for operation in client.history]
         assert any(operation.returned is None for operation in history)
         finding = check(history, steps_max=0, order=world.order.effects())
-        assert finding.verdict is Verdict.LINEARIZABLE
+        assert finding.outcome is CheckResult.LINEARIZABLE

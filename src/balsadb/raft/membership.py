@@ -33,8 +33,8 @@ HANDOVERS_MAX: Final = 2
 """Leadership transfers that a departing leader attempts before it finishes the change itself."""
 
 
-class Verdict(IntEnum):
-    """The leader's answer to a `ChangeRequest`; unrelated to the verdicts that skip commands."""
+class ChangeStatus(IntEnum):
+    """The leader's answer to a `ChangeRequest`."""
 
     BEGUN = 1
     """The change is in progress, or there was nothing left to do."""
@@ -47,9 +47,9 @@ class Verdict(IntEnum):
 class Denial(Exception):
     """Raised when a membership change or leadership transfer can't start; says why, and whether to retry."""
 
-    def __init__(self, verdict: Verdict, reason: str) -> None:
+    def __init__(self, status: ChangeStatus, reason: str) -> None:
         super().__init__(reason)
-        self.verdict = verdict
+        self.status = status
         self.reason = reason
 
 
@@ -73,7 +73,7 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
         return old
     amends = bool(old.promote) and not old.retire and set(old.promote) <= named
     if old.promote and (entering or (retiring and not amends)):
-        raise Denial(Verdict.LATER, f"{_shown(old.promote)} is still catching up; one change at a time")
+        raise Denial(ChangeStatus.LATER, f"{_shown(old.promote)} is still catching up; one change at a time")
     stay = replace(
         old,
         learners=_sorted({*old.learners, *entering} - learners),
@@ -83,7 +83,7 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
         retire=_sorted({*old.retire, *retiring}),
     )
     if set(stay.retire) == set(stay.voters) and not stay.promote:
-        raise Denial(Verdict.REFUSED, "the last voter can't be removed")
+        raise Denial(ChangeStatus.REFUSED, "the last voter can't be removed")
     if stay.promote:
         return stay
     # No learner has to catch up. Either this request only removes voters, or it removes the last learners
@@ -106,10 +106,10 @@ def _check_names(old: Configuration, add: Sequence[Member], remove: Collection[N
         else:
             addresses[member.peer_address] = member.id
             continue
-        raise Denial(Verdict.REFUSED, reason)
+        raise Denial(ChangeStatus.REFUSED, reason)
     for node in remove:
         if node not in old.everyone() and node not in old.removed:
-            raise Denial(Verdict.REFUSED, f"node {node} is not a member of this cluster")
+            raise Denial(ChangeStatus.REFUSED, f"node {node} is not a member of this cluster")
 
 
 def _members(old: Sequence[Member], add: Sequence[Member]) -> tuple[Member, ...]:
@@ -155,10 +155,10 @@ def handle_request(core: Core, message: ChangeRequest) -> None:
     """Try to start the requested membership change or leadership transfer, and send a `ChangeResponse`."""
     try:
         _begin(core, message)
-        verdict, reason = Verdict.BEGUN, ""
+        status, reason = ChangeStatus.BEGUN, ""
     except Denial as denial:
-        verdict, reason = denial.verdict, denial.reason
-    response = ChangeResponse(core.id, message.source, core.term, message.number, verdict, reason)
+        status, reason = denial.status, denial.reason
+    response = ChangeResponse(core.id, message.source, core.term, message.number, status, reason)
     if message.source == core.id:
         core.answers.append(response)
     else:
@@ -173,35 +173,35 @@ def handle_response(core: Core, message: ChangeResponse) -> None:
 def _begin(core: Core, message: ChangeRequest) -> None:
     leader = core.state
     if not isinstance(leader, Leader):
-        raise Denial(Verdict.LATER, "there is no leader at the moment")
+        raise Denial(ChangeStatus.LATER, "there is no leader at the moment")
     if leader.transfer_to != NO_NODE:
-        raise Denial(Verdict.LATER, f"leadership is being handed over to node {leader.transfer_to}")
+        raise Denial(ChangeStatus.LATER, f"leadership is being handed over to node {leader.transfer_to}")
     if message.transfer:
         _hand_over(core, leader, message.successor)
         return
     _check_settled(core, leader)
     if message.based_on != fingerprint(core.configuration):
         # Rule M2: a duplicate request, or one based on an outdated configuration, has no effect.
-        raise Denial(Verdict.LATER, "the members have changed meanwhile")
+        raise Denial(ChangeStatus.LATER, "the members have changed meanwhile")
     old = core.configuration
     if old.outgoing:
-        raise Denial(Verdict.LATER, "another change is being finished; one change at a time")
+        raise Denial(ChangeStatus.LATER, "another change is being finished; one change at a time")
     new = planned(old, message.add, message.remove)
     if new is old:
         return
     future = new if new.outgoing or not new.promote else joint(new)
     reason = lacking(core, leader, future.voters, new.promote)
     if reason is not None:
-        raise Denial(Verdict.REFUSED, reason)
+        raise Denial(ChangeStatus.REFUSED, reason)
     _append(core, leader, new)
 
 
 def _check_settled(core: Core, leader: Leader) -> None:
     """Deny a change if the leader has committed nothing in its term, or another change is uncommitted."""
     if core.log.commit_index < leader.first_index:
-        raise Denial(Verdict.LATER, "the leader has not committed an entry of its own term yet")
+        raise Denial(ChangeStatus.LATER, "the leader has not committed an entry of its own term yet")
     if core.configurations.index > core.log.commit_index:
-        raise Denial(Verdict.LATER, "another change is being committed; one change at a time")
+        raise Denial(ChangeStatus.LATER, "another change is being committed; one change at a time")
 
 
 def _hand_over(core: Core, leader: Leader, to: NodeId) -> None:
@@ -210,13 +210,13 @@ def _hand_over(core: Core, leader: Leader, to: NodeId) -> None:
     if to != NO_NODE:
         peer = leader.progress.get(to)
         if peer is None or to not in core.configuration.voters:
-            raise Denial(Verdict.REFUSED, f"node {to} is no voter")
+            raise Denial(ChangeStatus.REFUSED, f"node {to} is no voter")
         if not _alive(core, leader, to):
-            raise Denial(Verdict.REFUSED, f"node {to} has not been heard lately")
+            raise Denial(ChangeStatus.REFUSED, f"node {to} has not been heard lately")
     elif not leader.peers:
-        raise Denial(Verdict.REFUSED, "there is no other voter")
+        raise Denial(ChangeStatus.REFUSED, "there is no other voter")
     if handover.begin(core, leader, to) == NO_NODE:
-        raise Denial(Verdict.LATER, "no voter can take over at the moment")
+        raise Denial(ChangeStatus.LATER, "no voter can take over at the moment")
 
 
 def _alive(core: Core, leader: Leader, node: NodeId) -> bool:

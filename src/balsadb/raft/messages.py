@@ -211,8 +211,8 @@ class ChangeResponse(_Base, frozen=True, tag=16):
     """Answers a `ChangeRequest`: begun, retry later, or refused."""
 
     number: Number
-    verdict: Number
-    """A `balsadb.raft.membership.Verdict`."""
+    status: Number
+    """A `balsadb.raft.membership.ChangeStatus`."""
     reason: str = ""
     """Why the change did not start, as a message for the operator."""
 

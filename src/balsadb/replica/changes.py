@@ -14,7 +14,7 @@ from typing import Final
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.raft.configuration import fingerprint
-from balsadb.raft.membership import Verdict
+from balsadb.raft.membership import ChangeStatus
 from balsadb.raft.messages import ChangeResponse
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
@@ -206,10 +206,10 @@ class Changes:
         """Handle the leader's response. If it is a final refusal, return the request and its error reply."""
         number = response.number
         pending = next((one for one in self._pending if number in one.open), None)
-        if pending is None or response.verdict == Verdict.BEGUN:
+        if pending is None or response.status == ChangeStatus.BEGUN:
             return None
         pending.open.discard(number)
-        if response.verdict == Verdict.REFUSED and not pending.open:
+        if response.status == ChangeStatus.REFUSED and not pending.open:
             self._pending.remove(pending)
             return pending.request, ErrorReply(b"ERR " + response.reason.encode())
         pending.reason = response.reason

@@ -23,7 +23,7 @@ from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
 from balsadb.sim.checkers.ledger import check_ledger
-from balsadb.sim.checkers.linearizability import Verdict, check
+from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.log_time import LogTime
 from balsadb.sim.checkers.promises import check_restart
@@ -309,8 +309,8 @@ class World:
             final[operation.key] = operation.result
         check_ledger(history, final, self._rewrites)
         finding = check(history, order=self.order.effects())
-        if finding.verdict is not Verdict.LINEARIZABLE:
-            what = f"{finding.verdict.value}: key {finding.key!r}"
+        if finding.outcome is not CheckResult.LINEARIZABLE:
+            what = f"{finding.outcome.value}: key {finding.key!r}"
             wrong = tuple(shortest_prefix(finding.operations))
             raise SafetyViolation("linearizability", what, history=wrong)
         for server in self.servers.values():

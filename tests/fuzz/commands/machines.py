@@ -27,7 +27,7 @@ from balsadb.kv.store.usage import key_bytes
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
 from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
-from balsadb.server.runtime.prefetch import read_rest
+from balsadb.server.runtime.record_reader import read_rest
 from balsadb.sim.commands import is_repeatable
 from balsadb.storage.state.reading import KEYS_AT_ONCE
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step

@@ -20,7 +20,7 @@ FAULTS = {
         (
             "client.protocol.error_classes:judge_tagged",
             "if not error.by_node:",
-            "if not error.by_node and judge(error.text) is Verdict.REFUSED:",
+            "if not error.by_node and judge(error.text) is ErrorClass.REFUSED:",
         ),
     ),
     "exec-retried-without-watches": fault(

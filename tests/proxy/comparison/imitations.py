@@ -8,7 +8,7 @@ _ROWS = re.findall(
     (Path(__file__).parents[3] / "docs/errors.md").read_text(),
     re.MULTILINE,
 )
-_VERDICTS = [text for text, kind in _ROWS if not kind.endswith("refused")]
+_STEERING = [text for text, kind in _ROWS if not kind.endswith("refused")]
 _ERRORS = [text for text, _ in _ROWS]
 _OTHERS = (
     *("HEARTBEAT", "HEARTBEAT 5c0e1f7a9b3d2e48", "QUEUED", "OK", "RESET", "PONG", "DONE", "NOAUTH", "NOPERM"),
@@ -40,7 +40,7 @@ FRAMES = (
 
 
 def draw_text(rng):
-    texts = rng.choice((_VERDICTS, _VERDICTS, _ERRORS, _OTHERS, _OTHERS))
+    texts = rng.choice((_STEERING, _STEERING, _ERRORS, _OTHERS, _OTHERS))
     # One draw whatever the length, so that a new row in the table changes no other choice of a seed.
     return texts[int(rng.random() * len(texts))].replace("…", "1")
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from balsadb.server.peers import admission
-from balsadb.server.peers.copies import REMEMBERED_MS, Copies, Verdict
+from balsadb.server.peers.copies import REMEMBERED_MS, Copies, Identification
 from balsadb.wire.handshake import Hello, Refused, Welcome
 from server.peers.test_admission import Server
 
@@ -28,40 +28,40 @@ def copies() -> Copies:
 
 @pytest.mark.parametrize("connected", [True, False])
 @pytest.mark.parametrize(
-    ("boot", "process", "verdict"),
-    [(7, b"A", Verdict.NODE), (7, b"B", Verdict.COPY), (6, b"B", Verdict.COPY), (2, b"", Verdict.NODE)],
+    ("boot", "process", "identified"),
+    [(7, b"A", Identification.NODE), (7, b"B", Identification.COPY), (6, b"B", Identification.COPY), (2, b"", Identification.NODE)],
 )
 def test_a_start_that_is_not_newer_is_a_copy_and_an_old_version_is_not_judged(
-    copies, boot, process, verdict, connected
+    copies, boot, process, identified, connected
 ):
     if not connected:
         copies.left(3)
-    assert copies.judge(hello(boot, process), 0) is verdict
-    assert copies.found(0) == ((3,) if verdict is Verdict.COPY else ())
+    assert copies.judge(hello(boot, process), 0) is identified
+    assert copies.found(0) == ((3,) if identified is Identification.COPY else ())
     assert copies.found(REMEMBERED_MS) == ()
 
 
 def test_a_newer_start_is_let_in_when_the_one_before_is_gone(copies):
     copies.left(3)
-    assert copies.judge(hello(8, b"B"), 0) is Verdict.NODE
+    assert copies.judge(hello(8, b"B"), 0) is Identification.NODE
 
 
 def test_a_newer_start_is_let_in_when_another_call_reaches_it(copies):
     """The machine lost its power, and no node has noticed yet that the connection to it is dead."""
-    assert copies.judge(hello(8, b"B"), 0) is Verdict.UNSURE
+    assert copies.judge(hello(8, b"B"), 0) is Identification.UNSURE
     copies.left(3)
     copies.reached(3, welcome(8, b"B"))
-    assert copies.judge(hello(8, b"B"), 0) is Verdict.NODE
-    assert copies.judge(hello(7, b"A"), 0) is Verdict.COPY
+    assert copies.judge(hello(8, b"B"), 0) is Identification.NODE
+    assert copies.judge(hello(7, b"A"), 0) is Identification.COPY
 
 
 def test_a_newer_start_is_a_copy_when_the_one_before_answers_another_call(copies):
     """A machine was cloned while it ran."""
-    assert copies.judge(hello(8, b"B"), 0) is Verdict.UNSURE
+    assert copies.judge(hello(8, b"B"), 0) is Identification.UNSURE
     copies.left(3)
     copies.reached(3, welcome(7, b"A"))
-    assert copies.judge(hello(8, b"B"), 0) is Verdict.COPY
-    assert copies.judge(hello(7, b"A"), 0) is Verdict.NODE
+    assert copies.judge(hello(8, b"B"), 0) is Identification.COPY
+    assert copies.judge(hello(7, b"A"), 0) is Identification.NODE
     assert copies.boot_of(3) == 7
 
 

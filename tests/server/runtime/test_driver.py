@@ -19,7 +19,7 @@ from balsadb.server.peers.admission import Admission
 from balsadb.server.runtime import driver
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.driver import Driver
-from balsadb.server.runtime.prefetch import SHORT_KEYS_MAX
+from balsadb.server.runtime.record_reader import SHORT_KEYS_MAX
 from balsadb.storage.directory.meta import Meta
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello
 

@@ -21,7 +21,7 @@ from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Schedule,
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
-from balsadb.client.protocol.error_classes import Verdict, judge
+from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.errors import AuthenticationError, CommandError, NoServer, ProtocolError
 from balsadb.util.address import format_address, format_addresses
 
@@ -42,7 +42,7 @@ def check_login(answer: bytes) -> None:
         raise ConnectionResetError("closed at the log-in")
     if not answer.startswith(b"+OK"):
         text = answer.removeprefix(b"-").partition(b"\r\n")[0]
-        kind = AuthenticationError if judge(text) is Verdict.NOT_LOGGED_IN else CommandError
+        kind = AuthenticationError if judge(text) is ErrorClass.NOT_LOGGED_IN else CommandError
         raise kind(text.decode(errors="replace"))
 
 

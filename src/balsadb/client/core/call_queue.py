@@ -17,7 +17,7 @@ from balsadb.client.core.call import Call, ClerkOptions, Random
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.session import RENEWALS, Session
 from balsadb.client.protocol.encoding import Command, Kind, command
-from balsadb.client.protocol.error_classes import Verdict, judge, judge_tagged, may_be_a_refusal
+from balsadb.client.protocol.error_classes import ErrorClass, judge, judge_tagged, may_be_a_refusal
 from balsadb.errors import (
     AuthenticationError,
     ClientError,
@@ -35,7 +35,7 @@ _QUEUEING: Final[tuple[object, ...]] = OK, QUEUED, b"+OK\r\n", b"+QUEUED\r\n"
 _LARGE_BYTES: Final = 64 * 1024
 _LARGE_ITEMS: Final = 256
 """A reply with a string of `_LARGE_BYTES`, or a list of this many items, is acknowledged soon."""
-_REJECTED_UNRUN: Final = frozenset((Verdict.REFUSED, Verdict.NOT_LOGGED_IN, Verdict.EXPIRED))
+_REJECTED_UNRUN: Final = frozenset((ErrorClass.REFUSED, ErrorClass.NOT_LOGGED_IN, ErrorClass.EXPIRED))
 _NO_EFFECT: Final = command(Kind.ONCE, b"EXISTS", b"")
 """Uses up a sequence number. It does so even if its user may not run it."""
 _CREDITED_LOSSES: Final = 2
@@ -353,7 +353,7 @@ class CallQueue:
         if call.session is not None:
             call.session.answered(call.sequence)
 
-    def refused(self, call: Call, error: ErrorReply, has_tags: bool, again: list[Call]) -> Verdict:
+    def refused(self, call: Call, error: ErrorReply, has_tags: bool, again: list[Call]) -> ErrorClass:
         """Handle an error reply to a call, and return its classification. A call to retry joins `again`.
 
         `has_tags` says whether the server tags its own errors.
@@ -362,14 +362,14 @@ class CallQueue:
         if call.early and (not has_tags or error.text.startswith(b"EXECABORT")):
             error = ErrorReply(call.early, error.by_node)
         call.reason = error.text.decode(errors="replace")
-        verdict = judge_tagged(error) if has_tags else _judge_untagged(call, error.text)
-        if has_tags and verdict is Verdict.REFUSED and call.is_open and call.session and call.then is None:
+        error_class = judge_tagged(error) if has_tags else _judge_untagged(call, error.text)
+        if has_tags and error_class is ErrorClass.REFUSED and call.is_open and call.session and call.then is None:
             self._use_up_number(call)
-            return verdict
-        self._act_on(verdict, call, call.reason)
+            return error_class
+        self._act_on(error_class, call, call.reason)
         if not call.done:
             again.append(call)
-        return verdict
+        return error_class
 
     def _use_up_number(self, call: Call) -> None:
         """Find out whether an earlier attempt of a rejected write has run, and keep it from running later."""
@@ -380,31 +380,31 @@ class CallQueue:
     def _used_up(self, call: Call, other: Call) -> None:
         if not call.done:
             call.is_open = not (other.error is None or isinstance(other.error, CommandError))
-            self._act_on(Verdict.REFUSED, call, call.reason)
+            self._act_on(ErrorClass.REFUSED, call, call.reason)
 
-    def _act_on(self, verdict: Verdict, call: Call, words: str) -> None:
+    def _act_on(self, error_class: ErrorClass, call: Call, words: str) -> None:
         """End a call whose attempt got an error, unless it can be retried."""
-        match verdict:
-            case Verdict.NOT_APPLIED:
+        match error_class:
+            case ErrorClass.NOT_APPLIED:
                 return
-            case Verdict.OPEN if call.kind is Kind.PLAIN:
+            case ErrorClass.OPEN if call.kind is Kind.PLAIN:
                 self._fail(call, OutcomeUnknown(words))
                 return
-            case Verdict.OPEN:
+            case ErrorClass.OPEN:
                 call.is_open = True
                 return
-            case Verdict.EXPIRED if call.session is not None:
+            case ErrorClass.EXPIRED if call.session is not None:
                 self._expired(call.session)
                 self._detach_from_session(call)
                 return
-        if verdict is Verdict.DONE:
+        if error_class is ErrorClass.DONE:
             self._fail(call, ReplyLost(words))
-        elif verdict in _REJECTED_UNRUN and call.is_open and call.command.kind is not Kind.READ:
+        elif error_class in _REJECTED_UNRUN and call.is_open and call.command.kind is not Kind.READ:
             # This attempt was rejected, but an earlier one may have taken effect (rule S3).
             self._fail(
                 call, OutcomeUnknown(f"an attempt got no answer, and a later one was refused: {words}")
             )
-        elif verdict is Verdict.NOT_LOGGED_IN:
+        elif error_class is ErrorClass.NOT_LOGGED_IN:
             self._fail(call, AuthenticationError(words))
         else:
             self._fail(call, CommandError(words))
@@ -488,16 +488,16 @@ class CallQueue:
         return f"{minority}. Last attempt: {reason}" if reason else minority
 
 
-def _judge_untagged(call: Call, text: bytes) -> Verdict:
+def _judge_untagged(call: Call, text: bytes) -> ErrorClass:
     """Classify an error of an older node. A script may have imitated it, and then has run."""
     if not call.command.runs_script:
         return judge(text)
     if not may_be_a_refusal(text):
-        return Verdict.ANSWERED
-    verdict = judge(text)
-    if verdict is Verdict.EXPIRED:
+        return ErrorClass.ANSWERED
+    error_class = judge(text)
+    if error_class is ErrorClass.EXPIRED:
         call.is_open = True
-    return Verdict.OPEN if verdict is Verdict.NOT_APPLIED else verdict
+    return ErrorClass.OPEN if error_class is ErrorClass.NOT_APPLIED else error_class
 
 
 def _is_large(reply: object) -> bool:

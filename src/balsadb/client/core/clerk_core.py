@@ -58,7 +58,7 @@ from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.topology import Topology
 from balsadb.client.core.waiting import INTERRUPT, NULLS
 from balsadb.client.protocol.encoding import Command, Kind, encode
-from balsadb.client.protocol.error_classes import Verdict, judge
+from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.client.protocol.handshake import (
     ASK_FOR_HEARTBEATS,
     ASK_FOR_MEMBERS,
@@ -84,8 +84,8 @@ GOODBYE: Final = b"BYE "
 LARGE_BYTES_A_SECOND: Final = 8 * 1024 * 1024
 """A server may be silent one second longer for this many bytes of a command, which it has to copy."""
 
-_TRY_ELSEWHERE: Final = frozenset((Verdict.NOT_APPLIED, Verdict.OPEN))
-_NOT_EXECUTED: Final = frozenset((Verdict.ANSWERED, Verdict.REFUSED, Verdict.NOT_LOGGED_IN))
+_TRY_ELSEWHERE: Final = frozenset((ErrorClass.NOT_APPLIED, ErrorClass.OPEN))
+_NOT_EXECUTED: Final = frozenset((ErrorClass.ANSWERED, ErrorClass.REFUSED, ErrorClass.NOT_LOGGED_IN))
 
 
 class ClerkCore:
@@ -351,11 +351,11 @@ class ClerkCore:
         """Handle the reply to a handshake command."""
         greeting = link.greetings.popleft()
         if isinstance(reply, ErrorReply):
-            verdict = judge(reply.text)  # no command of a handshake runs a script
-            if greeting not in self._asks or verdict in _TRY_ELSEWHERE:
+            error_class = judge(reply.text)  # no command of a handshake runs a script
+            if greeting not in self._asks or error_class in _TRY_ELSEWHERE:
                 self._not_let_in(link, greeting, reply)
                 return
-            link.is_anonymous = verdict is Verdict.NOT_LOGGED_IN
+            link.is_anonymous = error_class is ErrorClass.NOT_LOGGED_IN
         elif greeting == ASK_FOR_TAG:
             tag, members, link.user = read_hello(self._decoded(reply))
             link.tag = tag + b" " if isinstance(tag, bytes) else b""
@@ -501,8 +501,8 @@ class ClerkCore:
             self.call_queue.succeed(what, reply if what.then is None else self._decoded(reply))
 
     def _refused(self, link: Link, call: Call, error: ErrorReply, again: list[Call]) -> None:
-        verdict = self.call_queue.refused(call, error, bool(link.tag), again)
-        if verdict not in _TRY_ELSEWHERE:
+        error_class = self.call_queue.refused(call, error, bool(link.tag), again)
+        if error_class not in _TRY_ELSEWHERE:
             link.has_served = True
         else:
             link.has_failed = True
@@ -513,7 +513,7 @@ class ClerkCore:
             return
         # An older node may still be inside MULTI. And a retry needs the handshake, if this attempt has used
         # up a WATCH.
-        is_inside = verdict in _NOT_EXECUTED and not error.text.startswith(b"EXECABORT")
+        is_inside = error_class in _NOT_EXECUTED and not error.text.startswith(b"EXECABORT")
         if is_inside or (self._handshake.for_older and not call.done):
             self._break(link, f"a transaction was answered {call.reason}")
 

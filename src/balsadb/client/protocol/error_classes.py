@@ -18,8 +18,8 @@ from typing import Final
 from balsadb.kv.protocol.reply import ErrorReply
 
 
-class Verdict(Enum):
-    """What an error reply says about whether the command ran. Unrelated to the verdict entries of the log."""
+class ErrorClass(Enum):
+    """What an error reply says about whether the command ran."""
 
     NOT_APPLIED = "certainly not applied"
     """This attempt did not and will not run. It may be retried elsewhere or later."""
@@ -38,48 +38,48 @@ class Verdict(Enum):
 
 
 _BY_CODE: Final = {
-    b"CLUSTERDOWN": Verdict.NOT_APPLIED,
-    b"TRYAGAIN": Verdict.NOT_APPLIED,
-    b"LOADING": Verdict.NOT_APPLIED,
-    b"UNKNOWN": Verdict.OPEN,
-    b"SESSIONEXPIRED": Verdict.EXPIRED,
-    b"DONE": Verdict.DONE,
-    b"NOAUTH": Verdict.NOT_LOGGED_IN,
-    b"WRONGPASS": Verdict.NOT_LOGGED_IN,
-    b"ERR": Verdict.ANSWERED,
-    b"WRONGTYPE": Verdict.ANSWERED,
-    b"INVALIDOBJ": Verdict.ANSWERED,
-    b"BUSYGROUP": Verdict.ANSWERED,
-    b"NOGROUP": Verdict.ANSWERED,
-    b"OOM": Verdict.ANSWERED,
-    b"NOSCRIPT": Verdict.ANSWERED,
-    b"EXECABORT": Verdict.ANSWERED,
+    b"CLUSTERDOWN": ErrorClass.NOT_APPLIED,
+    b"TRYAGAIN": ErrorClass.NOT_APPLIED,
+    b"LOADING": ErrorClass.NOT_APPLIED,
+    b"UNKNOWN": ErrorClass.OPEN,
+    b"SESSIONEXPIRED": ErrorClass.EXPIRED,
+    b"DONE": ErrorClass.DONE,
+    b"NOAUTH": ErrorClass.NOT_LOGGED_IN,
+    b"WRONGPASS": ErrorClass.NOT_LOGGED_IN,
+    b"ERR": ErrorClass.ANSWERED,
+    b"WRONGTYPE": ErrorClass.ANSWERED,
+    b"INVALIDOBJ": ErrorClass.ANSWERED,
+    b"BUSYGROUP": ErrorClass.ANSWERED,
+    b"NOGROUP": ErrorClass.ANSWERED,
+    b"OOM": ErrorClass.ANSWERED,
+    b"NOSCRIPT": ErrorClass.ANSWERED,
+    b"EXECABORT": ErrorClass.ANSWERED,
 }
 
 _BY_BEGINNING: Final = (
     # An error reply with one of these prefixes is classified here, not by its error code (`_BY_CODE`).
-    (b"ERR max number of clients reached", Verdict.NOT_APPLIED),
-    (b"ERR AUTH <password> called without any password", Verdict.NOT_LOGGED_IN),
-    (b"EXECABORT Transaction discarded because of", Verdict.REFUSED),
-    (b"ERR unknown command ", Verdict.REFUSED),
-    (b"ERR unknown subcommand or wrong number of arguments ", Verdict.ANSWERED),
-    (b"ERR unknown subcommand ", Verdict.REFUSED),
-    (b"ERR wrong number of arguments for ", Verdict.REFUSED),
-    (b"ERR Command not allowed inside a transaction", Verdict.REFUSED),
-    (b"ERR transaction is too large", Verdict.REFUSED),
-    (b"ERR MULTI calls can not be nested", Verdict.REFUSED),
-    (b"ERR EXEC without MULTI", Verdict.REFUSED),
-    (b"ERR DISCARD without MULTI", Verdict.REFUSED),
-    (b"ERR WATCH inside MULTI", Verdict.REFUSED),
-    (b"ERR too many keys are watched", Verdict.REFUSED),
-    (b"ERR Protocol error", Verdict.REFUSED),
-    (b"OOM the cluster's disks have no room ", Verdict.REFUSED),
+    (b"ERR max number of clients reached", ErrorClass.NOT_APPLIED),
+    (b"ERR AUTH <password> called without any password", ErrorClass.NOT_LOGGED_IN),
+    (b"EXECABORT Transaction discarded because of", ErrorClass.REFUSED),
+    (b"ERR unknown command ", ErrorClass.REFUSED),
+    (b"ERR unknown subcommand or wrong number of arguments ", ErrorClass.ANSWERED),
+    (b"ERR unknown subcommand ", ErrorClass.REFUSED),
+    (b"ERR wrong number of arguments for ", ErrorClass.REFUSED),
+    (b"ERR Command not allowed inside a transaction", ErrorClass.REFUSED),
+    (b"ERR transaction is too large", ErrorClass.REFUSED),
+    (b"ERR MULTI calls can not be nested", ErrorClass.REFUSED),
+    (b"ERR EXEC without MULTI", ErrorClass.REFUSED),
+    (b"ERR DISCARD without MULTI", ErrorClass.REFUSED),
+    (b"ERR WATCH inside MULTI", ErrorClass.REFUSED),
+    (b"ERR too many keys are watched", ErrorClass.REFUSED),
+    (b"ERR Protocol error", ErrorClass.REFUSED),
+    (b"OOM the cluster's disks have no room ", ErrorClass.REFUSED),
     # These errors come from the state machine, but reject the ONCE wrapper, so the wrapped command did not
     # run.
-    (b"ERR the sequence number ", Verdict.REFUSED),
-    (b"ERR sequence numbers and acknowledgements ", Verdict.REFUSED),
-    (b"ERR Command not allowed inside ONCE", Verdict.REFUSED),
-    (b"ERR a session's ", Verdict.REFUSED),
+    (b"ERR the sequence number ", ErrorClass.REFUSED),
+    (b"ERR sequence numbers and acknowledgements ", ErrorClass.REFUSED),
+    (b"ERR Command not allowed inside ONCE", ErrorClass.REFUSED),
+    (b"ERR a session's ", ErrorClass.REFUSED),
 )
 
 _SPECIAL: Final = frozenset(beginning.split(b" ", 1)[0] for beginning, _ in _BY_BEGINNING)
@@ -99,12 +99,12 @@ _OF_OLDER_NODES: Final = (
 """The errors with which the releases that have no tags may refuse a script."""
 
 
-def judge_tagged(error: ErrorReply) -> Verdict:
+def judge_tagged(error: ErrorReply) -> ErrorClass:
     """Classify an error on a connection whose node tags its own."""
     if not error.by_node:
-        return Verdict.ANSWERED
-    verdict = judge(error.text)
-    return Verdict.REFUSED if verdict is Verdict.ANSWERED else verdict
+        return ErrorClass.ANSWERED
+    error_class = judge(error.text)
+    return ErrorClass.REFUSED if error_class is ErrorClass.ANSWERED else error_class
 
 
 def may_be_a_refusal(text: bytes) -> bool:
@@ -112,11 +112,11 @@ def may_be_a_refusal(text: bytes) -> bool:
     return re.fullmatch(_OF_OLDER_NODES, text) is not None
 
 
-def judge(text: bytes) -> Verdict:
+def judge(text: bytes) -> ErrorClass:
     """Return what a node's own error (without its leading minus) says about the attempt that it answers."""
     code = text.split(b" ", 1)[0]
     if code in _SPECIAL:
-        for beginning, verdict in _BY_BEGINNING:
+        for beginning, error_class in _BY_BEGINNING:
             if text.startswith(beginning):
-                return verdict
-    return _BY_CODE.get(code, Verdict.REFUSED)
+                return error_class
+    return _BY_CODE.get(code, ErrorClass.REFUSED)

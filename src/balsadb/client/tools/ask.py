@@ -14,7 +14,7 @@ from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import TlsSetting, client_context
 from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word, encode, to_python
-from balsadb.client.protocol.error_classes import Verdict, judge
+from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.errors import AuthenticationError, CommandError, NoServer, OutcomeUnknown
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.resp.decode import ReplyParser
@@ -106,7 +106,7 @@ class SyncConnection:
         reply = self.receive(deadline)
         if isinstance(reply, ErrorReply):
             text = reply.text
-            kind = AuthenticationError if judge(text) is Verdict.NOT_LOGGED_IN else CommandError
+            kind = AuthenticationError if judge(text) is ErrorClass.NOT_LOGGED_IN else CommandError
             raise kind(text.decode(errors="replace"))
         return reply
 

@@ -20,7 +20,7 @@ from balsadb.kv.protocol.features import USERS
 from balsadb.raft.types import NodeId
 from balsadb.replica.identity import stranger
 from balsadb.replica.replica import Replica
-from balsadb.server.peers.copies import Copies, Verdict
+from balsadb.server.peers.copies import Copies, Identification
 from balsadb.server.runtime.failure import stop_process
 from balsadb.storage.directory.datadir import DataDirectory, Meta
 from balsadb.version import __version__
@@ -157,10 +157,10 @@ class Admission:
 
     def _refuse_copy(self, hello: Hello) -> Refused | None:
         """Return a refusal if the `Hello` may come from a second process of a running node (rule W5)."""
-        node, verdict = hello.node_id, self.copies.judge(hello, self._replica.now_ms)
-        if verdict is Verdict.NODE:
+        node, identified = hello.node_id, self.copies.judge(hello, self._replica.now_ms)
+        if identified is Identification.NODE:
             return None
-        if verdict is Verdict.UNSURE:
+        if identified is Identification.UNSURE:
             self.on_doubt(node)
             return Refused(f"node {node} seems to be connected as another process; it is being called")
         return Refused(

@@ -25,7 +25,7 @@ REMEMBERED_MS: Final = 600_000
 """How long a node is reported as running twice after a duplicate was refused."""
 
 
-class Verdict(Enum):
+class Identification(Enum):
     """Whether a connecting process is the node itself or a duplicate."""
 
     NODE = 1
@@ -68,19 +68,19 @@ class Copies:
         if node in self._reached:
             self._reached[node].connected = False
 
-    def judge(self, hello: Hello, now_ms: Millis) -> Verdict:
+    def judge(self, hello: Hello, now_ms: Millis) -> Identification:
         """Decide whether the sender of a hello is the node itself or a duplicate."""
         process = self._reached.get(hello.node_id)
         if process is None or hello.process in (b"", process.name):
-            return Verdict.NODE
+            return Identification.NODE
         if hello.boot > process.boot:
             if not process.connected:
-                return Verdict.NODE
+                return Identification.NODE
             if process.doubted != hello.process:
                 process.doubted = hello.process
-                return Verdict.UNSURE
+                return Identification.UNSURE
         self._found[hello.node_id] = now_ms
-        return Verdict.COPY
+        return Identification.COPY
 
     def boot_of(self, node: NodeId) -> int:
         """Return the boot counter of the process last reached at a node's address."""

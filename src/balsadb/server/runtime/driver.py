@@ -29,7 +29,7 @@ from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
 from balsadb.server.runtime.disk import Log, LogDisk
 from balsadb.server.runtime.failure import stop_process
-from balsadb.server.runtime.prefetch import is_short, read_rest, read_some
+from balsadb.server.runtime.record_reader import is_short, read_rest, read_some
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.wal.log import WalWrite
 

@@ -31,7 +31,7 @@ STEPS_MAX = 2_000_000
 """Maximum number of search steps for one key. Exceeding it counts as a failure."""
 
 
-class Verdict(Enum):
+class CheckResult(Enum):
     """The result of a linearizability check."""
 
     LINEARIZABLE = "linearizable"
@@ -43,7 +43,7 @@ class Verdict(Enum):
 class Finding(msgspec.Struct, frozen=True):
     """The result of the linearizability check for one key."""
 
-    verdict: Verdict
+    outcome: CheckResult
     key: bytes = b""
     operations: tuple[Operation, ...] = ()
     """All operations on the key, by the time of their call."""
@@ -64,10 +64,10 @@ def check(history: Iterable[Operation], steps_max: int = STEPS_MAX, order: Itera
         operations = sorted(by_key[key], key=lambda operation: operation.called)
         if explains(operations, effects[key]):
             continue
-        verdict = check_key(operations, steps_max)
-        if verdict is not Verdict.LINEARIZABLE:
-            return Finding(verdict, key, tuple(operations))
-    return Finding(Verdict.LINEARIZABLE)
+        outcome = check_key(operations, steps_max)
+        if outcome is not CheckResult.LINEARIZABLE:
+            return Finding(outcome, key, tuple(operations))
+    return Finding(CheckResult.LINEARIZABLE)
 
 
 class _Search:
@@ -98,7 +98,7 @@ class _Search:
         assert returned is not None
         return returned
 
-    def run(self, steps_max: int) -> Verdict:
+    def run(self, steps_max: int) -> CheckResult:
         """Try orders until one explains every reply or none is left.
 
         Two heuristics find a linearization sooner. Operations whose effect no read observed are rarely
@@ -108,22 +108,22 @@ class _Search:
         tried first.
         """
         if self._seen is None:
-            return Verdict.VIOLATION
+            return CheckResult.VIOLATION
         for before in (self._find_before(), [0] * len(self._operations)):
             self._before = before
-            verdict = self._run(steps_max)
-            if verdict is Verdict.LINEARIZABLE:
+            outcome = self._run(steps_max)
+            if outcome is CheckResult.LINEARIZABLE:
                 break
-        return verdict
+        return outcome
 
-    def _run(self, steps_max: int) -> Verdict:
+    def _run(self, steps_max: int) -> CheckResult:
         unread = sum(1 << number for number in self._unread)
-        verdict = Verdict.VIOLATION
+        outcome = CheckResult.VIOLATION
         for allowed in (0, 1, 2, 4, 6, 8, len(self._unread)):
-            verdict = self._try(steps_max, unread, allowed)
-            if verdict is Verdict.LINEARIZABLE or allowed >= len(self._unread):
+            outcome = self._try(steps_max, unread, allowed)
+            if outcome is CheckResult.LINEARIZABLE or allowed >= len(self._unread):
                 break
-        return verdict
+        return outcome
 
     def _find_before(self) -> list[int]:
         """For each operation, return the bit set of answered operations that its client sent earlier."""
@@ -135,7 +135,7 @@ class _Search:
                 sent[operation.client] |= 1 << number
         return before
 
-    def _try(self, steps_max: int, unread: int, allowed: int) -> Verdict:
+    def _try(self, steps_max: int, unread: int, allowed: int) -> CheckResult:
         assert self._seen is not None
         state = self._advance(0, None, 0, 0)
         path = [(*state, self._candidates(state[0], state[2], state[3]))]
@@ -143,12 +143,12 @@ class _Search:
         for _ in range(steps_max):
             happened, value, oldest, first, candidates = path[-1]
             if happened & self._all == self._all:
-                return Verdict.LINEARIZABLE
+                return CheckResult.LINEARIZABLE
             number = next(candidates, None)
             if number is None:
                 path.pop()
                 if not path:
-                    return Verdict.VIOLATION
+                    return CheckResult.VIOLATION
                 continue
             fits, new = step(value, self._operations[number])
             after = happened | 1 << number
@@ -157,7 +157,7 @@ class _Search:
             state = self._advance(after, self._blur(new), oldest, first)
             if self._is_new(visited, state[0], state[1]):
                 path.append((*state, self._candidates(state[0], state[2], state[3])))
-        return Verdict.GAVE_UP
+        return CheckResult.GAVE_UP
 
     def _is_new(
         self, visited: dict[tuple[int, bytes | None], list[int]], happened: int, value: bytes | None
@@ -314,6 +314,6 @@ def _unique(arguments: Sequence[bytes]) -> set[bytes]:
     return {argument for argument in arguments if endings[argument] == 1}
 
 
-def check_key(operations: Sequence[Operation], steps_max: int = STEPS_MAX) -> Verdict:
+def check_key(operations: Sequence[Operation], steps_max: int = STEPS_MAX) -> CheckResult:
     """Check the operations on one key, which must be sorted by call time."""
     return _Search(operations).run(steps_max)

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
-from balsadb.sim.checkers.linearizability import Verdict, check_key
+from balsadb.sim.checkers.linearizability import CheckResult, check_key
 from balsadb.sim.history import Action, Operation
 
 STEPS_MAX = 5_000
@@ -86,4 +86,4 @@ def _without_answer(operation: Operation) -> Operation:
 
 
 def _is_wrong(operations: Sequence[Operation]) -> bool:
-    return check_key(operations, STEPS_MAX) is Verdict.VIOLATION
+    return check_key(operations, STEPS_MAX) is CheckResult.VIOLATION
