@@ -30,7 +30,7 @@ from pathlib import Path
 
 import uvloop
 
-from appends import Ledger, Anomalies, judge
+from appends import Anomalies, Ledger, judge
 from balsadb import Clerk, ClientError, OutcomeUnknown
 from balsadb.client import ClerkOptions
 from balsadb.testing import LocalCluster

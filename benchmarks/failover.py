@@ -30,7 +30,7 @@ from rich.box import MARKDOWN
 from rich.console import Console
 from rich.table import Table
 
-from appends import AppendClient, Anomalies, judge, longest_gap
+from appends import Anomalies, AppendClient, judge, longest_gap
 from harness import BenchError, Machine, raft_fact, resp_call, run_main, wait_for
 from loads import EtcdBench, parse_report
 from systems import Etcd, Ours

@@ -30,7 +30,7 @@ from rich.box import MARKDOWN
 from rich.console import Console
 from rich.table import Table
 
-from appends import AppendClient, Anomalies, judge, longest_gap
+from appends import Anomalies, AppendClient, judge, longest_gap
 from balsadb.testing import LocalCluster
 from harness import BenchError, Machine, resp_call, run_main
 

@@ -176,9 +176,7 @@ def print_scores(scores: Sequence[Score]) -> None:
     """Print which aims were met."""
     if scores:
         rows = [[v.measured, v.aim, "met" if v.met else "MISSED"] for v in scores]
-        print_rows(
-            "aims", ("measured", "aim", ""), [[v.what, *r] for v, r in zip(scores, rows, strict=True)]
-        )
+        print_rows("aims", ("measured", "aim", ""), [[v.what, *r] for v, r in zip(scores, rows, strict=True)])
 
 
 def print_rows(first: str, headings: Sequence[str], rows: Sequence[Sequence[str]]) -> None:

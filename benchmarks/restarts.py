@@ -28,7 +28,7 @@ from rich.box import MARKDOWN
 from rich.console import Console
 from rich.table import Table
 
-from appends import GET_EVERY, AppendClient, Ledger, Anomalies, judge, longest_gap
+from appends import GET_EVERY, Anomalies, AppendClient, Ledger, judge, longest_gap
 from balsadb import Clerk
 from balsadb.errors import ClientError
 from harness import Machine, raft_fact, resp_call, run_main, wait_for

@@ -26,7 +26,7 @@ from balsadb.errors import BalsaError
 from harness import BenchError, Machine, cpu_seconds, run_main
 from lan import Lan
 from loads import COMMANDS, KEYS, VALUE_BYTES, EtcdBench, Result, fill, load_resp
-from report import PLAIN, Cell, Findings, Measurement, judge, print_table, print_scores
+from report import PLAIN, Cell, Findings, Measurement, judge, print_scores, print_table
 from systems import Etcd, Ours, Redis, System, Valkey
 
 CLIENTS = (1, 64, 256)

@@ -13,9 +13,9 @@ from state_kit import CLUSTER, CLUSTER_TEXT, RECORDS, NodeDirectory, command, ma
 
 import s3_server
 from balsadb.cli.backup.source import find_http_ports
-from balsadb.cli.contact import Contact
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
+from balsadb.client.tools.contact import Contact
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import TYPES
 from balsadb.raft.configuration import encode_configuration

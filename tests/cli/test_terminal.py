@@ -11,10 +11,10 @@ from typer.main import get_command
 from typer.testing import CliRunner
 
 from balsadb import BlockingClerk
-from balsadb.cli.contact import Contact
 from balsadb.cli.main import app
 from balsadb.cli.shell.conversation import Conversation
 from balsadb.cli.shell.prompt import _Prompt
+from balsadb.client.tools.contact import Contact
 from balsadb.testing import LocalCluster
 
 pytestmark = pytest.mark.slow

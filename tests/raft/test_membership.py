@@ -10,7 +10,7 @@ from raft_cluster import FAST, Cluster
 
 from balsadb.errors import InvariantError
 from balsadb.raft.configuration import change_fault, fingerprint
-from balsadb.raft.membership import Denial, ChangeStatus, _append, final, joint, planned
+from balsadb.raft.membership import ChangeStatus, Denial, _append, final, joint, planned
 from balsadb.raft.messages import Removed, VoteRequest
 from balsadb.raft.node import Role
 from balsadb.raft.types import Configuration, Member
@@ -30,7 +30,9 @@ def cluster_of(size: int, configuration: Configuration = THREE) -> Cluster:
     return Cluster(size, options=GOING_ON, configuration=configuration)
 
 
-def ask(cluster: Cluster, node: int, add=(), remove=(), based_on: int | None = None) -> tuple[ChangeStatus, str]:
+def ask(
+    cluster: Cluster, node: int, add=(), remove=(), based_on: int | None = None
+) -> tuple[ChangeStatus, str]:
     """Ask for a change and return the answer."""
     asked = cluster.node(node)
     number = fingerprint(asked.configuration) if based_on is None else based_on

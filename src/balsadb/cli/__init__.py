@@ -3,7 +3,7 @@
     main.py      the commands with their flags and help; errors become messages and exit statuses
     data.py      get, put, append, del: one call of a BlockingClerk each
     shell/       a prompt, and commands from a pipe
-    migration/   import from Redis or its files, and export
+    migration.py import from Redis or its files, and export
     observe.py   status and digest: query every server and compare the replies
     backup/      backup and restore
     doctor.py    what is wrong with a cluster; diagnosis.py has the rules

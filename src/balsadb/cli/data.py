@@ -9,12 +9,11 @@ import os
 from collections.abc import Callable
 from typing import TypeVar
 
-from balsadb.cli.clerk import make_clerk
-from balsadb.cli.contact import Contact
 from balsadb.cli.output import say_value
 from balsadb.cli.survey import explain
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.core.call import ClerkOptions
+from balsadb.client.tools.contact import Contact, make_clerk
 from balsadb.errors import NotApplied, OutcomeUnknown
 
 T = TypeVar("T")

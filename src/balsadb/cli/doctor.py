@@ -5,10 +5,10 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
-from balsadb.cli.contact import Contact, MissingFlags
 from balsadb.cli.diagnosis import Answer, Cluster, Finding, Severity, diagnose
 from balsadb.cli.output import print_json
 from balsadb.cli.survey import survey
+from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import AuthenticationError
 from balsadb.util.printable import printable
 

@@ -7,8 +7,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from balsadb.cli.output import say
 from balsadb.errors import AuthenticationError, BalsaError, UsageError
+from balsadb.util.printable import say
 
 FAILED = 1
 WRONG_USAGE = 2

@@ -13,16 +13,16 @@ import typer
 
 from balsadb.cli.bench.command import bench
 from balsadb.cli.certs import command as certs
-from balsadb.cli.contact import Contact, with_contact
+from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
 from balsadb.cli.flags import Database, Json, Seconds
 from balsadb.cli.member import command as member
-from balsadb.cli.migration.command import import_
+from balsadb.cli.migration import export, import_
 from balsadb.cli.proxy import proxy
 from balsadb.cli.recover.command import recover
 from balsadb.cli.serve.command import serve
-from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.cli.streams import open_standard_streams
+from balsadb.client.tools.contact import Contact
 from balsadb.version import __version__, is_compiled
 
 app = typer.Typer(
@@ -393,40 +393,7 @@ def restore(
 
 
 app.command("import")(import_)
-
-
-@app.command()
-@with_contact
-def export(
-    file: Annotated[str, typer.Argument(metavar="FILE", show_default=False)],
-    contact: Contact,
-    server: Annotated[
-        str | None,
-        typer.Option(
-            "--for",
-            metavar="SERVER",
-            envvar="BALSADB_FOR",
-            help="The server that is to load the file, such as redis-6.2, redis-8.8 or valkey-9.1.",
-        ),
-    ] = None,
-    timeout: Seconds = 60.0,
-) -> None:
-    """Write all keys and functions to an RDB file that Redis or Valkey can load.
-
-    Keys are read at different times. For a point-in-time export, restore a backup and export that cluster.
-
-    \b
-    balsadb export dump.rdb
-    balsadb export dump.rdb --for valkey-9.1
-    """
-    from balsadb.cli.migration.files import export as run
-
-    with stopped_like_ctrl_c():
-        is_whole = run(file, contact, timeout, server)
-    if not is_whole:
-        raise typer.Exit(FAILED)
-
-
+app.command()(export)
 app.command()(recover)
 app.command()(bench)
 

@@ -7,14 +7,14 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from balsadb.cli.contact import Contact, reason
 from balsadb.cli.diagnosis import Answer
-from balsadb.cli.output import print_json, say
+from balsadb.cli.output import print_json
 from balsadb.cli.survey import answers_of, ask_all, survey, text_of
 from balsadb.client.core.call import Address
+from balsadb.client.tools.contact import Contact, reason
 from balsadb.errors import BalsaError, ClientError, NoServer, ProtocolError
 from balsadb.util.address import format_address, parse_address
-from balsadb.util.printable import printable
+from balsadb.util.printable import printable, say
 
 if TYPE_CHECKING:
     from rich.table import Table

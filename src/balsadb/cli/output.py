@@ -7,13 +7,7 @@ import sys
 from collections.abc import Iterable, Sequence
 
 from balsadb.cli.quoting import quoted
-from balsadb.util.printable import printable
-
-
-def say(text: str, *, error: bool = False) -> None:
-    """Print lines, with control characters escaped."""
-    stream = sys.stderr if error else sys.stdout
-    stream.write("\n".join(map(printable, text.split("\n"))) + "\n")
+from balsadb.util.printable import printable, say
 
 
 def say_value(value: bytes) -> None:

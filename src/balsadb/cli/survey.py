@@ -8,11 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from balsadb.cli.contact import Contact, MissingFlags, reason
 from balsadb.cli.diagnosis import Answer, Cluster
 from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.tools.ask import pairs
+from balsadb.client.tools.contact import Contact, MissingFlags, reason
 from balsadb.errors import (
     ClientError,
     CommandError,

@@ -9,8 +9,8 @@ import resource
 import sys
 
 from balsadb.cli.main import main
-from balsadb.cli.migration.files import exporting, importing, scratch
-from balsadb.cli.migration.target import Target
+from balsadb.migration.files import exporting, importing, scratch
+from balsadb.migration.target import Target
 
 left, pid, number, file_bytes = map(int, sys.argv[1:5])
 del sys.argv[1:5]

@@ -2,10 +2,10 @@
 
 import shlex
 
-from balsadb.cli.contact import Contact
-from balsadb.cli.migration import files
+from balsadb.client.tools.contact import Contact
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.payload import write_string
+from balsadb.migration import files
 
 PATIENCE_SECONDS = 60.0
 FAR_MS = 4_102_444_800_000

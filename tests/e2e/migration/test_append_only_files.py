@@ -8,12 +8,12 @@ import time
 import pytest
 import redis as redis_py
 
-from balsadb.cli.migration import copying
-from balsadb.cli.migration.files import scratch
-from balsadb.cli.migration.selection import Selection
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.payload import write_length, write_string
+from balsadb.migration.files import scratch
+from balsadb.migration.live import copying
+from balsadb.migration.selection import Selection
 from e2e.migration.made_files import (
     FAR_MS,
     FUNCTION,

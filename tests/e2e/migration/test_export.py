@@ -5,15 +5,16 @@ import os
 import pytest
 import redis as redis_py
 
-from balsadb.cli.contact import Contact
-from balsadb.cli.migration import copying, files
-from balsadb.cli.migration.files import exporting
-from balsadb.cli.migration.files.rdb_writing import new_file
-from balsadb.cli.migration.target import Target
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.config.credentials import make_credentials
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
 from balsadb.kv.rdb.payload import unseal
+from balsadb.migration import files
+from balsadb.migration.files import exporting
+from balsadb.migration.files.rdb_writing import new_file
+from balsadb.migration.live import copying
+from balsadb.migration.target import Target
 from e2e.migration.made_files import (
     FAR_MS,
     LIBRARY,

@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 import pytest
 
-from balsadb.cli.migration.files.input import zstd
 from balsadb.errors import DataError, UsageError
+from balsadb.migration.files.input import zstd
 from e2e.migration.made_files import (
     FUNCTION,
     LIBRARY,

@@ -7,12 +7,13 @@ import sys
 import pytest
 import redis as redis_py
 
-from balsadb.cli.contact import Contact
-from balsadb.cli.migration import copying, files, slices, target
-from balsadb.cli.migration.files import input
-from balsadb.cli.migration.selection import Selection
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.rdb.payload import unseal, write_string
+from balsadb.migration import files, slices, target
+from balsadb.migration.files import input
+from balsadb.migration.live import copying
+from balsadb.migration.selection import Selection
 from e2e.migration.made_files import (
     FAR_MS,
     FUNCTION,

@@ -10,16 +10,17 @@ import pytest
 import redis as redis_py
 
 from balsadb import BlockingClerk
-from balsadb.cli.contact import Contact
-from balsadb.cli.migration import copying, failures, importing, slices
-from balsadb.cli.migration.importer import Importer
-from balsadb.cli.migration.login import Login
-from balsadb.cli.migration.progress import show_progress
-from balsadb.cli.migration.selection import Selection
-from balsadb.cli.migration.source import Source
-from balsadb.cli.migration.target import Target
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
+from balsadb.migration import failures, slices
+from balsadb.migration.live import copying, importing
+from balsadb.migration.live.importer import Importer
+from balsadb.migration.live.login import Login
+from balsadb.migration.live.source import Source
+from balsadb.migration.progress import show_progress
+from balsadb.migration.selection import Selection
+from balsadb.migration.target import Target
 from e2e.migration.contents import contents
 from e2e.migration.migrating import (
     PATIENCE_SECONDS,
@@ -183,8 +184,8 @@ def test_a_key_with_terminal_escapes_stays_text(cluster, old, new):
 
 def test_a_long_pass_keeps_up_with_changes(cluster, old, new, monkeypatch):
     """More keys change during the copy than are remembered, and yet no change is missed."""
-    monkeypatch.setattr("balsadb.cli.migration.importer.PASSED_GROUPS", 1)
-    monkeypatch.setattr("balsadb.cli.migration.following.CHANGED_MAX", 300)
+    monkeypatch.setattr("balsadb.migration.live.importer.PASSED_GROUPS", 1)
+    monkeypatch.setattr("balsadb.migration.live.following.CHANGED_MAX", 300)
     old.mset({f"key {number}": "old" for number in range(3_000)})
     numbers, copy = iter(range(3_000)), copying.Copier.copy
 
@@ -235,8 +236,8 @@ def test_a_change_whose_event_is_lost_is_copied_or_told(cluster, old, new, monke
 
 
 def test_a_comparison_ends_although_new_keys_come_ahead_of_it(cluster, old, new, monkeypatch):
-    monkeypatch.setattr("balsadb.cli.migration.importer.PASSED_GROUPS", 1)
-    monkeypatch.setattr("balsadb.cli.migration.importer.SCANNED", 5)
+    monkeypatch.setattr("balsadb.migration.live.importer.PASSED_GROUPS", 1)
+    monkeypatch.setattr("balsadb.migration.live.importer.SCANNED", 5)
     numbers = iter(range(1_000))
     old.mset({f"{next(numbers):04}": "1" for _ in range(10)})
     catch_up = Importer.catch_up

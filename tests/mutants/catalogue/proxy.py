@@ -7,7 +7,11 @@ PROXY_BUGS = (
         "an error on a tagged connection is judged by its text",
         "S11",
         20,
-        ("client.protocol.error_classes:judge_tagged", "return ErrorClass.ANSWERED", "return judge(error.text)"),
+        (
+            "client.protocol.error_classes:judge_tagged",
+            "return ErrorClass.ANSWERED",
+            "return judge(error.text)",
+        ),
         focus=HEALTHY_PROXY,
     ),
     mutant(

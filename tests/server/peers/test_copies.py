@@ -29,7 +29,12 @@ def copies() -> Copies:
 @pytest.mark.parametrize("connected", [True, False])
 @pytest.mark.parametrize(
     ("boot", "process", "identified"),
-    [(7, b"A", Identification.NODE), (7, b"B", Identification.COPY), (6, b"B", Identification.COPY), (2, b"", Identification.NODE)],
+    [
+        (7, b"A", Identification.NODE),
+        (7, b"B", Identification.COPY),
+        (6, b"B", Identification.COPY),
+        (2, b"", Identification.NODE),
+    ],
 )
 def test_a_start_that_is_not_newer_is_a_copy_and_an_old_version_is_not_judged(
     copies, boot, process, identified, connected

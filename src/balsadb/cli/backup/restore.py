@@ -14,7 +14,6 @@ from balsadb.cli.alone import complete
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
 from balsadb.cli.backup.choice import choose, show_saved, unsound
 from balsadb.cli.backup.text import show_keys, show_time
-from balsadb.cli.output import say
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.server.config import Identity, format_members, make_identity, read_config_file
 from balsadb.storage.backup.bucket import is_in_bucket
@@ -24,6 +23,7 @@ from balsadb.storage.backup.moment import is_data_directory, write_moment
 from balsadb.storage.backup.restore import restore as make_node
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.workspace import workspace
+from balsadb.util.printable import say
 
 
 def list_saved(path: str, seconds: float) -> None:

@@ -8,13 +8,13 @@ import shutil
 from http.client import HTTPConnection, HTTPException, HTTPSConnection, RemoteDisconnected
 from typing import Final
 
-from balsadb.cli.contact import TLS_SECONDS, Contact
 from balsadb.cli.diagnosis import Answer
 from balsadb.cli.survey import answers_of
 from balsadb.client.config.credentials import Credentials
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
+from balsadb.client.tools.contact import TLS_SECONDS, Contact
 from balsadb.errors import (
     AuthenticationError,
     BalsaError,

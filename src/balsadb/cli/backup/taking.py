@@ -11,8 +11,8 @@ from typing import Final
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
 from balsadb.cli.backup.source import fetch_state, find_http_ports
 from balsadb.cli.backup.text import show_keys, show_time
-from balsadb.cli.contact import Contact
-from balsadb.cli.output import print_json, say
+from balsadb.cli.output import print_json
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import DataError, ProtocolError, StorageError, UsageError
 from balsadb.kv.store.databases import keys_among
 from balsadb.storage.backup.bucket import is_in_bucket
@@ -22,6 +22,7 @@ from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.workspace import workspace
 from balsadb.storage.state.rocksdb import StateStore
 from balsadb.util.address import parse_addresses
+from balsadb.util.printable import say
 
 ASK_SECONDS: Final = 5.0
 """How long a server may take to say where its HTTP port is."""

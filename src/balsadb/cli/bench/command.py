@@ -6,8 +6,9 @@ from typing import Annotated
 
 import typer
 
-from balsadb.cli.contact import Contact, with_contact
+from balsadb.cli.contact import with_contact
 from balsadb.cli.flags import Json
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
 
 

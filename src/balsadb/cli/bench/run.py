@@ -19,15 +19,15 @@ from typing import TYPE_CHECKING, Any
 
 from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Tally
 from balsadb.cli.bench.loops import CONNECT_SECONDS, Load, check_login
-from balsadb.cli.contact import Contact
 from balsadb.cli.failing import FAILED, INTERRUPTED
 from balsadb.cli.histogram import Histogram
-from balsadb.cli.output import print_json, say
+from balsadb.cli.output import print_json
 from balsadb.cli.survey import ask_all, explain
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
 from balsadb.client.core.topology import read_members
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import (
     AuthenticationError,
     BalsaError,
@@ -38,6 +38,7 @@ from balsadb.errors import (
     UsageError,
 )
 from balsadb.util.address import format_address, format_addresses
+from balsadb.util.printable import say
 
 if TYPE_CHECKING:
     from rich.table import Table

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from balsadb.cli.output import say
 from balsadb.errors import UsageError
+from balsadb.util.printable import say
 
 if TYPE_CHECKING:
     from balsadb.cli.certs.tree import Tree

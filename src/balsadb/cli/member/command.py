@@ -6,8 +6,9 @@ from typing import Annotated
 
 import typer
 
-from balsadb.cli.contact import Contact, with_contact
+from balsadb.cli.contact import with_contact
 from balsadb.cli.flags import Json, Seconds
+from balsadb.client.tools.contact import Contact
 
 app = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help="See and change who the servers are.")
 

@@ -12,14 +12,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from balsadb.cli.contact import Contact
-from balsadb.cli.output import print_json, say, say_columns
+from balsadb.cli.output import print_json, say_columns
 from balsadb.cli.survey import answers_of, explain, text_of
 from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.tools.ask import pairs
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, ProtocolError, UsageError
 from balsadb.util.address import format_address, parse_address
+from balsadb.util.printable import say
 
 ASK_SECONDS = 5.0
 """Timeout for one reply. It is longer than the server's own request timeout."""

@@ -9,9 +9,10 @@ from typing import Annotated
 
 import typer
 
-from balsadb.cli.contact import Contact, with_contact
+from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED
 from balsadb.cli.flags import Json, Seconds
+from balsadb.client.tools.contact import Contact
 
 
 @with_contact

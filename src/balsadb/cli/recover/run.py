@@ -14,10 +14,10 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from balsadb.cli.contact import Contact
 from balsadb.cli.diagnosis import MANUAL
-from balsadb.cli.output import print_json, say, say_columns
+from balsadb.cli.output import print_json, say_columns
 from balsadb.cli.survey import answers_of
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageError
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.storage.io.files import OsFiles
@@ -26,6 +26,7 @@ from balsadb.storage.repair.sole_voter import make_sole_voter
 from balsadb.storage.repair.survivors import NEVER_ADMITTED, Judgement, Survivor, judge, survivor
 from balsadb.storage.repair.view import StoredEntryFailed, committed_machine
 from balsadb.storage.state.rocksdb import Current
+from balsadb.util.printable import say
 
 ID_BYTES = 16
 """Length of a cluster id, the same as when a cluster's first leader generates one."""

@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from balsadb.cli.clerk import make_clerk
-from balsadb.cli.contact import Contact
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.core.call import Address
@@ -22,6 +20,7 @@ from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import CONNECTION_STATE, transaction
 from balsadb.client.protocol.operations import Operation, as_it_is
 from balsadb.client.tools.ask import SyncConnection
+from balsadb.client.tools.contact import Contact, make_clerk
 from balsadb.errors import (
     AuthenticationError,
     ClientError,

@@ -13,17 +13,18 @@ from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Final
 
-from balsadb.cli.contact import Contact
-from balsadb.cli.output import say, say_value
+from balsadb.cli.output import say_value
 from balsadb.cli.quoting import quoted
 from balsadb.cli.shell.answers import plain, shown
 from balsadb.cli.shell.conversation import LISTENING, Conversation
 from balsadb.cli.shell.guidance import candidates, describe, overview
 from balsadb.client.config.servers import find_target
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import BalsaError, NotApplied
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.resp.inline import split_arguments
 from balsadb.util.address import format_addresses
+from balsadb.util.printable import say
 from balsadb.version import __version__
 
 if TYPE_CHECKING:

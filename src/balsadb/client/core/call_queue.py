@@ -363,7 +363,13 @@ class CallQueue:
             error = ErrorReply(call.early, error.by_node)
         call.reason = error.text.decode(errors="replace")
         error_class = judge_tagged(error) if has_tags else _judge_untagged(call, error.text)
-        if has_tags and error_class is ErrorClass.REFUSED and call.is_open and call.session and call.then is None:
+        if (
+            has_tags
+            and error_class is ErrorClass.REFUSED
+            and call.is_open
+            and call.session
+            and call.then is None
+        ):
             self._use_up_number(call)
             return error_class
         self._act_on(error_class, call, call.reason)

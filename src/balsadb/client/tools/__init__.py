@@ -1,1 +1,1 @@
-"""For operator tools, which query one particular server without retries."""
+"""For operator tools: which servers they talk to, and queries to one of them without retries."""

@@ -10,13 +10,13 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from balsadb.cli.migration.files.input import Input
-from balsadb.cli.migration.target import Stored
 from balsadb.errors import UsageError
 from balsadb.kv.rdb import modules
 from balsadb.kv.rdb.loading import VALKEY_HASH, skip_producers
 from balsadb.kv.rdb.payload import VALKEY_VERSION, VERSION_MAX, seal
 from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.migration.files.input import Input
+from balsadb.migration.target import Stored
 
 HEADER_BYTES: Final = 9
 END, DATABASE, MILLISECONDS, FUNCTION = 0xFF, 0xFE, 0xFC, 0xF5

@@ -1,4 +1,4 @@
-"""The flags of `balsadb import`."""
+"""The commands `balsadb import` and `balsadb export`. `balsadb.migration` does the work."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from typing import Annotated
 
 import typer
 
-from balsadb.cli.contact import Contact, with_contact
+from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED
 from balsadb.cli.flags import Seconds
-from balsadb.cli.output import say
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.config.servers import find_target
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
+from balsadb.util.printable import say
 
 
 @with_contact
@@ -93,11 +94,12 @@ def import_(
     balsadb import /var/lib/redis/appendonlydir
     ssh old cat dump.rdb.gz | balsadb import -
     """
-    from balsadb.cli.migration import files, importing
-    from balsadb.cli.migration.login import Flags, Login
-    from balsadb.cli.migration.selection import Selection
-    from balsadb.cli.migration.source import Source
-    from balsadb.cli.migration.target import Target
+    from balsadb.migration import files
+    from balsadb.migration.live import importing
+    from balsadb.migration.live.login import Flags, Login
+    from balsadb.migration.live.source import Source
+    from balsadb.migration.selection import Selection
+    from balsadb.migration.target import Target
 
     is_file = _is_file(source)
     if is_file and follow:
@@ -111,6 +113,37 @@ def import_(
             running = Source(Login.of(source, flags), timeout)
             is_complete = importing.import_(running, Target(contact, timeout), selection, resume, follow)
     if not is_complete:
+        raise typer.Exit(FAILED)
+
+
+@with_contact
+def export(
+    file: Annotated[str, typer.Argument(metavar="FILE", show_default=False)],
+    contact: Contact,
+    server: Annotated[
+        str | None,
+        typer.Option(
+            "--for",
+            metavar="SERVER",
+            envvar="BALSADB_FOR",
+            help="The server that is to load the file, such as redis-6.2, redis-8.8 or valkey-9.1.",
+        ),
+    ] = None,
+    timeout: Seconds = 60.0,
+) -> None:
+    """Write all keys and functions to an RDB file that Redis or Valkey can load.
+
+    Keys are read at different times. For a point-in-time export, restore a backup and export that cluster.
+
+    \b
+    balsadb export dump.rdb
+    balsadb export dump.rdb --for valkey-9.1
+    """
+    from balsadb.migration.files import export as run
+
+    with stopped_like_ctrl_c():
+        is_whole = run(file, contact, timeout, server)
+    if not is_whole:
         raise typer.Exit(FAILED)
 
 

@@ -13,7 +13,7 @@ destinations.py   what each version of Redis and Valkey loads
 rdb_writing.py    writes an RDB file atomically
 """
 
-from balsadb.cli.migration.files.exporting import export
-from balsadb.cli.migration.files.importing import import_file
+from balsadb.migration.files.exporting import export
+from balsadb.migration.files.importing import import_file
 
 __all__ = ["export", "import_file"]

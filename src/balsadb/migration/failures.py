@@ -6,8 +6,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Final
 
-from balsadb.cli.output import say
-from balsadb.util.printable import printable
+from balsadb.util.printable import printable, say
 
 KEYS_MAX: Final = 10_000
 """Maximum number of failed keys to record. Further failures are only counted."""

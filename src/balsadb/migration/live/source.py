@@ -8,14 +8,14 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from balsadb.cli.migration.batches import Command
-from balsadb.cli.migration.login import Login
-from balsadb.cli.migration.server import Counts, Server, SourceError, SourceUnreachable
-from balsadb.cli.migration.stream_groups import Ask
 from balsadb.client.config.tls import from_environment
 from balsadb.client.core.call import Address
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
+from balsadb.migration.batches import Command
+from balsadb.migration.live.login import Login
+from balsadb.migration.live.server import Counts, Server, SourceError, SourceUnreachable
+from balsadb.migration.stream_groups import Ask
 
 _TLS_SECONDS: Final = 10.0
 """Timeout for probing whether a port uses TLS."""

@@ -11,23 +11,23 @@ from itertools import chain, groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from balsadb.cli.contact import Contact
-from balsadb.cli.migration.batches import batches
-from balsadb.cli.migration.failures import Failures
-from balsadb.cli.migration.files.aof_reading import UnfinishedError, is_aof, read_commands
-from balsadb.cli.migration.files.input import Input
-from balsadb.cli.migration.files.parts import Part, Parts, is_named_as_base, open_parts
-from balsadb.cli.migration.files.rdb_reading import RdbFile, Unsupported, is_rdb
-from balsadb.cli.migration.files.replay import Replay
-from balsadb.cli.migration.files.scratch import open_scratch
-from balsadb.cli.migration.progress import show_progress
-from balsadb.cli.migration.selection import EVERYTHING, Selection
-from balsadb.cli.migration.target import BATCH_BYTES, BATCH_COMMANDS, Stored, Target
-from balsadb.cli.output import say
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.rdb.content import Fields
 from balsadb.kv.rdb.loading import EXPIRING_HASHES, load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.migration.batches import batches
+from balsadb.migration.failures import Failures
+from balsadb.migration.files.aof_reading import UnfinishedError, is_aof, read_commands
+from balsadb.migration.files.input import Input
+from balsadb.migration.files.parts import Part, Parts, is_named_as_base, open_parts
+from balsadb.migration.files.rdb_reading import RdbFile, Unsupported, is_rdb
+from balsadb.migration.files.replay import Replay
+from balsadb.migration.files.scratch import open_scratch
+from balsadb.migration.progress import show_progress
+from balsadb.migration.selection import EVERYTHING, Selection
+from balsadb.migration.target import BATCH_BYTES, BATCH_COMMANDS, Stored, Target
+from balsadb.util.printable import say
 
 if TYPE_CHECKING:
     from rich.progress import Progress

@@ -14,18 +14,18 @@ from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from balsadb.cli.migration.copying import Copier, Outcome
-from balsadb.cli.migration.failures import Failures
-from balsadb.cli.migration.following import Follower
-from balsadb.cli.migration.selection import Selection
-from balsadb.cli.migration.server import SCANNED, Counts, SourceUnreachable
-from balsadb.cli.migration.source import Source
-from balsadb.cli.migration.target import Target, is_refusal
-from balsadb.cli.output import say
 from balsadb.client.tools.ask import parse_info
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.rdb.payload import unseal
+from balsadb.migration.failures import Failures
+from balsadb.migration.live.copying import Copier, Outcome
+from balsadb.migration.live.following import Follower
+from balsadb.migration.live.server import SCANNED, Counts, SourceUnreachable
+from balsadb.migration.live.source import Source
+from balsadb.migration.selection import Selection
+from balsadb.migration.target import Target, is_refusal
+from balsadb.util.printable import say
 
 if TYPE_CHECKING:
     from rich.progress import Progress

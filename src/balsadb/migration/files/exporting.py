@@ -8,15 +8,7 @@ from functools import partial
 from operator import itemgetter
 from typing import Any, Final
 
-from balsadb.cli.contact import Contact
-from balsadb.cli.migration import slices
-from balsadb.cli.migration.batches import Command, batches
-from balsadb.cli.migration.failures import NAME_BYTES_SHOWN, SHOWN
-from balsadb.cli.migration.files.destinations import Destination, Encoded, parse_destination
-from balsadb.cli.migration.files.rdb_writing import Writer, new_file
-from balsadb.cli.migration.progress import show_progress
-from balsadb.cli.migration.target import BATCH_BYTES, BATCH_COMMANDS, Target
-from balsadb.cli.output import say
+from balsadb.client.tools.contact import Contact
 from balsadb.errors import CommandError, ProtocolError, StorageError, UsageError
 from balsadb.kv.commands.key_scans import SCAN_KEYS_MAX
 from balsadb.kv.rdb import dumping
@@ -24,7 +16,14 @@ from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal
 from balsadb.kv.store.databases import DATABASES
-from balsadb.util.printable import printable
+from balsadb.migration import slices
+from balsadb.migration.batches import Command, batches
+from balsadb.migration.failures import NAME_BYTES_SHOWN, SHOWN
+from balsadb.migration.files.destinations import Destination, Encoded, parse_destination
+from balsadb.migration.files.rdb_writing import Writer, new_file
+from balsadb.migration.progress import show_progress
+from balsadb.migration.target import BATCH_BYTES, BATCH_COMMANDS, Target
+from balsadb.util.printable import printable, say
 
 _LOADED_BY: Final = {
     dumping.OLDEST_VERSION: "Redis 5 or later, or Valkey,",

@@ -6,16 +6,15 @@ import threading
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from balsadb.cli.clerk import make_clerk
-from balsadb.cli.contact import Contact, MissingFlags
-from balsadb.cli.migration import slices
-from balsadb.cli.migration.batches import Command, batches, size_of
 from balsadb.client.blocking import BlockingClerk
+from balsadb.client.tools.contact import Contact, MissingFlags, make_clerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.migration import slices
+from balsadb.migration.batches import Command, batches, size_of
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
 """Maximum size of a pipeline, unless it has a single command. A larger value is written in slices."""

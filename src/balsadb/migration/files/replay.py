@@ -12,11 +12,6 @@ from collections.abc import Iterator
 from hashlib import sha1
 from typing import Final
 
-from balsadb.cli.migration.failures import Failures
-from balsadb.cli.migration.files.rdb_reading import RdbFile, Unsupported
-from balsadb.cli.migration.files.scratch import Scratch
-from balsadb.cli.migration.files.translations import TRANSLATIONS
-from balsadb.cli.migration.target import KEY_TOO_LONG, Stored
 from balsadb.errors import UsageError
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.errors import CommandFailed
@@ -29,6 +24,11 @@ from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.pages import STREAM, Collection
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.streams import FIRST, LAST, Stream
+from balsadb.migration.failures import Failures
+from balsadb.migration.files.rdb_reading import RdbFile, Unsupported
+from balsadb.migration.files.scratch import Scratch
+from balsadb.migration.files.translations import TRANSLATIONS
+from balsadb.migration.target import KEY_TOO_LONG, Stored
 
 _VALUE_AGNOSTIC: Final = frozenset(
     b"SET SETEX PSETEX SETNX MSET MSETNX MSETEX RESTORE DEL UNLINK RENAME RENAMENX COPY MOVE "

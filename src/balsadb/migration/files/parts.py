@@ -18,8 +18,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
-from balsadb.cli.migration.files.input import Input
 from balsadb.errors import DataError, StorageError, UsageError
+from balsadb.migration.files.input import Input
 
 STANDARD_INPUT: Final = "-"
 _SUFFIXES: Final = ("", ".gz", ".zst")

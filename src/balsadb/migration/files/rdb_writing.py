@@ -13,12 +13,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import IO, Final
 
-from balsadb.cli.migration.files.input import CHUNK_BYTES
-from balsadb.cli.migration.files.rdb_reading import DATABASE, END, HEADER_BYTES, MILLISECONDS
 from balsadb.errors import UsageError
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.dumping import OLDEST_VERSION
 from balsadb.kv.rdb.payload import VALKEY_VERSION, write_length, write_string
+from balsadb.migration.files.input import CHUNK_BYTES
+from balsadb.migration.files.rdb_reading import DATABASE, END, HEADER_BYTES, MILLISECONDS
 
 UNFINISHED: Final = ".unfinished"
 

@@ -6,9 +6,9 @@ import threading
 import time
 from typing import Final
 
-from balsadb.cli.migration.server import RETRY_SECONDS, Server, SourceError, SourceUnreachable
 from balsadb.client.tools.ask import SyncConnection
 from balsadb.errors import BalsaError, CommandError
+from balsadb.migration.live.server import RETRY_SECONDS, Server, SourceError, SourceUnreachable
 
 SETTING: Final = "notify-keyspace-events"
 NEEDED: Final = "KA"

@@ -13,12 +13,12 @@ from contextlib import closing
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from balsadb.cli.migration.importer import Importer
-from balsadb.cli.migration.progress import show_progress
-from balsadb.cli.migration.selection import Selection
-from balsadb.cli.migration.source import Source
-from balsadb.cli.migration.target import Target
-from balsadb.cli.output import say
+from balsadb.migration.live.importer import Importer
+from balsadb.migration.live.source import Source
+from balsadb.migration.progress import show_progress
+from balsadb.migration.selection import Selection
+from balsadb.migration.target import Target
+from balsadb.util.printable import say
 
 if TYPE_CHECKING:
     from rich.progress import Progress

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from balsadb.cli.migration.files.input import Input, TruncatedError
 from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.migration.files.input import Input, TruncatedError
 
 _LINE_BYTES_MAX: Final = 1_024
 

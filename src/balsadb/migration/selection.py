@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from balsadb.cli.output import say
 from balsadb.errors import UsageError
 from balsadb.kv.store.databases import DATABASES
+from balsadb.util.printable import say
 
 
 class Selection(NamedTuple):

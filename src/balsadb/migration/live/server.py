@@ -7,9 +7,6 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from balsadb.cli.migration.batches import Command
-from balsadb.cli.migration.login import PASSWORD_VARIABLE, Login
-from balsadb.cli.migration.slices import TOO_LONG
 from balsadb.client.protocol.encoding import Word, to_python
 from balsadb.client.tools.ask import SyncConnection, parse_info
 from balsadb.errors import (
@@ -20,6 +17,9 @@ from balsadb.errors import (
     OutcomeUnknown,
     ProtocolError,
 )
+from balsadb.migration.batches import Command
+from balsadb.migration.live.login import PASSWORD_VARIABLE, Login
+from balsadb.migration.slices import TOO_LONG
 from balsadb.util.address import format_address
 
 RETRY_SECONDS: Final = 0.5

@@ -10,11 +10,6 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Any, Final
 
-from balsadb.cli.migration import slices, stream_groups
-from balsadb.cli.migration.batches import batches
-from balsadb.cli.migration.server import SCANNED
-from balsadb.cli.migration.source import Source
-from balsadb.cli.migration.target import KEY_TOO_LONG, Stored, Target, is_refusal
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
@@ -24,6 +19,11 @@ from balsadb.kv.rdb.modules import KEY_METADATA
 from balsadb.kv.rdb.payload import unseal
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.store.pages import LIST
+from balsadb.migration import slices, stream_groups
+from balsadb.migration.batches import batches
+from balsadb.migration.live.server import SCANNED
+from balsadb.migration.live.source import Source
+from balsadb.migration.target import KEY_TOO_LONG, Stored, Target, is_refusal
 
 WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
 """Keys that use more memory than this in the source are copied in slices."""

@@ -8,10 +8,10 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
-from balsadb.cli.migration.batches import Command
 from balsadb.client.tools.ask import pairs
 from balsadb.kv.rdb.content import Consumer, Entries, ReadingGroup
 from balsadb.kv.types.streams import make_id, next_id, show_id
+from balsadb.migration.batches import Command
 
 Ask: TypeAlias = Callable[..., Any]
 """Runs a command, given as arguments, and returns the reply. Raises CommandError."""

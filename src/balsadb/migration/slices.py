@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from balsadb.cli.migration import stream_groups
-from balsadb.cli.migration.batches import Command, batches, size_of
-from balsadb.cli.migration.stream_groups import Ask
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
 from balsadb.kv.store.pages import LIST, SET
 from balsadb.kv.types.streams import show_id
+from balsadb.migration import stream_groups
+from balsadb.migration.batches import Command, batches, size_of
+from balsadb.migration.stream_groups import Ask
 
 SLICE: Final = 1_000
 """Maximum number of items in a slice."""
