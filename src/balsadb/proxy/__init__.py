@@ -6,5 +6,5 @@
     http.py         health and metrics
     process.py      the event loop and signals
 
-Only the last three do I/O. Sessions, retries and moves are decided by `client/core/clerk_core.py`, as for the Clerk.
+Only the last three do I/O. Sessions, retries and moves are decided by `client/core/`, as for the Clerk.
 """

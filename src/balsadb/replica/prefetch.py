@@ -1,7 +1,7 @@
 """Prefetches uncached keys from disk before the entry or read that needs them runs (rule R5).
 
-This keeps disk reads off the event loop. This module decides what to read; `server/runtime/record_reader.py` reads
-it.
+This keeps disk reads off the event loop. This module decides what to read; `server/runtime/record_reader.py`
+reads it.
 
 Value sizes are unknown in advance, so a prefetch has a byte budget and ends when that is used up. The entries
 or reads whose keys are loaded by then run before the next prefetch, which could otherwise evict those keys.
