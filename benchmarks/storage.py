@@ -9,8 +9,7 @@
 * restart: all nodes get SIGKILL. Measures the time from each one's start to its first write and read.
 * transfer: a follower loses its state and falls behind the compacted log. It receives a snapshot while 64
   clients write.
-* checkpoints: 64 clients SET many keys, alternately on clusters with and without checkpoints. Each step of a
-  checkpoint is also timed in isolation.
+* checkpoints: 64 clients SET many keys, alternately on clusters with and without checkpoints.
 
 The exit status is 1 if the log outgrew its bound.
 """
@@ -35,7 +34,6 @@ from footprint import Footprint, look, watching
 from harness import BenchError, Machine, answers, raft_fact, run_main, say, wait_for
 from loads import VALUE_BYTES, Result, fill, load_resp
 from report import print_rows
-from steps import Step, measure_steps
 from systems import Ours
 
 PARTS = ("footprint", "restart", "transfer", "checkpoints")
@@ -48,7 +46,6 @@ SETTLE_SECONDS = 60.0
 LOAD_SECONDS_MAX = 300.0
 RESTART_SECONDS_AIM = 5.0
 RATIO_AIM = 1.5
-STEP_MS_AIM = 5.0
 
 CLIENTS = 64
 PIPELINE = 16
@@ -354,20 +351,6 @@ def print_comparison(pairs: Sequence[Pair]) -> None:
     )
 
 
-def print_steps(steps: Sequence[Step], keys: int) -> None:
-    """Print the steps of a checkpoint."""
-    rows = [
-        [step.name, step.thread, str(len(step.times_ms)), f"{step.median_ms:.2f}", f"{step.longest_ms:.2f}"]
-        for step in steps
-    ]
-    print_rows(f"a checkpoint of {keys:,} keys in all", ["thread", "steps", "median ms", "longest ms"], rows)
-    longest = max(steps, key=lambda step: step.longest_ms)
-    print(
-        f"longest step: {longest.longest_ms:.1f} ms of processor time ({longest.name}); "
-        f"aim: {STEP_MS_AIM:g} ms: {_met(longest.longest_ms <= STEP_MS_AIM)}"
-    )
-
-
 def parse_options(arguments: list[str] | None = None) -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(description="What the state on disk costs.")
@@ -429,10 +412,7 @@ def run(directory: Path, options: argparse.Namespace) -> tuple[bool, dict[str, o
             directory / "checkpoints", keys, options.runs, options.run_seconds, options.snapshot_log_bytes
         )
         print_comparison(compared)
-        steps = measure_steps(directory / "steps", keys)
-        print_steps(steps, keys)
         document["checkpoints"] = [asdict(pair) for pair in compared]
-        document["steps"] = [asdict(step) for step in steps]
     return good, document
 
 
