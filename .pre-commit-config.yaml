@@ -3,7 +3,7 @@ repos:
   - repo: local
     hooks:
       - id: check
-        name: make check (ruff, mypy, import rules)
+        name: make check (ruff, mypy, import rules, size limits)
         entry: make --no-print-directory check
         language: system
         always_run: true  # with `files`, a commit that only deletes a module would go unchecked

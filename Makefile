@@ -42,7 +42,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-ecosystem check coverage docs site sim mutants programs suites fuzz soak dist native bench clean
+	test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -147,6 +147,11 @@ check: $(CHECK)
 	$(BIN)/ruff format --check
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	$(BIN)/python .ci/tidy.py
+
+# Lowers or drops the entries of .ci/tidy.txt whose class or function has shrunk.
+tidy: $(READY)
+	$(BIN)/python .ci/tidy.py --update
 
 # Regenerates the documentation's command tables from the source.
 docs: $(TEST)
