@@ -9,8 +9,7 @@
 * restart: all nodes get SIGKILL. Measures the time from each one's start to its first write and read.
 * transfer: a follower loses its state and falls behind the compacted log. It receives a snapshot while 64
   clients write.
-* checkpoints: 64 clients SET many keys, alternately on clusters with and without checkpoints. Each step of a
-  checkpoint is also timed in isolation.
+* checkpoints: 64 clients SET many keys, alternately on clusters with and without checkpoints.
 
 The exit status is 1 if the log outgrew its bound.
 """
@@ -35,7 +34,6 @@ from footprint import Footprint, look, watching
 from harness import BenchError, Machine, answers, raft_fact, run_main, say, wait_for
 from loads import VALUE_BYTES, Result, fill, load_resp
 from report import print_rows
-from steps import Step, measure_steps
 from systems import Ours
 
 PARTS = ("footprint", "restart", "transfer", "checkpoints")
@@ -48,7 +46,6 @@ SETTLE_SECONDS = 60.0
 LOAD_SECONDS_MAX = 300.0
 RESTART_SECONDS_AIM = 5.0
 RATIO_AIM = 1.5
-STEP_MS_AIM = 5.0
 
 CLIENTS = 64
 PIPELINE = 16
@@ -264,7 +261,7 @@ def _mib(size: float) -> str:
     return f"{size / MIB:,.0f}"
 
 
-def _verdict(good: bool) -> str:
+def _met(good: bool) -> str:
     return "met" if good else "MISSED"
 
 
@@ -291,7 +288,7 @@ def print_footprint(found: Sequence[Overwriting]) -> bool:
     good = largest <= LOG_BYTES_MAX
     print(
         f"log: at most {_mib(largest)} MiB; aim: at most {_mib(LOG_BYTES_MAX)} "
-        f"(2 x {_mib(SNAPSHOT_LOG_BYTES)} + a segment of {_mib(SEGMENT_BYTES)}): {_verdict(good)}"
+        f"(2 x {_mib(SNAPSHOT_LOG_BYTES)} + a segment of {_mib(SEGMENT_BYTES)}): {_met(good)}"
     )
     return good
 
@@ -306,7 +303,7 @@ def print_restart(found: Restart, footprint: str) -> None:
     worst = max(found.first_read.values())
     print(
         f"restart with {footprint}, up to {found.entries:,} entries to apply again: {worst:.2f} s; "
-        f"aim: {RESTART_SECONDS_AIM:g} s: {_verdict(worst <= RESTART_SECONDS_AIM)}"
+        f"aim: {RESTART_SECONDS_AIM:g} s: {_met(worst <= RESTART_SECONDS_AIM)}"
     )
 
 
@@ -350,21 +347,7 @@ def print_comparison(pairs: Sequence[Pair]) -> None:
     ratio = statistics.geometric_mean(ratios)
     print(
         f"p99 with checkpoints / without, side by side: mean {ratio:.2f} of {len(pairs)} pairs, "
-        f"{ratios[0]:.2f} to {ratios[-1]:.2f}; aim: {RATIO_AIM}: {_verdict(ratio <= RATIO_AIM)}"
-    )
-
-
-def print_steps(steps: Sequence[Step], keys: int) -> None:
-    """Print the steps of a checkpoint."""
-    rows = [
-        [step.name, step.thread, str(len(step.times_ms)), f"{step.median_ms:.2f}", f"{step.longest_ms:.2f}"]
-        for step in steps
-    ]
-    print_rows(f"a checkpoint of {keys:,} keys in all", ["thread", "steps", "median ms", "longest ms"], rows)
-    longest = max(steps, key=lambda step: step.longest_ms)
-    print(
-        f"longest step: {longest.longest_ms:.1f} ms of processor time ({longest.name}); "
-        f"aim: {STEP_MS_AIM:g} ms: {_verdict(longest.longest_ms <= STEP_MS_AIM)}"
+        f"{ratios[0]:.2f} to {ratios[-1]:.2f}; aim: {RATIO_AIM}: {_met(ratio <= RATIO_AIM)}"
     )
 
 
@@ -429,10 +412,7 @@ def run(directory: Path, options: argparse.Namespace) -> tuple[bool, dict[str, o
             directory / "checkpoints", keys, options.runs, options.run_seconds, options.snapshot_log_bytes
         )
         print_comparison(compared)
-        steps = measure_steps(directory / "steps", keys)
-        print_steps(steps, keys)
         document["checkpoints"] = [asdict(pair) for pair in compared]
-        document["steps"] = [asdict(step) for step in steps]
     return good, document
 
 

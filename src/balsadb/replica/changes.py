@@ -14,7 +14,7 @@ from typing import Final
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.raft.configuration import fingerprint
-from balsadb.raft.membership import Verdict
+from balsadb.raft.membership import ChangeStatus
 from balsadb.raft.messages import ChangeResponse
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
@@ -30,7 +30,7 @@ leave the outcome unknown."""
 NODES_MAX: Final = 16
 """Maximum number of nodes in one change; more are assumed to be a typo."""
 NODE_ID_MAX: Final = 65_535
-"""Highest node id. Must equal `NODE_ID_MAX` in `server.config.values`."""
+"""Highest node id. Must equal `NODE_ID_MAX` in `settings.values`."""
 
 SYNTAX: Final = ErrorReply(
     b"ERR syntax: RAFT ADD id peer-address client-address | REMOVE id | "
@@ -214,10 +214,10 @@ class Changes(RequestQueue):
         """Handle the leader's response. If it is a final refusal, return the request and its error reply."""
         number = response.number
         pending = next((one for one in self._pending if number in one.open), None)
-        if pending is None or response.verdict == Verdict.BEGUN:
+        if pending is None or response.status == ChangeStatus.BEGUN:
             return None
         pending.open.discard(number)
-        if response.verdict == Verdict.REFUSED and not pending.open:
+        if response.status == ChangeStatus.REFUSED and not pending.open:
             self._pending.remove(pending)
             return pending.request, ErrorReply(b"ERR " + response.reason.encode())
         pending.reason = response.reason

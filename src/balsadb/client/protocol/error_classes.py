@@ -1,0 +1,122 @@
+"""Classifies error replies by what they say about the command, as in the table of docs/errors.md.
+
+An error reply describes one *attempt* to send a command. What it means for the whole *call* depends on the
+earlier attempts (rule S3). If an earlier attempt has an unknown outcome, only the state machine's reply for
+that sequence number reveals the outcome; a rejection by the contacted node does not.
+
+Only what a node says itself is classified (rule S11). It tags those errors, and any other is the command's
+own reply, whatever its text. An unknown code of a node counts as a rejection of this attempt, and says
+nothing about earlier ones.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import Enum
+from typing import Final
+
+from balsadb.kv.protocol.reply import ErrorReply
+
+
+class ErrorClass(Enum):
+    """What an error reply says about whether the command ran."""
+
+    NOT_APPLIED = "certainly not applied"
+    """This attempt did not and will not run. It may be retried elsewhere or later."""
+    OPEN = "may have been applied"
+    """The outcome is unknown: only a retry within the session can tell."""
+    EXPIRED = "session expired"
+    """This attempt did not run, because its session has expired. No write of that session will run now."""
+    DONE = "applied, reply not kept"
+    """The command ran exactly once, but its reply is no longer stored."""
+    ANSWERED = "command refused"
+    """The command ran and failed, changing nothing. The session stores the error like any other reply."""
+    NOT_LOGGED_IN = "not logged in"
+    """This attempt was rejected before its command ran: the credentials are wrong or missing."""
+    REFUSED = "attempt refused"
+    """This attempt was rejected before its command ran, and retrying would not help."""
+
+
+_BY_CODE: Final = {
+    b"CLUSTERDOWN": ErrorClass.NOT_APPLIED,
+    b"TRYAGAIN": ErrorClass.NOT_APPLIED,
+    b"LOADING": ErrorClass.NOT_APPLIED,
+    b"UNKNOWN": ErrorClass.OPEN,
+    b"SESSIONEXPIRED": ErrorClass.EXPIRED,
+    b"DONE": ErrorClass.DONE,
+    b"NOAUTH": ErrorClass.NOT_LOGGED_IN,
+    b"WRONGPASS": ErrorClass.NOT_LOGGED_IN,
+    b"ERR": ErrorClass.ANSWERED,
+    b"WRONGTYPE": ErrorClass.ANSWERED,
+    b"INVALIDOBJ": ErrorClass.ANSWERED,
+    b"BUSYGROUP": ErrorClass.ANSWERED,
+    b"NOGROUP": ErrorClass.ANSWERED,
+    b"OOM": ErrorClass.ANSWERED,
+    b"NOSCRIPT": ErrorClass.ANSWERED,
+    b"EXECABORT": ErrorClass.ANSWERED,
+}
+
+_BY_BEGINNING: Final = (
+    # An error reply with one of these prefixes is classified here, not by its error code (`_BY_CODE`).
+    (b"ERR max number of clients reached", ErrorClass.NOT_APPLIED),
+    (b"ERR AUTH <password> called without any password", ErrorClass.NOT_LOGGED_IN),
+    (b"EXECABORT Transaction discarded because of", ErrorClass.REFUSED),
+    (b"ERR unknown command ", ErrorClass.REFUSED),
+    (b"ERR unknown subcommand or wrong number of arguments ", ErrorClass.ANSWERED),
+    (b"ERR unknown subcommand ", ErrorClass.REFUSED),
+    (b"ERR wrong number of arguments for ", ErrorClass.REFUSED),
+    (b"ERR Command not allowed inside a transaction", ErrorClass.REFUSED),
+    (b"ERR transaction is too large", ErrorClass.REFUSED),
+    (b"ERR MULTI calls can not be nested", ErrorClass.REFUSED),
+    (b"ERR EXEC without MULTI", ErrorClass.REFUSED),
+    (b"ERR DISCARD without MULTI", ErrorClass.REFUSED),
+    (b"ERR WATCH inside MULTI", ErrorClass.REFUSED),
+    (b"ERR too many keys are watched", ErrorClass.REFUSED),
+    (b"ERR Protocol error", ErrorClass.REFUSED),
+    (b"OOM the cluster's disks have no room ", ErrorClass.REFUSED),
+    # These errors come from the state machine, but reject the ONCE wrapper, so the wrapped command did not
+    # run.
+    (b"ERR the sequence number ", ErrorClass.REFUSED),
+    (b"ERR sequence numbers and acknowledgements ", ErrorClass.REFUSED),
+    (b"ERR Command not allowed inside ONCE", ErrorClass.REFUSED),
+    (b"ERR a session's ", ErrorClass.REFUSED),
+)
+
+_SPECIAL: Final = frozenset(beginning.split(b" ", 1)[0] for beginning, _ in _BY_BEGINNING)
+
+
+_OF_OLDER_NODES: Final = (
+    rb"(CLUSTERDOWN|TRYAGAIN) .*(; nothing was done|certainly not applied|confirms it|to another one)"
+    rb"|UNKNOWN .*; the command may have been applied"
+    rb"|LOADING (BalsaDB is replaying its log|this node.*; use another node)"
+    rb"|SESSIONEXPIRED there is no such session, or no more; this request did nothing"
+    rb"|DONE the command was done exactly once, and .*"
+    rb"|NOAUTH Authentication required\."
+    rb"|(NOPERM|OOM|ERR) .*; this request did nothing"
+    rb"|NOPERM User \S+ has no permissions to run the 'once' command"
+    rb"|ERR unknown command .*"
+)
+"""The errors with which the releases that have no tags may refuse a script."""
+
+
+def judge_tagged(error: ErrorReply) -> ErrorClass:
+    """Classify an error on a connection whose node tags its own."""
+    if not error.by_node:
+        return ErrorClass.ANSWERED
+    error_class = judge(error.text)
+    return ErrorClass.REFUSED if error_class is ErrorClass.ANSWERED else error_class
+
+
+def may_be_a_refusal(text: bytes) -> bool:
+    """Tell whether the error reply to a script has the wording of a node that has no tags."""
+    return re.fullmatch(_OF_OLDER_NODES, text) is not None
+
+
+def judge(text: bytes) -> ErrorClass:
+    """Return what a node's own error (without its leading minus) says about the attempt that it answers."""
+    code = text.split(b" ", 1)[0]
+    if code in _SPECIAL:
+        for beginning, error_class in _BY_BEGINNING:
+            if text.startswith(beginning):
+                return error_class
+    return _BY_CODE.get(code, ErrorClass.REFUSED)
