@@ -120,6 +120,12 @@ def test_the_name_of_a_directory_that_an_earlier_process_made_is_synced(files, t
     assert synced[1:] == [str(tmp_path), str(tmp_path / "a"), str(tmp_path / "a" / "b")]
 
 
+def test_another_process_may_make_a_parent_directory_at_the_same_time(files, tmp_path, monkeypatch):
+    monkeypatch.setattr(OsFiles, "sync_directory", lambda *_: (tmp_path / "parent").mkdir(exist_ok=True))
+    files.make_directories(str(tmp_path / "parent" / "one"))
+    assert (tmp_path / "parent" / "one").is_dir()
+
+
 @pytest.mark.parametrize(
     "operation",
     [

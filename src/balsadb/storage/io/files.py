@@ -134,7 +134,8 @@ class OsFiles:
             try:
                 os.mkdir(directory, 0o700)
             except OSError as error:
-                raise failure("make", directory, error) from error
+                if not os.path.isdir(directory):  # another node may have just made a common parent
+                    raise failure("make", directory, error) from error
             self.sync_directory(os.path.dirname(directory))
 
     def rename(self, old: str, new: str) -> None:
