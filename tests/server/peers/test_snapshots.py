@@ -230,6 +230,15 @@ def test_a_state_arrives_is_installed_and_both_sides_say_so(tmp_path):
     between(tmp_path, act)
 
 
+def test_a_file_system_that_reports_no_size_takes_a_state(tmp_path, monkeypatch):
+    async def act(sender, receiver):
+        await sender.send(2)
+        assert receiver.replica.installed == [40]
+
+    monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((4096, 4096, *[0] * 7, 255)))
+    between(tmp_path, act)
+
+
 def test_both_sides_say_how_far_a_transfer_is_and_nothing_when_it_is_over(tmp_path):
     async def act(sender, receiver):
         seen: dict[str, list[tuple[int, int]]] = {"there": [], "here": []}

@@ -641,3 +641,9 @@ def test_seeks_and_views_read_no_long_record_beside_their_keys(tmp_path, monkeyp
                 None,
             ]
         assert bytes_read() - before < 1 << 20
+
+
+def test_a_file_system_that_reports_no_size_is_not_full(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((4096, 4096, *[0] * 7, 255)))
+    with contextlib.closing(StateStore(str(tmp_path / "state"))) as store:
+        assert store.usage().free > 2**40

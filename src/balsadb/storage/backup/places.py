@@ -26,7 +26,7 @@ from balsadb.storage.backup.file import (
     write_backup,
     write_records,
 )
-from balsadb.storage.io.files import OsFiles
+from balsadb.storage.io.files import OsFiles, free_bytes
 from balsadb.storage.io.writeback import REST_SECONDS, WRITE, sync_file_range
 from balsadb.storage.state.rocksdb import StateStore
 
@@ -175,7 +175,7 @@ class Directory:
             raise StorageError(f"{path} can't be written by this user")
         # Remove partial files before checking free space, since they may be what fills the disk.
         self._remove_parts(owner)
-        if shutil.disk_usage(path).free < least_bytes:
+        if free_bytes(path) < least_bytes:
             raise StorageError(f"{path}: less is free than the {least_bytes:,} bytes of the last backup")
 
     def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
@@ -248,7 +248,7 @@ class _Pace:
         self._throttle = Throttle()
 
     def after_block(self, file: BinaryIO) -> None:
-        if shutil.disk_usage(self._directory).free < self._kept_free:
+        if free_bytes(self._directory) < self._kept_free:
             raise StorageError(
                 f"{self._directory}: less than {self._kept_free:,} bytes are left on the disk, "
                 "which the node needs for its data"

@@ -32,7 +32,7 @@ from balsadb.storage.backup.file import BackupReader, Pair, Summary, open_backup
 from balsadb.storage.directory.datadir import RESTORING, check_name, random_store_id
 from balsadb.storage.directory.meta import Meta, encode_meta
 from balsadb.storage.directory.opening import open_log
-from balsadb.storage.io.files import Files
+from balsadb.storage.io.files import Files, free_bytes
 from balsadb.storage.repair.inspect import inspect
 from balsadb.storage.state.checkpoint_batch import stored_name
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore, make_durable
@@ -70,7 +70,7 @@ def restore(
         _hand_over(directory, "LOCK")
         _check_empty(files, directory)
         _take_back(directory)
-        free = shutil.disk_usage(directory).free
+        free = free_bytes(directory)
         if free < summary.length + MARGIN_BYTES:
             raise StorageError(f"{directory}: {free} bytes are free and the backup has {summary.length}")
         try:

@@ -15,12 +15,22 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import shutil
 from collections.abc import Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 from balsadb.errors import UsageError
 from balsadb.storage.io.failures import failure
 from balsadb.storage.io.os_file import OsFile
+
+UNKNOWN_FREE_BYTES: Final = 1 << 50
+"""The free space of a file system that reports no size, such as ramfs and some FUSE file systems."""
+
+
+def free_bytes(path: str) -> int:
+    """Return the space that an unprivileged process may still use on the file system of `path`."""
+    volume = shutil.disk_usage(path)
+    return volume.free if volume.total else UNKNOWN_FREE_BYTES
 
 
 class File(Protocol):

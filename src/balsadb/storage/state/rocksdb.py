@@ -43,7 +43,7 @@ from balsadb.kv.store.metadata import StateMetadata, decode_metadata
 from balsadb.kv.store.records import Record, decode_record
 from balsadb.raft.types import Index
 from balsadb.storage.io.failures import STATE_REMEDY, failure
-from balsadb.storage.io.files import Files
+from balsadb.storage.io.files import Files, free_bytes
 from balsadb.storage.io.space import SpaceKeeper
 from balsadb.storage.io.writeback import HANDED_BYTES, Writeback
 from balsadb.storage.state.checkpoint_batch import (
@@ -53,7 +53,7 @@ from balsadb.storage.state.checkpoint_batch import (
 )
 from balsadb.storage.state.links import TABLE, link_state
 from balsadb.storage.state.reading import StateReader, StateView
-from balsadb.storage.state.usage import Usage, free_bytes, measure, measure_from
+from balsadb.storage.state.usage import Usage, measure, measure_from
 
 POINTER = "CURRENT"
 POINTER_BYTES_MAX = 64

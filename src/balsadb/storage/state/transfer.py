@@ -19,7 +19,7 @@ import msgspec
 
 from balsadb.errors import DataError, ProtocolError, StorageError
 from balsadb.storage.io.failures import failure
-from balsadb.storage.io.files import Files
+from balsadb.storage.io.files import Files, free_bytes
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
 from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, Resume, StateFile
 
@@ -154,7 +154,7 @@ class Incoming:
 
     def _begin(self) -> None:
         shutil.rmtree(self._path, ignore_errors=True)
-        total, _, free = shutil.disk_usage(self._group)
+        total, free = shutil.disk_usage(self._group).total, free_bytes(self._group)
         if free < self.offer.length + min(MARGIN_BYTES, total // 16):
             raise StorageError(f"{self._path}: {free} bytes are free and the state has {self.offer.length}")
         os.makedirs(f"{self._path}/files", mode=0o700)

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from rocksdict import Rdict
 
+from balsadb.storage.io.files import free_bytes
 from balsadb.storage.state.links import TABLE
 
 MIB: Final = 1024 * 1024
@@ -49,12 +50,6 @@ class Usage(NamedTuple):
             return min(self.state, max(self.upper, DEEP_COMPACTION_BYTES))
         # A compaction of lower levels also copies dead records whose tombstones are still further up.
         return min(self.state, max(min(self.upper, live), DEEP_COMPACTION_BYTES if self.is_layered else 0))
-
-
-def free_bytes(path: str) -> int:
-    """Return the space that an unprivileged process may still use on the file system of `path`."""
-    volume = os.statvfs(path)
-    return volume.f_frsize * volume.f_bavail
 
 
 def measure(database: Rdict, path: str) -> Usage:
