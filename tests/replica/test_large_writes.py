@@ -5,14 +5,16 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.runners import LOGGED
 from balsadb.kv.commands.options import OPTIONS_MAX
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
-from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.features import ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.protocol.limits import LEGACY, Limits
 from balsadb.kv.protocol.reply import OK
-from balsadb.kv.state.parts import PART, WHOLE, split
+from balsadb.kv.state.parts import ABANDON, PART, WHOLE, split
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.replica import ConnectionOrder
+from balsadb.replica.own_entries import ABANDONED_TICKS
 from balsadb.replica.refusals import BUSY, NOT_APPLIED
 from replica.sizes_rig import SizesRig
 
@@ -89,6 +91,37 @@ def test_one_that_makes_no_progress_is_certainly_not_applied_and_leaves_nothing(
     rig.tick(3)
     assert (parts_of(rig), rig.machine.read([b"EXISTS", b"k"])) == ([], 0)
     assert rig.do([b"SET", b"k", VALUE]) == [OK]
+
+
+@pytest.mark.parametrize(("level", "left"), [(ROBUST, [(1, 2)]), (TRANSPARENT, [])])
+def test_the_leader_deletes_parts_to_which_their_origin_adds_no_more(level, left):
+    rig = SizesRig(level=level)
+    for number in range(2):
+        rig.do(f"RAFT.PART {number} data")
+        rig.tick()
+        rig.node.core.now += ABANDONED_TICKS - 2
+        rig.tick()
+    assert parts_of(rig) == [(1, 2)]
+    rig.tick(3)
+    assert parts_of(rig) == left
+
+
+def test_parts_are_not_abandoned_if_another_has_arrived_meanwhile():
+    rig = SizesRig()
+    rig.do("RAFT.PART 0 data", "RAFT.PART 1 data", "RAFT.ABANDON 1 1")
+    assert parts_of(rig) == [(1, 2)]
+
+
+@pytest.mark.parametrize("has_all", [False, True], ids=["before its last part", "after it"])
+def test_a_request_whose_parts_were_abandoned_is_certainly_not_applied(has_all):
+    rig, commands = SizesRig(**SMALL), [[b"SET", b"k", VALUE], [b"INCR", b"n"]]
+    large, count = rig.ask(*commands), len(list(split(commands, SMALL["part_bytes"]))) if has_all else 1
+    while not parts_of(rig) or parts_of(rig)[0][1] < count:
+        rig.step()
+    LOGGED[ABANDON][0](rig.machine._space, [ABANDON, b"1", b"%d" % parts_of(rig)[0][1]])
+    rig.tick(3)
+    assert (large.replies, parts_of(rig), rig.machine.alarms) == ([NOT_APPLIED] * 2, [], 0)
+    assert rig.do(*commands) == [OK, 1]
 
 
 def test_large_requests_have_a_memory_limit_of_their_own():

@@ -1,15 +1,17 @@
-"""Entries that nodes propose without a client: identities, feature level, log time, settings, full disks."""
+"""Entries that nodes propose without a client: identities, feature level, log time, settings and so on."""
 
 from __future__ import annotations
 
+from typing import Final
 from zlib import crc32
 
 from balsadb.kv.apply.eviction import MEASURE
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.state.cluster_settings import FLAGS_APPLIED
+from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.node import Node, Role
@@ -20,6 +22,9 @@ from balsadb.replica.membership import Membership
 from balsadb.replica.open_requests import OpenRequests
 from balsadb.replica.proposals import Proposals
 from balsadb.replica.request import Command, Request
+
+ABANDONED_TICKS: Final = 6_000
+"""The parts of a large request are deleted once their origin has added none for this long, about a minute."""
 
 
 class OwnEntries:
@@ -45,6 +50,8 @@ class OwnEntries:
         self._fresh_cluster_id = fresh_cluster_id
         self._saying: Request | None = None
         """The latest request of `say_full`."""
+        self._parts_since: dict[tuple[int, int], int] = {}
+        """The tick at which this leader first saw each (origin, number of parts)."""
         self._settings = [word for pair in settings for word in pair]
         self._checksum = b"%d" % (1 + crc32(b" ".join(self._settings)))
 
@@ -73,7 +80,10 @@ class OwnEntries:
                 self._bind_members()
                 self._raise_level()
                 self._configure()
+                self._abandon_parts()
             self._move_clock()
+        else:
+            self._parts_since.clear()
 
     def _bind_members(self) -> None:
         """Propose a configuration with the store ids and client addresses from peers' `Hello`s (rule W5)."""
@@ -104,6 +114,14 @@ class OwnEntries:
             self.write([CONFIG_SET, FLAGS_APPLIED, self._checksum, *self._settings])
         elif machine.databases.unmeasured is not None:
             self.write([MEASURE])
+
+    def _abandon_parts(self) -> None:
+        """Delete the parts of a large request whose origin has died or is cut off (rule P8)."""
+        now, known = self._node.core.now, self._parts_since
+        self._parts_since = {parts: known.get(parts, now) for parts in self._machine.part_counts}
+        for (origin, count), since in self._parts_since.items():
+            if now - since >= ABANDONED_TICKS and self._machine.level >= TRANSPARENT and self.idle:
+                self.write([ABANDON, b"%d" % origin, b"%d" % count])
 
     def say_full(self, is_full: bool) -> None:
         """As leader, record whether the disks are full, if the state says otherwise."""

@@ -33,6 +33,7 @@ from balsadb.replica.batching.wait import Wait
 from balsadb.replica.batching.writes import WriteBatching
 from balsadb.replica.held_writes import HeldWrites
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.refusals import NOT_APPLIED
 from balsadb.replica.request import Command, Request
 from balsadb.replica.waiters import FOREVER
 
@@ -238,6 +239,9 @@ class Proposals:
     def ran(self, sequence: int, replies: list[Reply], now_ms: int) -> Iterator[tuple[Request, list[Reply]]]:
         """Retire the applied payload `sequence`; yield its unanswered requests with their replies."""
         payload = self._retire(sequence, now_ms)
+        if not replies:  # the leader has abandoned the parts of this payload's large request
+            large = payload.requests[0]
+            replies = [NOT_APPLIED] * (large.answers - len(large.interrupt().replies))
         start = 0
         for request in payload.requests:
             end = start + request.answers - (0 if request.progress is None else len(request.progress.replies))

@@ -24,7 +24,7 @@ from balsadb.kv.commands.key_scans import place
 from balsadb.kv.protocol.batch import RUN_AS, SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.features import ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, SESSIONS_MAX, Limits
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Reply
@@ -319,9 +319,9 @@ class StateMachine:
         return self.store.buffer.changed_bytes + self.sessions.changed_bytes
 
     @property
-    def part_count(self) -> int:
-        """The number of stored parts of large requests."""
-        return sum([count for _, count in self._space.parts.counts()])
+    def part_counts(self) -> list[tuple[int, int]]:
+        """The number of stored parts of large requests, as (origin, count)."""
+        return self._space.parts.counts()
 
     @property
     def parts_changed(self) -> bool:
@@ -465,7 +465,8 @@ class StateMachine:
         space = self._space
         commands = space.parts.commands(space.origin, integer(argv[1]) or 0, space.meter)
         if commands is None:
-            self.alarms += 1
+            if space.level < TRANSPARENT or space.parts.count(space.origin):  # or else they were abandoned
+                self.alarms += 1
             return []
         del commands[: max(0, integer(argv[2]) or 0)]
         return commands

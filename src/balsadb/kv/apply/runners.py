@@ -10,7 +10,15 @@ from balsadb.kv.commands import acl, scripting
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
-from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL, add_part, say_ahead, say_full
+from balsadb.kv.commands.raft import (
+    RAISE_LEVEL,
+    SAY_AHEAD,
+    SAY_FULL,
+    abandon_parts,
+    add_part,
+    say_ahead,
+    say_full,
+)
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
@@ -30,7 +38,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.parts import PART
+from balsadb.kv.state.parts import ABANDON, PART
 
 _Runner: TypeAlias = tuple[Handler, int, int]
 """A handler with the minimum and maximum length of its argument vector."""
@@ -99,6 +107,7 @@ LOGGED.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in a
 READS.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in acl.READS.items()})
 LOGGED[RAISE_LEVEL] = _of_nodes(eviction.raise_level_and_measure), 2, 2
 LOGGED[PART] = _of_nodes(add_part), 1, 3
+LOGGED[ABANDON] = _of_nodes(abandon_parts), 3, 3
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
 LOGGED[SAY_FULL] = _of_nodes(say_full), 2, 2
 LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1

@@ -12,7 +12,7 @@ from typing import Final
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command
-from balsadb.kv.protocol.features import PLAIN, ROBUST, TYPES
+from balsadb.kv.protocol.features import PLAIN, ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -136,6 +136,19 @@ def add_part(space: Keyspace, argv: list[bytes]) -> Reply:
         space.parts.drop(space.origin)
         return OK
     return OK if space.parts.add(space.origin, number, argv[2]) else _PART_MISSING
+
+
+def abandon_parts(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `RAFT.ABANDON origin count`, which deletes an origin's parts if it still has `count` of them.
+
+    Only the leader proposes it.
+    """
+    if space.level < TRANSPARENT:
+        return unknown_command(argv)
+    origin = integer(argv[1]) or 0
+    if space.parts.count(origin) == integer(argv[2]):
+        space.parts.drop(origin)
+    return OK
 
 
 COMMANDS: Final = _raft.commands

@@ -7,7 +7,8 @@ A part is the internal command `RAFT.PART number data`. The first byte of `data`
     b   more bytes of the last argument
 
 A batch with the single command `RAFT.WHOLE count start` then runs the commands from position `start` on.
-`RAFT.PART` without arguments deletes the parts of a request that will not run.
+`RAFT.PART` without arguments deletes the parts of a request that will not run. From feature level 5 on, the
+leader deletes those of an origin that has stopped, with `RAFT.ABANDON origin count`.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 
 PART: Final = b"RAFT.PART"
 WHOLE: Final = b"RAFT.WHOLE"
+ABANDON: Final = b"RAFT.ABANDON"
 ARGUMENT_BYTES: Final = 16
 """Bytes added to each argument's length when a part is sized, to bound the time for decoding the part."""
 
@@ -107,7 +109,7 @@ class Parts:
 
         If `number` is out of sequence, drop the origin's parts and return False.
         """
-        if number == 0 or number != len(self._by_origin.get(origin, ())):
+        if number == 0 or number != self.count(origin):
             self.drop(origin)
             if number:
                 return False
@@ -127,6 +129,10 @@ class Parts:
             return _join(parts, meter) if len(parts) == count else None
         except (msgspec.MsgspecError, IndexError):
             return None
+
+    def count(self, origin: int) -> int:
+        """Return the number of an origin's parts."""
+        return len(self._by_origin.get(origin, ()))
 
     def counts(self) -> list[tuple[int, int]]:
         """Return (origin, number of parts) for each origin that has parts, sorted."""

@@ -112,8 +112,8 @@ class DiskGuard:
 
     def _is_sweeping(self) -> bool:
         machine, kept = self._replica.machine, 1 - SWEPT_SHARE
-        keys = machine.keys_about
-        records = keys + PAGE_WEIGHT * sum(machine.databases.pages) + PART_WEIGHT * machine.part_count
+        keys, parts = machine.keys_about, sum(count for _, count in machine.part_counts)
+        records = keys + PAGE_WEIGHT * sum(machine.databases.pages) + PART_WEIGHT * parts
         self._keys_peak, self._records_peak = max(self._keys_peak, keys), max(self._records_peak, records)
         if self.budget.is_low and (keys < kept * self._keys_peak or records < kept * self._records_peak):
             self._keys_peak, self._records_peak, self._sweep_end = keys, records, monotonic() + SWEEP_SECONDS
