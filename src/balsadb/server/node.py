@@ -58,7 +58,7 @@ from balsadb.server.status.report import make_report
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.tls.certificates import Certificates
-from balsadb.storage.state.transfer import Incoming, Outgoing
+from balsadb.storage.state.transfer import INCOMING, Incoming, Outgoing
 from balsadb.util.address import parse_address
 from balsadb.util.password_file import read_password_file
 from balsadb.version import __version__
@@ -139,7 +139,7 @@ class Node:
         )
         self._listener = Listener(self._registry, self.certificates)
         self._update_addresses()
-        receiver = await self._make_peers()
+        receiver = await self._make_peers(stack)
         self._guard_disk(stack, receiver)
         self._watch(stack, receiver)
         await self._serve(stack)
@@ -191,7 +191,7 @@ class Node:
         self._disk_guard.start()
         stack.callback(self._disk_guard.stop)
 
-    async def _make_peers(self) -> SnapshotReceiver:
+    async def _make_peers(self, stack: contextlib.AsyncExitStack) -> SnapshotReceiver:
         """Create the peer connections and the snapshot sender and receiver."""
         data, loop = self._data, asyncio.get_running_loop()
         receiver = SnapshotReceiver(
@@ -200,6 +200,8 @@ class Node:
             data.states,
             partial(Incoming, data.files, data.directory.group_path),
         )
+        removing = receiver.remove_abandoned(f"{data.directory.group_path}/{INCOMING}")
+        stack.push_async_callback(_end, loop.create_task(removing, name="abandoned-state"))
         self._peers = Peers(self._driver, self._admission, self._book, receiver, self.trust)
         outgoing = f"{data.directory.group_path}/outgoing"
         # Delete the outgoing snapshots that a killed process left behind: their hard links keep obsolete

@@ -239,6 +239,22 @@ def test_a_file_system_that_reports_no_size_takes_a_state(tmp_path, monkeypatch)
     between(tmp_path, act)
 
 
+def test_a_partial_state_is_deleted_once_its_sender_has_stayed_away(tmp_path, monkeypatch):
+    async def act(sender, receiver):
+        owner, path = object(), receiver.path / transfer.INCOMING
+        await receiver.receiver.begin(owner, Outgoing.make(sender.store, f"{sender.directory}/40").offer)
+        removing = asyncio.create_task(receiver.receiver.remove_abandoned(str(path)))
+        await asyncio.sleep(0.05)
+        assert path.exists()
+        receiver.receiver.left(owner)
+        while path.exists():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        removing.cancel()
+
+    monkeypatch.setattr(snapshots, "KEEP_SECONDS", 0.01)
+    between(tmp_path, act)
+
+
 def test_both_sides_say_how_far_a_transfer_is_and_nothing_when_it_is_over(tmp_path):
     async def act(sender, receiver):
         seen: dict[str, list[tuple[int, int]]] = {"there": [], "here": []}

@@ -9,6 +9,7 @@ while, or is unused on a disk that is low on space.
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections import deque
 from collections.abc import Callable, Container
 from contextlib import AbstractAsyncContextManager
@@ -270,6 +271,8 @@ class SnapshotReceiver:
         """Held while a thread works on the received files. A new transfer must wait for it, because the
         thread of an abandoned transfer may still be writing."""
         self._installing = False
+        self._ended = 0
+        """Transfers ended since startup."""
 
     @property
     def progress(self) -> tuple[int, int] | None:
@@ -373,6 +376,16 @@ class SnapshotReceiver:
         """Forget the current transfer if it belongs to `owner`, whose connection has ended."""
         if self._owner is owner:
             self._owner = self._incoming = None
+            self._ended += 1
+
+    async def remove_abandoned(self, path: str) -> None:
+        """Delete a partial snapshot at `path` whenever no sender has resumed it for `KEEP_SECONDS`."""
+        while True:
+            ended = self._ended
+            await asyncio.sleep(KEEP_SECONDS)
+            async with self._files:
+                if self._owner is None and self._ended == ended:
+                    await asyncio.to_thread(shutil.rmtree, path, True)
 
 
 def _read(store: StateStore) -> tuple[StateMetadata, Sessions]:

@@ -26,6 +26,8 @@ from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, Resume, StateFi
 READ_BYTES = 1 << 20
 MARGIN_BYTES = 64 * 1024 * 1024
 """Free space that must remain after a snapshot has been received; on a small disk, a sixteenth of it."""
+INCOMING = "incoming"
+"""The directory of a snapshot that is being received."""
 
 
 class Outgoing:
@@ -73,7 +75,7 @@ class Incoming:
         self.offer = offer
         self._group = group
         self._files = files
-        self._path = f"{group}/incoming"
+        self._path = f"{group}/{INCOMING}"
         names = [file.name for file in offer.files]
         if not names or len(set(names)) != len(names) or offer.index == 0:
             raise ProtocolError("a peer offers a state that can't be one")
