@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.commands.raft import DIGEST_ABORTED
+from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
-from balsadb.replica import ConnectionOrder
+from balsadb.replica import ConnectionOrder, executor, long_reads
 from balsadb.replica.long_reads import SLICE_UNITS
 from balsadb.replica.refusals import NOT_APPLIED
 from replica.sizes_rig import SizesRig, received
@@ -52,6 +53,17 @@ def test_a_long_read_does_little_work_in_a_turn_even_if_there_is_time():
     assert long.replies is None
     rig.settle()
     assert received(long) == [ITEMS]
+
+
+@pytest.mark.patches
+def test_the_long_reads_of_all_pipelines_share_one_limit_on_their_replies(monkeypatch):
+    monkeypatch.setattr(long_reads, "READS_BYTES_MAX", 40_000)
+    monkeypatch.setattr(executor, "_READS_BYTES_MAX", 40_000)
+    rig = filled()
+    pipelines = [rig.look(*["KEYS [0-9]*"] * 2) for _ in range(4)]
+    rig.settle()
+    assert all(15_000 < request.replies[0].stored_bytes < 16_000 for request in pipelines)
+    assert [request.replies[1] for request in pipelines].count(TOO_MUCH) == 2
 
 
 def test_a_long_read_sees_writes_that_no_checkpoint_had():

@@ -14,7 +14,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.limits import DIGESTS_KEPT
+from balsadb.kv.protocol.limits import DIGESTS_KEPT, READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.protocol.wrappers import unwrap_run_as
@@ -58,6 +58,12 @@ class _Job:
         """The RAFT DIGEST replies, `[index, digest]`, whose digest this job has yet to fill in."""
         self.held: list[tuple[Request, list[Reply]]] = []
         """The requests that can't be answered until this job has filled in their RAFT DIGEST reply."""
+
+    @property
+    def earlier_bytes(self) -> int:
+        """The size of the replies to the request's earlier commands."""
+        progress = None if self.request is None else self.request.progress
+        return 0 if progress is None else progress.reply_bytes
 
     def start(self, is_over: Callable[[], bool]) -> None:
         """Start the job on its read view, and run it for one time slice."""
@@ -208,6 +214,10 @@ class LongReads:
             progress = job.request.interrupt()
             progress.replies.append(job.reply)
             progress.reply_bytes += job.reply_bytes
+            # No limit on a client sees the replies of a request that goes on, so all such requests share one.
+            held = progress.reply_bytes + sum([other.earlier_bytes for other in self.jobs])
+            if held > READS_BYTES_MAX:
+                progress.reply_bytes = held
             stopwatch = observed.stopwatch
             if stopwatch is not None and job.began_ns:
                 took_ns = stopwatch.clock() - job.began_ns

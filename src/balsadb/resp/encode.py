@@ -73,6 +73,7 @@ def encode_pieces(reply: Reply, resp3: bool) -> Iterator[bytes]:
     if isinstance(reply, Streamed):
         yield _header(reply.shape, reply.count, resp3)
         for chunk in reply.chunks:
+            reply.chunk = chunk
             yield from _item_pieces(chunk, resp3)
     elif isinstance(reply, bytes):
         yield _head(len(reply))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from balsadb.kv.protocol.reply import Streamed
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
@@ -39,6 +41,18 @@ def test_beyond_the_memory_limit_an_unfinished_command_gets_an_error_and_keeps_i
         b"-TRYAGAIN"
     ]
     assert not any(transport.closed for _, transport in clients)
+
+
+@pytest.mark.parametrize(("stored", "element"), [(1_000_000, 100_000), (0, 1_000_000)], ids=["keys", "range"])
+def test_unread_streamed_replies_count_towards_the_memory_limit(monkeypatch, stored, element):
+    monkeypatch.setattr(memory_limit, "BUFFERED_BYTES_MAX", 2_000_000)
+    rig = Rig()
+    clients = [rig.connect() for _ in range(6)]
+    for connection, _ in clients:
+        connection.data_received(b"KEYS *\r\n")
+        rig.answer(Streamed([], 2, ([bytes(element)] for _ in range(2)), stored))
+        rig.registry.flush()
+    assert [transport.closed for _, transport in clients] == [True] * 3 + [False] * 3
 
 
 def test_a_streamed_reply_of_short_elements_is_produced_a_chunk_at_a_time(monkeypatch):

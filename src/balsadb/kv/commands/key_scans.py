@@ -143,7 +143,7 @@ def _streamed_matches(space: Keyspace, glob: Glob) -> Streamed:
             waiting, size = [], 0
     if waiting:
         packed.append(_PACK(waiting))
-    return Streamed([], count, _unpacked(packed))
+    return Streamed([], count, _unpacked(packed), sum([len(some) for some in packed]))
 
 
 def _unpacked(packed: list[bytes]) -> Iterator[Reply]:

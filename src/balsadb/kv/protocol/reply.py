@@ -119,7 +119,7 @@ class Verbatim(msgspec.Struct, frozen=True, gc=False):
     text: bytes
 
 
-class Streamed(msgspec.Struct, frozen=True):
+class Streamed(msgspec.Struct):
     """A long reply that is read from a read view while it is being sent (rule R6). Never nested or stored."""
 
     shape: list[Reply] | SetReply | MapReply | Pairs
@@ -129,6 +129,10 @@ class Streamed(msgspec.Struct, frozen=True):
     chunks: Iterator[Reply]
     """Consecutive pieces of the reply, each of the same type as `shape`. Producing one is quick and counts no
     units of work. A piece is empty if it covers only expired hash fields."""
+    stored_bytes: int = 0
+    """The memory that `chunks` holds from the start, if it does not read them from the read view."""
+    chunk: Reply = None
+    """The piece that is being sent."""
 
 
 Reply: TypeAlias = (

@@ -104,6 +104,8 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None, pause: Callable[
         # A PUBLISH reply is only a number, but keeps the published message in memory while the reply waits.
         if seen is not None:
             size += _walk([reply.message.channel, reply.message.content], 0, seen, None)
-    elif not isinstance(reply, (NullArray, Blocked, Streamed)):  # these reply types add no bytes
+    elif isinstance(reply, Streamed):
+        return reply.stored_bytes + _walk(reply.chunk, item_bytes, seen, pause)
+    elif not isinstance(reply, (NullArray, Blocked)):  # these reply types add no bytes
         assert_never(reply)
     return size
