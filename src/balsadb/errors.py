@@ -6,6 +6,7 @@
     ├── LocalFault            this machine or its disk: the node stops; the message names the remedy
     │   ├── StorageError      a file operation failed; nothing is acknowledged after it
     │   ├── DataError         data on disk can't be trusted: file, offset, remedy
+    │   ├── ViewClosed        a long read has lost its read view; only that read ends
     │   ├── UnknownFormat     a newer version has written to the log
     │   └── EntriesLost       the disk has lost what this node had acknowledged
     ├── UsageError            the operator's or caller's input: an error message, exit status 2
@@ -59,6 +60,10 @@ class DataError(LocalFault):
         self.remedy = remedy
         where = path if offset is None else f"{path} at offset {offset}"
         super().__init__(f"{where}: {problem}. {remedy}")
+
+
+class ViewClosed(LocalFault):
+    """A read view was used after the node had closed it. The message says why it was closed."""
 
 
 class UnknownFormat(LocalFault):

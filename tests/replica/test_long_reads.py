@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.errors import ViewClosed
 from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
 from balsadb.replica import ConnectionOrder, executor, long_reads
 from balsadb.replica.long_reads import SLICE_UNITS
-from balsadb.replica.refusals import NOT_APPLIED
+from balsadb.replica.refusals import NOT_APPLIED, VIEW_CLOSED
 from replica.sizes_rig import SizesRig, received
 
 ITEMS = [b"%04d" % number for number in range(3_000)]
@@ -64,6 +65,21 @@ def test_the_long_reads_of_all_pipelines_share_one_limit_on_their_replies(monkey
     rig.settle()
     assert all(15_000 < request.replies[0].stored_bytes < 16_000 for request in pipelines)
     assert [request.replies[1] for request in pipelines].count(TOO_MUCH) == 2
+
+
+def test_a_read_or_digest_whose_view_is_closed_gets_an_error(monkeypatch):
+    def closed(*_):
+        raise ViewClosed("it was too old")
+
+    rig = filled()
+    long, digest = rig.look("KEYS [0-9]*"), rig.ask("RAFT DIGEST")
+    rig.turn()
+    rig.write()
+    for job in rig.replica._executor.long_reads.jobs:
+        for name in "slice", "sorted_items":
+            monkeypatch.setattr(job.view.store.base, name, closed)
+    rig.settle()
+    assert (long.replies, digest.replies) == ([VIEW_CLOSED], [DIGEST_ABORTED])
 
 
 def test_a_long_read_sees_writes_that_no_checkpoint_had():

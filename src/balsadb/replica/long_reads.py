@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+from balsadb.errors import ViewClosed
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.commands.table import lookup
@@ -22,6 +23,7 @@ from balsadb.raft.types import Index
 from balsadb.replica.checkpoints import Checkpoints
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.open_requests import OpenRequests
+from balsadb.replica.refusals import VIEW_CLOSED
 from balsadb.replica.request import Command, Request
 from balsadb.replica.time_slices import TimeSlices
 
@@ -82,12 +84,15 @@ class _Job:
     def _work(self) -> None:
         view = self.view
         assert view is not None
-        if self.request is None:
-            self.reply = view.digest(view.meter)
-        else:
-            view.tell_time(self.request.clock_ms)
-            self.reply = view.read_long(self.argv)
-            self.reply_bytes = reply_bytes(self.reply, view.meter.end_interval)
+        try:
+            if self.request is None:
+                self.reply = view.digest(view.meter)
+            else:
+                view.tell_time(self.request.clock_ms)
+                self.reply = view.read_long(self.argv)
+                self.reply_bytes = reply_bytes(self.reply, view.meter.end_interval)
+        except ViewClosed:
+            self.reply = VIEW_CLOSED
         self.is_done = True
 
     def end(self) -> None:
@@ -231,10 +236,11 @@ class LongReads:
             local[job.index] = job.reply
         else:
             local.pop(job.index, None)
+            job.reply = DIGEST_ABORTED
         for unfilled in job.unfilled:
-            unfilled[1] = job.reply if job.is_done else DIGEST_ABORTED
+            unfilled[1] = job.reply
         for request, replies in job.held:
-            failed = [] if job.is_done else job.unfilled
+            failed = job.unfilled if job.reply is DIGEST_ABORTED else []
             self.finish(request, [DIGEST_ABORTED if reply in failed else reply for reply in replies])
         asking, self._asking = self._asking, []
         for request in asking:

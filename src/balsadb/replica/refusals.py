@@ -20,6 +20,9 @@ NOT_APPLIED: Final = ErrorReply(
     b"TRYAGAIN the deadline passed and the command was certainly not applied", by_node=True
 )
 BUSY: Final = ErrorReply(b"TRYAGAIN this node holds too many requests; nothing was done", by_node=True)
+VIEW_CLOSED: Final = ErrorReply(
+    b"TRYAGAIN the long read held too much disk space or took too long; nothing was done", by_node=True
+)
 BLOCKING_TOO_LARGE: Final = too_large(b"a blocking command", ENTRY_REQUEST_BYTES_MAX, b"bytes")
 TOO_OLD: Final = ErrorReply(
     b"CLUSTERDOWN this node's data may be too old for READONLY reads: no leader confirms it", by_node=True

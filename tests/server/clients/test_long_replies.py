@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.errors import ViewClosed
 from balsadb.kv.protocol.reply import Streamed
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.net import memory_limit, scheduler
-from balsadb.storage.state.reading import ViewClosed
 from server.client_rig import Rig
 
 CHUNK = [b"x" * 100] * 1_000
@@ -71,7 +71,7 @@ def test_a_streamed_reply_of_short_elements_is_produced_a_chunk_at_a_time(monkey
 def test_a_client_whose_read_view_is_closed_is_dropped_with_a_reason(capfd):
     def chunks():
         yield CHUNK
-        raise ViewClosed("the state was closed")
+        raise ViewClosed("a snapshot has replaced the state")
 
     rig = Rig()
     connection, transport = rig.connect()

@@ -268,6 +268,21 @@ def test_a_client_that_leaves_in_the_middle_of_a_backup_leaves_nothing_behind():
     with_server(test, copies)
 
 
+def test_a_backup_that_is_read_too_slowly_is_ended_with_a_reason(monkeypatch, capfd):
+    monkeypatch.setattr(http, "READER_SECONDS_MAX", 0.0)
+    monkeypatch.setattr(http, "SLOWEST_BYTES_A_SECOND", 1 << 60)
+    copies = Copies(b"one", b"two", b"three")
+
+    async def test(port: int, health: Health) -> None:
+        with contextlib.suppress(ConnectionResetError):
+            request = b"POST /backup HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+            assert b"three" not in await send(port, request)
+        assert copies.open == 0
+
+    with_server(test, copies)
+    assert "event=reader-closed" in capfd.readouterr().err
+
+
 def test_a_web_page_gets_no_backup():
     async def test(port: int, health: Health) -> None:
         request = (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from unittest.mock import Mock
 
 import pytest
@@ -15,12 +16,14 @@ from replica.test_following import do, fresh
 
 ROOMY = Usage(free=90_000 * MIB, state=10_000 * MIB, upper=0, is_layered=True, is_merged=False)
 LOW = Usage(free=6_000 * MIB, state=94_000 * MIB, upper=0, is_layered=True, is_merged=False)
+FULL = Usage(free=100 * MIB, state=200 * MIB, upper=200 * MIB, is_layered=False, is_merged=False)
 
 
 def guard_of(rig: Rig, usage: Usage) -> tuple[DiskGuard, Mock]:
-    """Return a guard, and the checkpoint writer that it acts on."""
+    """Return a guard, and its callback that releases a snapshot."""
     checkpoints = Mock(waiting_bytes=0, written_bytes=0)
     checkpoints.store.usage.return_value = usage
+    checkpoints.store.oldest_view.return_value = None
     release = Mock()
     return DiskGuard(rig.replica, Mock(bytes=0), checkpoints, lambda: False, release, lambda: None), release
 
@@ -58,3 +61,23 @@ def test_a_node_that_is_low_on_space_keeps_no_unused_snapshot(usage, is_released
     guard, release = guard_of(fresh(), usage)
     look(guard)
     assert release.called is is_released
+
+
+@pytest.mark.parametrize(
+    ("usage", "seconds", "live", "why"),
+    [
+        (ROOMY._replace(pinned=10_000 * MIB), 3_000, None, ""),
+        (ROOMY, 3_601, None, "more than 3600 s"),
+        (LOW._replace(pinned=5_000 * MIB), 10, None, "obsolete files"),
+        (LOW._replace(pinned=5_000 * MIB), 0, None, ""),
+        (FULL._replace(pinned=MIB), 10, None, ""),
+        (FULL, 10, MIB, "deleted data"),
+    ],
+)
+def test_the_oldest_read_view_is_closed_past_the_budget(capfd, usage, seconds, live, why):
+    guard, _ = guard_of(fresh(), usage)
+    store, guard._live.bound = guard._checkpoints.store, lambda written: live
+    store.oldest_view.return_value = Mock(opened=time.monotonic() - seconds)
+    look(guard)
+    assert store.close_view.called == bool(why)
+    assert why in capfd.readouterr().err

@@ -17,7 +17,7 @@ from hypothesis.stateful import run_state_machine_as_test
 from memory_files import MemoryFiles, Stopped
 from rocksdict import WriteBatch
 
-from balsadb.errors import DataError, LocalFault, StorageError
+from balsadb.errors import DataError, LocalFault, StorageError, ViewClosed
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store import expiry_index, read_cache
@@ -26,7 +26,7 @@ from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata, encode_metadata
 from balsadb.kv.store.records import encode_record
 from balsadb.storage.io.files import OsFiles
-from balsadb.storage.state import links
+from balsadb.storage.state import links, usage
 from balsadb.storage.state import rocksdb as state_module
 from balsadb.storage.state.checkpoint_batch import RECORD
 from balsadb.storage.state.links import link_state
@@ -647,3 +647,27 @@ def test_a_file_system_that_reports_no_size_is_not_full(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((4096, 4096, *[0] * 7, 255)))
     with contextlib.closing(StateStore(str(tmp_path / "state"))) as store:
         assert store.usage().free > 2**40
+
+
+def test_files_that_a_view_pins_are_not_free_until_it_is_closed(tmp_path, monkeypatch):
+    monkeypatch.setattr(usage, "free_bytes", lambda path: 0)
+    with contextlib.closing(StateStore(str(tmp_path / "state"))) as store:
+        machine, views = StateMachine([1], store), []
+        for index in 1, 2:
+            commands = [[b"SET", key, os.urandom(100_000)] for key in (b"a", b"b")]
+            machine.apply_commands(index, 1, 1, encode_batch(1, 1, index, commands))
+            checkpoint = machine.freeze()
+            write(store, checkpoint)
+            machine.written(checkpoint)
+            views.append(store.view())
+        records = views[0].sorted_items()
+        next(records)
+        store._database.compact_range(None, None)
+        assert store.usage().pinned > 400_000
+        assert store.usage().free == 0
+        for view in views:
+            assert store.oldest_view() is view
+            store.close_view(view, "of a test")
+        with pytest.raises(ViewClosed, match="because of a test"):
+            next(records)
+        assert len(list((tmp_path / "state").glob("*.sst"))) == len(store._database.live_files())

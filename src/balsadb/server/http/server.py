@@ -32,6 +32,7 @@ from balsadb.server.http.access import refuse as refuse_caller
 from balsadb.server.http.console import Console
 from balsadb.server.http.events import Events
 from balsadb.server.http.page import Page
+from balsadb.server.runtime.disk_budget import READER_SECONDS_MAX
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.metrics import CONTENT_TYPE, Metrics
 from balsadb.server.status.survey import Survey
@@ -50,6 +51,9 @@ SHUTDOWN_S: Final = 1.0
 """How long shutdown waits for responses in progress."""
 STALLED_S: Final = 30.0
 """A client that reads nothing of its response for this long is disconnected."""
+SLOWEST_BYTES_A_SECOND: Final = 256 * 1024
+"""A backup, which pins RocksDB's files, may wait for its client for `READER_SECONDS_MAX` in all, plus one
+second for each of this many bytes that it has sent."""
 BACKLOG: Final = 64
 """The listen backlog of the HTTP port."""
 
@@ -286,11 +290,15 @@ async def _send(
         response = web.StreamResponse(headers={"Content-Type": "application/octet-stream", **headers})
         await response.prepare(request)
         try:
-            await _write(response, piece)
+            seconds_left = READER_SECONDS_MAX - await _write(response, piece)
             async for piece in stream:
                 if refuse() is not None:
                     raise Unavailable("the permission was revoked")
-                await _write(response, piece)
+                seconds_left += len(piece) / SLOWEST_BYTES_A_SECOND - await _write(response, piece)
+                if seconds_left < 0:
+                    why = "a backup was ended, because its client read too slowly"
+                    event_log.say("reader-closed", "warning", remote=request.remote, message=why)
+                    raise Unavailable(why)
             await response.write_eof()
         except (Unavailable, OSError, TimeoutError):
             # A partial snapshot is useless; aborting lets the client see that the response is truncated.
@@ -325,9 +333,12 @@ async def _follow(request: web.Request) -> web.StreamResponse:
     return await request.app[_EVENTS].follow(request)
 
 
-async def _write(response: web.StreamResponse, piece: bytes) -> None:
+async def _write(response: web.StreamResponse, piece: bytes) -> float:
+    """Send a piece of a response, and return the seconds that this took."""
+    began = time.monotonic()
     async with asyncio.timeout(STALLED_S):
         await response.write(piece)
+    return time.monotonic() - began
 
 
 async def _not_found(request: web.Request) -> web.Response:

@@ -25,6 +25,12 @@ WRITTEN_STEPS: Final = 4
 """How many steps of log and checkpoints may be written while a compaction runs."""
 LOW_SHARE: Final = 0.25
 """Operators are warned when less than this share of the space that the node can use is spare."""
+READER_SECONDS_MIN: Final = 5.0
+"""A read view is not closed before this age, so that ordinary long reads succeed on a full disk too."""
+READER_SECONDS_MAX: Final = 3600.0
+"""Limit on the age of a read view, and on the time that a backup waits for the client that downloads it."""
+PINNED_MARGIN_SHARE: Final = 4
+"""Read views may pin as many bytes as are spare, and always a quarter of the margin."""
 
 
 class Budget(NamedTuple):
@@ -78,3 +84,19 @@ def plan(before: Budget, usage: Usage, log: int, unsaved: int, live: int | None,
     if room < margin * (2 if before.compaction is Compaction.LAZY else 3):
         return budget._replace(compaction=Compaction.EAGER)
     return budget
+
+
+def why_close_view(seconds: float, pinned: int, budget: Budget, without_views: Budget) -> str | None:
+    """Return the reason to close the oldest read view, which is `seconds` old; None if it may stay.
+
+    All views together pin `pinned` bytes. `without_views` is the budget if they kept no dead records alive.
+    """
+    if seconds < READER_SECONDS_MIN:
+        return None
+    if pinned > max(budget.spare, budget.margin // PINNED_MARGIN_SHARE):
+        return f"long reads kept {pinned} bytes of obsolete files on a disk that needs the space"
+    if budget.compaction is Compaction.PAUSED and without_views.compaction is not Compaction.PAUSED:
+        return "long reads kept a full disk from dropping deleted data"
+    if seconds > READER_SECONDS_MAX:
+        return f"it was open for more than {READER_SECONDS_MAX:.0f} s"
+    return None

@@ -9,7 +9,7 @@ from typing import Final
 from balsadb.errors import LocalFault
 from balsadb.replica.replica import Replica
 from balsadb.server.runtime.checkpoints import CheckpointWriter
-from balsadb.server.runtime.disk_budget import Budget, plan
+from balsadb.server.runtime.disk_budget import Budget, plan, why_close_view
 from balsadb.server.runtime.live_size import LiveSize
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.event_log import event_log
@@ -92,9 +92,15 @@ class DiskGuard:
         unsaved = replica.unapplied_bytes + replica.machine.changed_bytes + checkpoints.waiting_bytes
         if self._live.store is not checkpoints.store:
             self._live = LiveSize(checkpoints.store)
-        # A compaction keeps the dead records that a read view still sees.
-        live = None if checkpoints.store.open_views else self._live.bound(checkpoints.written_bytes)
+        live = self._live.bound(checkpoints.written_bytes)
         budget = self.budget = plan(before, usage, self._wal.bytes, unsaved, live, self._is_copied())
+        if (view := checkpoints.store.oldest_view()) is not None:
+            # A compaction keeps the dead records that a read view still sees.
+            without_views = budget
+            budget = self.budget = plan(before, usage, self._wal.bytes, unsaved, None, self._is_copied())
+            if why := why_close_view(monotonic() - view.opened, usage.pinned, budget, without_views):
+                event_log.say("reader-closed", "warning", message=f"the oldest long read was ended: {why}")
+                checkpoints.store.close_view(view, why)
         is_sweeping = self._is_sweeping()
         if is_sweeping and budget.compaction is Compaction.LAZY:
             budget = self.budget = budget._replace(compaction=Compaction.EAGER)

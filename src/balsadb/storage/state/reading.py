@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from time import monotonic
 from typing import TypeVar
 
 from rocksdict import RdictIter, Snapshot
 
-from balsadb.errors import LocalFault
+from balsadb.errors import LocalFault, ViewClosed
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
@@ -175,10 +176,6 @@ class StateReader:
         return state_failure(what, self._name, str(error).replace(self.path, self._name))
 
 
-class ViewClosed(LocalFault):
-    """A read view was used after its state was closed, as when a snapshot has replaced that state."""
-
-
 class StateView(StateReader):
     """A read view: the state as of one checkpoint, which later checkpoints don't change (rule R6).
 
@@ -189,11 +186,19 @@ class StateView(StateReader):
     def __init__(self, path: str, name: str, parts: tuple[RdictIter, RdictIter, Snapshot]) -> None:
         super().__init__(path, name)
         self._parts: tuple[RdictIter, RdictIter, Snapshot] | None = parts
+        self._why_closed = ""
+        self.opened = monotonic()
 
     def _opened(self) -> tuple[RdictIter, RdictIter, Snapshot]:
         if self._parts is None:
-            raise ViewClosed("the state was closed while a long reply was being read from it")
+            raise ViewClosed(f"its read view was closed, because {self._why_closed}")
         return self._parts
+
+    def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
+        """Yield all records in key order, but don't keep the iterator of a closed view alive."""
+        for item in super().sorted_items(meter):
+            self._opened()
+            yield item
 
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
         # An iterator would not do: a seek uses no Bloom filter, and reads a block of every level.
@@ -220,6 +225,6 @@ class StateView(StateReader):
         """Number of read views opened from this one: always 0, since `view` returns this view itself."""
         return 0
 
-    def close(self) -> None:
+    def close(self, why: str) -> None:
         """Release the iterators and the snapshot, which keep the database open."""
-        self._parts = None
+        self._parts, self._why_closed = None, why

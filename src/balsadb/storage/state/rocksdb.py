@@ -266,6 +266,15 @@ class StateStore(StateReader):
         """Number of read views that are not freed yet."""
         return len(self._views)
 
+    def oldest_view(self) -> StateView | None:
+        """Return the read view that has been open the longest."""
+        return min(self._views, key=lambda view: view.opened, default=None)
+
+    def close_view(self, view: StateView, why: str) -> None:
+        """Take a read view from its reader, whose next read raises ViewClosed."""
+        self._views.discard(view)
+        view.close(why)
+
     # ------------------------------------------------------------------- checkpoints
 
     def batch(self) -> CheckpointBatch:
@@ -326,7 +335,7 @@ class StateStore(StateReader):
 
     def usage(self) -> Usage:
         """Measure the state and the free space of its disk. May run on the event loop. Raises OSError."""
-        return measure(self._database, self.path)
+        return measure(self._database, self.path, self.open_views > 0)
 
     def measure_from(self, key: bytes) -> tuple[int, bytes | None]:
         """Return the size of a few live records from a RocksDB key on, and the key after them, if any."""
@@ -386,7 +395,7 @@ class StateStore(StateReader):
     def close(self) -> None:
         """Close the store. Call in a worker thread, since RocksDB waits for its background threads."""
         for view in list(self._views):
-            view.close()
+            self.close_view(view, "a snapshot has replaced the state, or the node stops")
         if self._writeback is not None:
             self._writeback.close()
             self._writeback = None  # it refers to this store, and a server frees no reference cycles

@@ -31,7 +31,7 @@ class Usage(NamedTuple):
     """The bytes of a state's files, and of the free space around them."""
 
     free: int
-    """Free space, as it will be when the unfinished and obsolete SST files are gone."""
+    """Free space, as it will be when the unfinished and obsolete SST files are gone, except `pinned`."""
     state: int
     """The live SST files."""
     upper: int
@@ -40,6 +40,8 @@ class Usage(NamedTuple):
     """True if more than one level below level 0 has files."""
     is_merged: bool
     """True if all files are in the last level, so that no deleted or overwritten record takes space."""
+    pinned: int = 0
+    """The obsolete SST files that read views keep on the disk."""
 
     def compaction_bytes(self, live: int | None = None) -> int:
         """Return an upper bound of what one compaction writes before it deletes its input.
@@ -52,18 +54,20 @@ class Usage(NamedTuple):
         return min(self.state, max(min(self.upper, live), DEEP_COMPACTION_BYTES if self.is_layered else 0))
 
 
-def measure(database: Rdict, path: str) -> Usage:
+def measure(database: Rdict, path: str, has_views: bool) -> Usage:
     """Measure the database at `path`, while its background threads keep working. Raises OSError."""
     for _ in range(ATTEMPTS):
         version, free = _number(database, "current-super-version-number"), free_bytes(path)
         state, levels = _number(database, "live-sst-files-size"), _levels(database)
         is_listed = free < 4 * state and state <= LISTED_BYTES_MAX
-        passing = _passing_bytes(database, path) if is_listed else 0
+        pinned = max(0, _number(database, "total-sst-files-size") - state) if has_views else 0
+        passing = max(0, _passing_bytes(database, path) - pinned) if is_listed else 0
         is_same = version == _number(database, "current-super-version-number")
         if is_same and abs(free - free_bytes(path)) <= STABLE_BYTES:
             break
     upper = levels.get(0, 0) + levels.get(_number(database, "base-level"), 0)
-    return Usage(free + passing, state, upper, len(levels.keys() - {0}) > 1, len(levels) <= (0 not in levels))
+    is_layered, is_merged = len(levels.keys() - {0}) > 1, len(levels) <= (0 not in levels)
+    return Usage(free + passing, state, upper, is_layered, is_merged, pinned)
 
 
 def measure_from(database: Rdict, key: bytes) -> tuple[int, bytes | None]:

@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, cast
 
+from balsadb.errors import ViewClosed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import Attempt
@@ -38,7 +39,6 @@ from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
 from balsadb.server.telemetry.event_log import event_log
-from balsadb.storage.state.reading import ViewClosed
 
 INPUT_SLICE_BYTES: Final = 16 * 1024
 """A larger chunk of input is parsed in slices of this size. One socket read can return 256 KiB, and parsing
@@ -461,9 +461,8 @@ class ClientConnection(Client):
         if out and (flow.stall is None or not flow.output_full(self)):
             try:
                 size = self._replies.take(parts)
-            except ViewClosed:
-                why = "a snapshot has replaced the state from which its reply was being streamed"
-                event_log.say("client-closed", "warning", remote=self.state.address, message=why)
+            except ViewClosed as closed:
+                event_log.say("client-closed", "warning", remote=self.state.address, message=str(closed))
                 self.drop()
                 return
             if size > OUTPUT_BYTES_HIGH or self._replies.is_partly_sent:
