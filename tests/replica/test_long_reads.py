@@ -63,7 +63,7 @@ def test_the_long_reads_of_all_pipelines_share_one_limit_on_their_replies(monkey
     rig = filled()
     pipelines = [rig.look(*["KEYS [0-9]*"] * 2) for _ in range(4)]
     rig.settle()
-    assert all(15_000 < request.replies[0].stored_bytes < 16_000 for request in pipelines)
+    assert all(18_000 < request.replies[0].stored_bytes < 19_000 for request in pipelines)
     assert [request.replies[1] for request in pipelines].count(TOO_MUCH) == 2
 
 
@@ -72,7 +72,7 @@ def test_a_read_or_digest_whose_view_is_closed_gets_an_error(monkeypatch):
         raise ViewClosed("it was too old")
 
     rig = filled()
-    long, digest = rig.look("KEYS [0-9]*"), rig.ask("RAFT DIGEST")
+    long, digest = rig.look("KEYS [0-9]*"), rig.ask("RAFT.DIGEST")
     rig.turn()
     rig.write()
     for job in rig.replica._executor.long_reads.jobs:

@@ -23,7 +23,9 @@ _raft = Family("raft", level=PLAIN)
 DIGEST_PENDING: Final = ErrorReply(
     b"TRYAGAIN the digest is still being computed; nothing was done", by_node=True
 )
-DIGEST_ABORTED: Final = ErrorReply(b"ERR the digest was aborted by a snapshot, a shutdown or newer digests")
+DIGEST_ABORTED: Final = ErrorReply(
+    b"ERR the digest was aborted by a snapshot, a shutdown, newer digests or the budget of long reads"
+)
 
 _ADMIN: Final = "admin noscript loading stale"
 _DANGEROUS: Final = "admin slow dangerous"
