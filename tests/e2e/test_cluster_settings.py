@@ -25,6 +25,6 @@ def test_the_step_budget_is_set_through_one_node_for_all(shared_cluster):
     try:
         with pytest.raises(ResponseError, match="more than 100000 steps"):
             running.eval("while true do end", 0)
-        assert running.config_get("script-*") == {"script-max-steps": "100000"}
+        assert running.config_get("script-*-steps") == {"script-max-steps": "100000"}
     finally:
         setting.config_set("script-max-steps", former)

@@ -9,7 +9,7 @@ from balsadb.lua.compiler.generated import Globals
 from balsadb.lua.compiler.loader import Chunk
 from balsadb.lua.runtime.failure import LimitExceeded, LuaError, last_place
 from balsadb.lua.runtime.host import Host
-from balsadb.lua.runtime.limits import ITEM_STEPS, LINE_STEPS, SOURCE_STEPS, STEPS_MAX
+from balsadb.lua.runtime.limits import ITEM_STEPS, LINE_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
 from balsadb.lua.runtime.numbers import to_string
 from balsadb.lua.runtime.replies import to_reply
 from balsadb.lua.runtime.run import FRAMES_MAX, Run
@@ -55,9 +55,16 @@ class Program:
         self.commands: dict[bytes, Any] = {}
         """The host's cache of command lookups for this program, keyed by command name."""
 
-    def run(self, host: Host, keys: list[bytes], arguments: list[bytes], steps: int = STEPS_MAX) -> Any:
+    def run(
+        self,
+        host: Host,
+        keys: list[bytes],
+        arguments: list[bytes],
+        steps: int = STEPS_MAX,
+        memory: int = UNLIMITED_MEMORY,
+    ) -> Any:
         """Run the program and return its reply. Raises ScriptError."""
-        run = Run(host, steps)
+        run = Run(host, steps, memory)
         # Raise the recursion limit, so that the script's result never depends on the caller's stack depth.
         _set_recursion_limit(_get_recursion_limit() + FRAMES_MAX)
         try:

@@ -10,7 +10,7 @@ from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua import Host, Library, Script
-from balsadb.lua.runtime.limits import SCRIPT_STEPS
+from balsadb.lua.runtime.limits import SCRIPT_MEMORY, SCRIPT_STEPS
 from kv.conftest import Fed
 
 EMPTY = b"""local prefix, results, count = 'rq:job:', 'rq:results:', 0
@@ -25,9 +25,10 @@ return count"""
 
 
 def test_the_budget_suffices_to_delete_a_queue_of_500_000_jobs(fed):
-    """Steps grow linearly, so a five-hundredth of the jobs and of the budget will do."""
+    """Steps and memory grow linearly, so a five-hundredth of the jobs and of the budgets will do."""
     ids = [b"%036d" % number for number in range(1_000)]
     fed.batch(f"CONFIG.SET script-max-steps {SCRIPT_STEPS // 500}", [b"RPUSH", b"q", *ids])
+    fed.do(f"CONFIG.SET script-max-memory {SCRIPT_MEMORY // 500}")
     fed.batch(*([b"HSET", b"rq:job:" + one, b"status", b"queued"] for one in ids))
     assert fed.do([b"EVAL", EMPTY, b"1", b"q"]) == 1_000
 

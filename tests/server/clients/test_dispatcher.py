@@ -215,6 +215,16 @@ def test_settings_of_the_node_can_be_asked_for_and_changed_inside_a_transaction(
     assert group.literals[-1][1] == b"-ERR Command not allowed inside a transaction\r\n"
 
 
+def test_the_memory_of_scripts_stays_out_of_the_log_below_level_5(dispatcher, monkeypatch):
+    line = "CONFIG SET script-max-memory 1gb"
+    monkeypatch.setattr(VIEW, "level", 4)
+    refused = dispatch(dispatcher, line)
+    assert b"it needs feature level 5" in refused.literals[-1][1]
+    assert not refused.writes
+    monkeypatch.setattr(VIEW, "level", 5)
+    assert dispatch(dispatcher, line).writes == [argv("CONFIG.SET script-max-memory 1gb")]
+
+
 def test_settings_of_the_cluster_go_through_the_log_from_level_4_on(dispatcher, monkeypatch):
     line = "CONFIG SET hz 9 Script-Max-Steps 200000 notify-keyspace-events KA"
     assert b"it needs feature level 4" in dispatch(dispatcher, line).literals[-1][1]

@@ -6,10 +6,10 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
 from balsadb.kv.protocol.event_classes import parse_classes
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import ROBUST, UNSHARED
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError
-from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, SETTING_LEVELS
 from balsadb.kv.state.keyspace import Keyspace
 
 CONFIG_SET: Final = b"CONFIG.SET"
@@ -24,7 +24,7 @@ def set_for_cluster(space: Keyspace, argv: list[bytes]) -> Reply:
         return SYNTAX_ERROR
     given = dict(zip(argv[1::2], argv[2::2], strict=True))
     classes = parse_classes(given.pop(EVENTS)) if EVENTS in given else space.classes
-    if classes is None or not given.keys() <= CLUSTER_SETTINGS.keys():
+    if classes is None or any(SETTING_LEVELS.get(name, UNSHARED) > space.level for name in given):
         return SYNTAX_ERROR
     try:
         values = {name: CLUSTER_SETTINGS[name].parse(value) for name, value in given.items()}

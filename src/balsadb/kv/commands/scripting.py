@@ -22,7 +22,7 @@ from balsadb.kv.protocol.errors import (
     script_too_large,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import ROBUST, TYPES
+from balsadb.kv.protocol.features import ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import (
     OK,
@@ -40,11 +40,12 @@ from balsadb.kv.protocol.reply import (
 )
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scripts import Scripts
+from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.work_meter import COMMAND_UNITS
 from balsadb.lua.execution import Program, ScriptError
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.host import Forms, Host
-from balsadb.lua.runtime.limits import STEPS_MAX
+from balsadb.lua.runtime.limits import STEPS_MAX, UNLIMITED_MEMORY
 
 _scripting = Family("scripting")
 
@@ -73,9 +74,13 @@ DIRECT: Final[dict[bytes, Command]] = {}
 Keyed by name, and filled by `kv.apply.runners`."""
 _TYPES: Final = TYPES
 _ROBUST: Final = ROBUST
+_TRANSPARENT: Final = TRANSPARENT
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_STEPS: Final = 16
 """Steps of a script that count as one unit of work (`WorkMeter`)."""
+_STRING_BYTES: Final = 320
+_COLLECTION_BYTES: Final = 1_024
+"""What a key that a script writes counts towards its memory, besides its charge to the write budget."""
 
 
 class _Exhausted(Exception):
@@ -102,6 +107,7 @@ class _Commands(Host):
         self._known = known
         self._space = space
         self._inner = inner
+        self._written = 0
         is_watched = inner.caller is not None or inner.observed.tracking or inner.full != 0
         self._is_direct = inner.scripting == WRITES and inner.level >= _TYPES and not is_watched
         """True if commands in `DIRECT` can skip all checks: the script may write, and no ACL permissions,
@@ -146,7 +152,7 @@ class _Commands(Host):
         return command
 
     def is_ok(self, reply: object) -> bool:
-        return reply is _OK
+        return reply is _OK or reply == _OK
 
     def is_legacy(self) -> bool:
         return self._inner.level < _ROBUST
@@ -162,6 +168,13 @@ class _Commands(Host):
         found = inner.looked + (inner.legacy_looked if inner.level < _ROBUST else inner.tree_looked)
         inner.looked = inner.tree_looked = inner.legacy_looked = 0
         return found
+
+    def written(self) -> int:
+        before, changes = self._written, self._inner.records
+        assert isinstance(changes, OverlayStore)
+        keys = _STRING_BYTES * changes.strings + _COLLECTION_BYTES * changes.collections
+        self._written = max(before, self._inner.spent + keys)
+        return self._written - before
 
     def worked(self, steps: int) -> None:
         self._inner.meter.add(steps // _UNIT_STEPS)
@@ -238,8 +251,9 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
     keys, arguments = argv[3 : 3 + number], argv[3 + number :]
     budget = space.settings.script_steps if space.level >= _ROBUST else STEPS_MAX
     steps = min(budget, _TRANSACTION_SCRIPTS * budget - space.steps)
+    memory = space.settings.script_memory if space.level >= _TRANSPARENT else UNLIMITED_MEMORY
     try:
-        reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps)
+        reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps, memory)
     except ScriptError as error:
         space.spent += inner.spent  # a failed script's discarded writes still count towards the write budget
         return ErrorReply(error.text)

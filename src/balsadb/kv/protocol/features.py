@@ -25,8 +25,8 @@ ROBUST: Final = 4
 """Feature level 4: everything that a command or script can observe, including a script's step count, depends
 only on the log."""
 TRANSPARENT: Final = 5
-"""Feature level 5: ONCE and SESSION need no ACL permission of their own, BLMPOP has NOPOP, and abandoned
-parts of large requests are deleted."""
+"""Feature level 5: ONCE and SESSION need no ACL permission of their own, BLMPOP has NOPOP, a script's
+memory is limited, and abandoned parts of large requests are deleted."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT)
 """The feature levels that a leader raises its cluster to once all members support them, ascending."""
 NEWEST: Final = TRANSPARENT

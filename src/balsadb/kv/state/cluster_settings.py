@@ -9,18 +9,33 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.kv.protocol.setting_types import Number, Setting, default_of
 from balsadb.kv.state.memory_limits import MEMORY_SETTINGS, MemoryLimits
-from balsadb.lua.runtime.limits import SCRIPT_STEPS, SCRIPT_STEPS_MAX, SCRIPT_STEPS_MIN
+from balsadb.lua.runtime.limits import (
+    SCRIPT_MEMORY,
+    SCRIPT_MEMORY_MIN,
+    SCRIPT_STEPS,
+    SCRIPT_STEPS_MAX,
+    SCRIPT_STEPS_MIN,
+    UNLIMITED_MEMORY,
+)
 
 FLAGS_APPLIED: Final = b"flags-applied"
 """A checksum of the settings that a leader last took from its flags. Clients can't see or change it."""
+_SCRIPT_MEMORY: Final = b"script-max-memory"
 CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
     b"script-max-steps": Number(SCRIPT_STEPS, SCRIPT_STEPS_MIN, SCRIPT_STEPS_MAX),
+    _SCRIPT_MEMORY: Number(SCRIPT_MEMORY, SCRIPT_MEMORY_MIN, UNLIMITED_MEMORY, memory=True),
     FLAGS_APPLIED: Number(0),
     **MEMORY_SETTINGS,
 }
 """The settings by name. Changing a name, a default or a range needs a new feature level."""
+SETTING_LEVELS: Final[Mapping[bytes, int]] = {
+    **dict.fromkeys(CLUSTER_SETTINGS, ROBUST),
+    _SCRIPT_MEMORY: TRANSPARENT,
+}
+"""The feature level from which each setting exists."""
 
 _DISKS_FULL: Final = b"disks-full"
 """An entry beside the settings that only the leader sets (`replica/room.py`)."""
@@ -36,6 +51,8 @@ class ClusterSettings:
         """All values by name, as CONFIG GET shows them."""
         self.script_steps = int(self.shown[b"script-max-steps"])
         """The step budget of a script or function."""
+        self.script_memory = int(self.shown[_SCRIPT_MEMORY])
+        """The bytes that a script or function may allocate."""
         self.memory = MemoryLimits(self.shown)
         self.disks_full = _DISKS_FULL in self.shown
         """True while too few voters have room on their disks, so that commands which add data are refused."""

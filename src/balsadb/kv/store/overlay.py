@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from balsadb.errors import InvariantError
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.interface import Records
-from balsadb.kv.store.key_encoding import Range
+from balsadb.kv.store.key_encoding import Range, is_page
 from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.records import Record
 from balsadb.kv.store.work_meter import WorkMeter
@@ -31,6 +31,8 @@ class OverlayStore(Records):
         """True if the transaction deleted all keys; `_changes` then holds only later writes."""
         self._grown = 0
         """Net change in the number of keys."""
+        self.strings = self.collections = 0
+        """The numbers of keys that the transaction has written, which count towards a script's memory."""
         self._last_key: bytes | None = None
         self._last: Cell | None = None
         self._last_is_own = False
@@ -80,6 +82,11 @@ class OverlayStore(Records):
         self._change(key, Cell(value, index, position, deadline_ms, 0))
 
     def _change(self, key: bytes, cell: Cell | None) -> None:
+        if cell is not None and not is_page(key):
+            if isinstance(cell.value, Page):
+                self.collections += 1
+            else:
+                self.strings += 1
         self._changes[key] = self._last = cell
         self._last_key, self._last_is_own = key, True
 
@@ -154,6 +161,7 @@ class OverlayStore(Records):
     def discard(self) -> None:
         """Reset the overlay for the next transaction, whether or not it was merged."""
         self._changes.clear()
+        self.strings = self.collections = 0
         self._expiry_changes.clear()
         if self._dropped:
             self._dropped = []

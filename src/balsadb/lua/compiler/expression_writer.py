@@ -38,7 +38,14 @@ from balsadb.lua.compiler.syntax import (
     Vararg,
 )
 from balsadb.lua.runtime.failure import LuaSyntaxError, Site
-from balsadb.lua.runtime.limits import BLOCKS_MAX, FUNCTION_LINES_MAX, REST_A_STEP, SHORT_BYTES_MAX
+from balsadb.lua.runtime.limits import (
+    BLOCKS_MAX,
+    ELEMENT_BYTES,
+    FUNCTION_LINES_MAX,
+    REST_A_STEP,
+    SHORT_BYTES_MAX,
+    TABLE_BYTES,
+)
 from balsadb.lua.runtime.operations import ELEMENT_STEPS, NAMELESS, is_true
 from balsadb.lua.runtime.values import FrozenTable, Value, get
 
@@ -318,7 +325,7 @@ class ExpressionWriter:
         """Emit a table constructor, `{...}`."""
         table = self.name_result()
         self.steps += NEW_STEPS + ELEMENT_STEPS * len(node.fields)
-        self.put(f"{table} = Table()")
+        self.put(f"run.allocate({TABLE_BYTES + ELEMENT_BYTES * len(node.fields)}); {table} = Table()")
         items: list[Expression] = []
         number = 0
         for place, (key, value) in enumerate(node.fields, start=1):

@@ -11,6 +11,7 @@ import math
 from typing import Final, Protocol
 
 from balsadb.lua.runtime.failure import runtime_error
+from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.operations import (
     NAMELESS,
     Name,
@@ -258,6 +259,8 @@ class Concatenation(Expression):
 
     def fast(self, pool: Pool) -> str:
         texts = [self._part(part, pool) for part in self.parts]
+        if sum(not (part.is_number or isinstance(part, Constant)) for part in self.parts) > 2:
+            return f"join_checked(run, ({', '.join(texts)}))"  # it could be many times the longest string
         return " + ".join(texts) if len(texts) == 2 else f"join(({', '.join(texts)}))"
 
     @staticmethod
@@ -375,7 +378,11 @@ class Store(Expression):
 
     def fast(self, pool: Pool) -> str:
         table, key, value = self.parts
-        return f"{Index(self.line, table, key).fast(pool)} = {value.fast(pool)}"
+        # One line, evaluated in the order of Python's assignment: both affect a script's step count.
+        return (
+            f"stored = {value.fast(pool)}; owner = {table.fast(pool)}; slot = {charged(key, pool)}; "
+            f"contains(owner, slot) or run.allocate({ELEMENT_BYTES}); owner[slot] = stored"
+        )
 
     def value(self, run: Run, scope: Scope) -> Value:
         table, key, value = self.parts

@@ -42,7 +42,7 @@ from balsadb.lua.compiler.syntax import (
     Vararg,
 )
 from balsadb.lua.runtime.failure import LuaSyntaxError, Site
-from balsadb.lua.runtime.limits import DEPTH_MAX, LOOPS_MAX
+from balsadb.lua.runtime.limits import DEPTH_MAX, ELEMENT_BYTES, FUNCTION_BYTES, LOOPS_MAX
 from balsadb.lua.runtime.operations import ELEMENT_STEPS
 
 _CASES_MAX: Final = 20
@@ -117,7 +117,8 @@ class FunctionWriter(ExpressionWriter):
                 lines.append((1, f"{inner}.twin = {inner}_twin", site))
             module.add([*lines, (1, f"return {inner}", site)])
         name = module.temporary()
-        self.put(f"{name} = {maker}({takes})")
+        size = FUNCTION_BYTES * (1 if module.are_fixed else 2) + ELEMENT_BYTES * len(node.upvalues)
+        self.put(f"run.allocate({size}); {name} = {maker}({takes})")
         if not module.are_fixed:
             self.put(f"inherit(run, {name}, {self.name})")
         return Variable(node.line, name)

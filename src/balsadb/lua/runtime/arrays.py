@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.numbers import COUNTED, number_at
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import NeedsSlowPath, Table, Value
@@ -44,7 +45,9 @@ def ordered_keys(run: Run, table: dict[Value, Value]) -> list[Value]:
     length = border(table)
     # The caller has charged steps for the table's entries only. With holes, `#table` can far exceed their
     # number, so charge for the difference.
-    run.surcharge(max(0, length - size))
+    holes = max(0, length - size)
+    run.surcharge(holes)
+    run.allocate(ELEMENT_BYTES * holes)
     numbers = list(indexes(run, length))
     if length == size and all(map(table.__contains__, run.paced(numbers, size))):
         return numbers

@@ -59,6 +59,7 @@ def _ask(run: Run, words: list[bytes]) -> Any:
     )
     reply = run.host.call(words)
     run.look(_CALL_ITEMS + run.host.looked())
+    run.allocate(run.host.written())
     return reply
 
 

@@ -65,6 +65,10 @@ class Host:
         """Return how many elements the script's commands have read since this method was last called."""
         return 0
 
+    def written(self) -> int:
+        """Return how much the memory of the script's writes has grown since this method was last called."""
+        return 0
+
     def worked(self, steps: int) -> None:
         """Note that the script has run `steps` more steps. The host may suspend the script here."""
 

@@ -19,7 +19,7 @@ SOURCE_STEPS: Final = 200
 """Steps charged per source byte when a script calls `load` or `loadstring`."""
 SCRIPT_STEPS: Final = 100_000_000
 """The default step budget of a script or function. An operation costs a step or a few; allocating
-BYTES_A_STEP bytes costs one, so the budget also limits memory."""
+BYTES_A_STEP bytes costs one."""
 SCRIPT_STEPS_MIN: Final = 100_000
 SCRIPT_STEPS_MAX: Final = 1_000_000_000
 """The range of the setting `script-max-steps`. The maximum keeps a script from running so long that the
@@ -28,6 +28,15 @@ STEPS_MAX: Final = 4_000_000
 """The step budget for loading a library, and of a script or function below feature level 4."""
 BYTES_A_STEP: Final = 16
 """Allocating this many bytes costs a script one step of its budget."""
+SCRIPT_MEMORY: Final = 512 * 1024 * 1024
+SCRIPT_MEMORY_MIN: Final = 1024 * 1024
+UNLIMITED_MEMORY: Final = 1 << 50
+"""The default and the range of the setting `script-max-memory`, which applies from feature level 5 on."""
+TABLE_BYTES: Final = 128
+ELEMENT_BYTES: Final = 160
+FUNCTION_BYTES: Final = 384
+"""What a new table, element and function count towards a script's memory, on every build of Python. An
+element includes a number or a short string; an upvalue counts as one too."""
 STRING_BYTES_MAX: Final = 256 * 1024 * 1024
 """Maximum length of a string, from feature level 4 on. It bounds the time to copy a string, during which a
 script can't be suspended."""

@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.lua.runtime.arrays import length
 from balsadb.lua.runtime.failure import described, runtime_error
-from balsadb.lua.runtime.limits import LIBRARY_CALL_DEPTH, SHORT_BYTES_MAX
+from balsadb.lua.runtime.limits import ELEMENT_BYTES, LIBRARY_CALL_DEPTH, SHORT_BYTES_MAX
 from balsadb.lua.runtime.mathematics import power
 from balsadb.lua.runtime.numbers import to_number, to_string
 from balsadb.lua.runtime.run import Run
@@ -155,11 +155,13 @@ def put(run: Run, table: Table, key: Value, value: Value) -> None:
         raise runtime_error(b"table index is nil" if key is None else b"table index is NaN")
     if value is not None or key in table:
         run.spend(ELEMENT_STEPS)
+        if key not in table:
+            run.allocate(ELEMENT_BYTES)
         dict.__setitem__(table, key, value)
 
 
 ELEMENT_STEPS: Final = 8
-"""Steps charged for a new table element, which takes about 130 bytes."""
+"""Steps charged for a new table element."""
 
 
 def length_of(run: Run, value: Value, name: Name) -> Value:

@@ -505,7 +505,7 @@ class _BackReference(_Item):
 
     def match(self, match: Match, at: int) -> int:
         again = match.text[match.starts[self._number] : match.ends[self._number]]
-        match.run.spend_bytes(len(again))
+        match.run.spend_scan(len(again))
         return self.after.match(match, at + len(again)) if match.text.startswith(again, at) else _FAILED
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from balsadb.lua.runtime.arrays import array, present_keys
 from balsadb.lua.runtime.failure import LuaError
-from balsadb.lua.runtime.limits import REPLY_DEPTH_MAX
+from balsadb.lua.runtime.limits import ELEMENT_BYTES, REPLY_DEPTH_MAX
 from balsadb.lua.runtime.numbers import to_long
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, TABLES, TRUE, Boolean, Table, Value, get
@@ -36,6 +36,8 @@ def from_reply(run: Run, reply: Any) -> Value:
         return None if run.resp3 else FALSE
     if kind is list:
         run.spend(4 * len(reply))
+        run.allocate_table(len(reply))
+        run.allocate(sum(len(item) for item in run.paced(reply, len(reply)) if type(item) is bytes))
         items = run.paced(reply, len(reply))
         return array(run, [item if type(item) is bytes else from_reply(run, item) for item in items])
     if kind is bool:
@@ -47,6 +49,7 @@ def from_reply(run: Run, reply: Any) -> Value:
 
 def _from_form(run: Run, reply: Any) -> Value:
     forms, kind = run.host.forms(), type(reply)
+    run.allocate_table(1)
     if kind is forms.error:
         return Table({b"err": reply.text, b"ignore_error_stats_update": TRUE})
     if kind is forms.status:
@@ -60,12 +63,14 @@ def _from_form(run: Run, reply: Any) -> Value:
         return Table({b"verbatim_string": verbatim}) if run.resp3 else reply.text
     if kind is forms.distinct:
         count = len(reply.items)
+        run.allocate(ELEMENT_BYTES * count)
         items = [from_reply(run, item) for item in run.paced(reply.items, count)]
         run.spend(8 * count)
         if not run.resp3:
             return array(run, items)
         return Table({b"set": Table(zip(run.paced(items, count), repeat(TRUE)))})
     count = len(reply.pairs)
+    run.allocate(2 * ELEMENT_BYTES * count)
     items = [from_reply(run, item) for pair in run.paced(reply.pairs, count) for item in pair]
     run.spend(16 * count)
     if not run.resp3:
@@ -80,6 +85,8 @@ def _from_form(run: Run, reply: Any) -> Value:
 # -------------------------------------------------------------------------- out of the script
 
 _LONG: Final = 2.0**63
+_ITEM_BYTES: Final = 48
+"""The memory of a list or a number in a reply."""
 _LINE_ENDS: Final = bytes.maketrans(b"\r\n", b"  ")
 
 
@@ -104,6 +111,7 @@ def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
     if depth > REPLY_DEPTH_MAX:
         raise LuaError(error_table(b"ERR reached lua stack limit"))
     run.spend(20 + 4 * len(value))
+    run.allocate(_ITEM_BYTES * (1 + len(value)))
     special = _special(run, value, depth) if len(value) < 3 or get(value, 1.0) is None else None
     if special is not None:
         return special

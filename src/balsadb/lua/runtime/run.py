@@ -1,4 +1,4 @@
-"""The state of one run of a script: KEYS and ARGV, the remaining step budget, and the random generator."""
+"""The state of one run of a script: KEYS and ARGV, its budgets, and the random generator."""
 
 from __future__ import annotations
 
@@ -11,10 +11,13 @@ from balsadb.lua.runtime.host import Host
 from balsadb.lua.runtime.limits import (
     BYTES_A_STEP,
     DEPTH_MAX,
+    ELEMENT_BYTES,
     ITEM_STEPS,
     REPLY_BYTES_MAX,
     STEPS_MAX,
     STRING_BYTES_MAX,
+    TABLE_BYTES,
+    UNLIMITED_MEMORY,
 )
 from balsadb.lua.runtime.values import Function, Table, Value
 
@@ -57,7 +60,10 @@ class Run:
     environment: Table
     """The globals table. It is set only for scripts that access their environment dynamically."""
 
-    def __init__(self, host: Host, steps: int = STEPS_MAX) -> None:
+    def __init__(self, host: Host, steps: int = STEPS_MAX, memory: int = UNLIMITED_MEMORY) -> None:
+        self._memory_max = memory
+        self.allocated = 0
+        """The bytes allocated so far. Garbage counts too, since nodes may free it at different times."""
         self.steps_max = steps
         self.steps = min(steps, PORTION_STEPS)
         """The steps left until `refill` must be called; negative if that is overdue."""
@@ -89,14 +95,30 @@ class Run:
         if self.steps < 0:
             self.refill()
 
+    def allocate(self, size: int) -> None:
+        """Count `size` bytes towards the limit on memory. Raises LimitExceeded beyond it."""
+        self.allocated += size
+        if self.allocated > self._memory_max:
+            text = b"ERR script ended because it allocated more than %d bytes; nothing was done"
+            raise LimitExceeded(text % self._memory_max)
+
+    def allocate_table(self, elements: int) -> None:
+        """Count a new table towards the limit on memory."""
+        self.allocate(TABLE_BYTES + ELEMENT_BYTES * elements)
+
+    def spend_scan(self, size: int) -> None:
+        """Charge steps for reading `size` bytes."""
+        self.spend(size // BYTES_A_STEP)
+
     def spend_bytes(self, size: int) -> None:
-        """Charge steps for allocating `size` bytes."""
+        """Charge steps and memory for allocating `size` bytes."""
         self.steps -= size // BYTES_A_STEP
         if self.steps < 0:
             self.refill()
+        self.allocate(size)
 
     def spend_string(self, size: int) -> None:
-        """Charge steps for a new string of `size` bytes. Raises LimitExceeded if it is too long."""
+        """Charge for a new string of `size` bytes. Raises LimitExceeded if it is too long."""
         self.check_string(size)
         self.spend_bytes(size)
 

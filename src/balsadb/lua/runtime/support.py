@@ -10,6 +10,7 @@ from typing import Any, Final
 from balsadb.lua.compiler.expressions import FAILED, Expression
 from balsadb.lua.runtime.arrays import array, length, ordered_keys
 from balsadb.lua.runtime.failure import wrong_type
+from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.loops import counted
 from balsadb.lua.runtime.numbers import COUNTED, number_of, number_text
 from balsadb.lua.runtime.operations import charge_string, is_true, modulo, put, raise_to
@@ -61,6 +62,12 @@ def function_of(table: TableWithMetatable) -> Function:
     return call_table
 
 
+def join_checked(run: Run, parts: tuple[bytes, ...]) -> bytes:
+    """Concatenate strings, unless the result is too long. Raises TypeError for other values."""
+    run.check_string(sum(map(bytes.__len__, parts)))
+    return b"".join(parts)
+
+
 # ---------------------------------------------------------------------- multiple values
 
 
@@ -77,6 +84,7 @@ def spread(result: Value) -> tuple[Value, ...]:
 def extend(run: Run, table: Table, number: int, values: tuple[Value, ...]) -> None:
     """Store `values` in a table at the indexes after `number`."""
     run.spend(4 * len(values))
+    run.allocate(ELEMENT_BYTES * len(values))
     for place, value in enumerate(values, start=number + 1):
         table[float(place)] = value
 
@@ -84,6 +92,7 @@ def extend(run: Run, table: Table, number: int, values: tuple[Value, ...]) -> No
 def numbered(run: Run, values: tuple[Value, ...]) -> Table:
     """Return the implicit `arg` table of a vararg function."""
     run.spend(4 * len(values))
+    run.allocate_table(len(values))
     table = array(run, values)
     table[b"n"] = float(len(values))
     return table
@@ -166,6 +175,7 @@ NAMESPACE: Final[dict[str, Any]] = {
     "adjust": adjust,
     "again": again,
     "bytes": bytes,
+    "contains": dict.__contains__,
     "counted": counted,
     "environment": environment,
     "extend": extend,
@@ -175,6 +185,7 @@ NAMESPACE: Final[dict[str, Any]] = {
     "invoke": invoke,
     "ipairs_of": ipairs_of,
     "join": b"".join,
+    "join_checked": join_checked,
     "len": len,
     "length": length,
     "modulo": modulo,

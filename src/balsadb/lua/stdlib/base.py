@@ -17,6 +17,7 @@ from balsadb.lua.runtime.failure import (
     not_callable,
     where,
 )
+from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.numbers import COUNTED, number_text, parse_number, to_number, to_string
 from balsadb.lua.runtime.operations import call, charge_string, first, is_true, metamethod, metatable_of
 from balsadb.lua.runtime.run import Run
@@ -45,7 +46,9 @@ _LEVEL_STEPS: Final = 10
 
 def assert_(run: Run, condition: Value = ABSENT, message: Value = ABSENT, *more: Value) -> Value:
     if not is_true(arguments.given(1, condition)):
-        raise error(arguments.string(2, message, b"assertion failed!"))
+        text = arguments.string(2, message, b"assertion failed!")
+        run.allocate(len(text))
+        raise error(text)
     return (condition, *(() if message is ABSENT else (message,)), *more)
 
 
@@ -70,6 +73,7 @@ def error_(run: Run, message: Value = None, level: Value = ABSENT, *_: Value) ->
         run.spend(min(number, run.depth))
         run.surcharge(_LEVEL_STEPS * min(number, run.depth))
         message = where(number) + arguments.string(1, message)
+        run.allocate(len(message))
     raise LuaError(message)
 
 
@@ -131,6 +135,8 @@ def rawset(run: Run, table: Value = ABSENT, key: Value = ABSENT, value: Value = 
     if key is None or key != key:
         raise LuaError(b"table index is nil" if key is None else b"table index is NaN")
     run.spend(8)
+    if key not in target:
+        run.allocate(ELEMENT_BYTES)
     dict.__setitem__(target, key, value)
     return target
 
@@ -259,7 +265,7 @@ def tonumber(run: Run, value: Value = ABSENT, base: Value = ABSENT, *_: Value) -
         digits = prefix + digits
     if digits.lower().strip(_DIGITS[:size]):
         return None
-    run.spend_bytes(16 * len(digits))
+    run.spend_scan(16 * len(digits))
     # Strip leading zeros, which would count towards the limit on the digits that Python's `int` parses.
     significant = digits.lstrip(b"0") or b"0"
     fits = len(digits) < 4000 and len(significant) <= 64

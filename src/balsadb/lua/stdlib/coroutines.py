@@ -34,6 +34,8 @@ class Coroutine:
 
 TYPE_NAMES[Coroutine] = b"thread"
 _NEW_STEPS: Final = 50
+_FRAME_BYTES: Final = 768
+"""The memory of a new coroutine, and of each call in which it is suspended."""
 
 
 def _coroutine(value: Value) -> Coroutine:
@@ -60,7 +62,8 @@ def _resume(run: Run, coroutine: Coroutine, values: tuple[Value, ...]) -> tuple[
             given = coroutine.generator.send(values)
         coroutine.status = b"suspended"
         if not run.is_legacy:
-            coroutine.depth = run.depth - depth - LIBRARY_CALL_DEPTH
+            before, coroutine.depth = coroutine.depth, run.depth - depth - LIBRARY_CALL_DEPTH
+            run.allocate(_FRAME_BYTES * max(0, coroutine.depth - before))
         return True, given
     except StopIteration as end:
         coroutine.status = b"dead"
@@ -78,6 +81,7 @@ def create(run: Run, function: Value = ABSENT, *_: Value) -> Value:
     if not hasattr(function, "twin"):
         raise bad_argument(1, b"Lua function expected")
     run.spend(_NEW_STEPS)
+    run.allocate(_FRAME_BYTES)
     return Coroutine(function)
 
 
@@ -90,6 +94,7 @@ def wrap(run: Run, function: Value = ABSENT, *_: Value) -> Value:
     if not hasattr(function, "twin"):
         raise bad_argument(1, b"Lua function expected")
     run.spend(_NEW_STEPS)
+    run.allocate(_FRAME_BYTES)
     coroutine = Coroutine(function)
 
     def resumed(run: Run, *values: Value) -> Value:

@@ -14,6 +14,7 @@ from balsadb.lua.stdlib.json_settings import Settings
 _INT_MAX: Final = 2**31 - 1
 _CALL_STEPS: Final = 8
 _NEW_STEPS: Final = 200
+_NEW_BYTES: Final = 4_096
 """Steps charged for `cjson.new`, whose table and ten closures take about 3 KB."""
 
 
@@ -32,7 +33,7 @@ def _functions(settings_of: Callable[[Run], Settings]) -> dict[bytes, Function]:
         text = arguments.string(1, values[0])
         if len(text) >= 2 and 0 in text[:2]:
             raise error(b"JSON parser does not support UTF-16 or UTF-32")
-        run.spend_bytes(len(text))
+        run.spend_scan(len(text))
         run.surcharge(_CALL_STEPS)
         return json_decoder.decode(run, settings_of(run), text)
 
@@ -63,6 +64,7 @@ def _functions(settings_of: Callable[[Run], Settings]) -> dict[bytes, Function]:
 
     def new(run: Run, *_: Value) -> Value:
         run.surcharge(_NEW_STEPS)
+        run.allocate(_NEW_BYTES)
         settings = Settings()
         return Table({**_functions(lambda run: settings), **VALUES})
 

@@ -10,6 +10,7 @@ import re
 from typing import Final
 
 from balsadb.lua.runtime.failure import LuaError, error
+from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.numbers import number_at, parse_number
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.text_builder import TextBuilder
@@ -260,6 +261,7 @@ class _Decoder:
 
     def value(self, kind: int) -> Value:
         """Parse the value that starts with the last token."""
+        self.run.allocate(ELEMENT_BYTES)
         if _STRING <= kind <= _NULL:
             return self.found
         if kind not in (_OBJECT_BEGIN, _ARRAY_BEGIN):
@@ -271,6 +273,7 @@ class _Decoder:
             )
         self.run.enter()
         self.run.spend(8)
+        self.run.allocate_table(0)
         table: Value = _TABLE()
         if kind == _OBJECT_BEGIN:
             self.fields(table)

@@ -152,6 +152,7 @@ class _Unpacker:
     def table(self, size: int, is_map: bool) -> Table:
         """Decode `size` values into a table. A map has two values per entry."""
         self.run.enter()
+        self.run.allocate_table(min(size, len(self.data)) >> is_map)
         table = Table()
         for number in range(1, size // 2 + 1 if is_map else size + 1):
             key = self.value() if is_map else float(number)

@@ -31,6 +31,7 @@ def error_reply(run: Run, *values: Value) -> Value:
     if len(values) != 1 or type(values[0]) is not bytes:
         return error_table(b"ERR wrong number or type of arguments")
     run.spend_bytes(4 * len(values[0]))
+    run.allocate_table(1)
     text = values[0].partition(b"\0")[0].removeprefix(b"-")
     code, space, message = text.partition(b" ")
     if not space:
@@ -41,7 +42,8 @@ def error_reply(run: Run, *values: Value) -> Value:
 def status_reply(run: Run, *values: Value) -> Value:
     if len(values) != 1 or type(values[0]) is not bytes:
         return error_table(b"ERR wrong number or type of arguments")
-    run.spend_bytes(len(values[0]))
+    run.spend_scan(len(values[0]))
+    run.allocate_table(1)
     return Table({b"ok": values[0]})
 
 
@@ -49,7 +51,7 @@ def sha1hex(run: Run, *values: Value) -> Value:
     if len(values) != 1:
         raise LuaError(error_table(b"ERR wrong number of arguments"))
     text = to_string(values[0]) or b""
-    run.spend_bytes(4 * len(text))
+    run.spend_scan(4 * len(text))
     run.surcharge(_SLOW_CALL_STEPS)
     digest = sha1(text[:_HASHED_BYTES], usedforsecurity=False)
     for start in range(_HASHED_BYTES, len(text), _HASHED_BYTES):

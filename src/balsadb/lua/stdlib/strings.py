@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.lua.runtime.failure import bad_argument, error
-from balsadb.lua.runtime.limits import BYTES_A_STEP
+from balsadb.lua.runtime.limits import BYTES_A_STEP, FUNCTION_BYTES
 from balsadb.lua.runtime.numbers import to_string
 from balsadb.lua.runtime.operations import call, first, index, is_true
 from balsadb.lua.runtime.patterns import Match, PatternError, compiled
@@ -99,7 +99,7 @@ def _search(run: Run, value: Value, source: Value, start: Value, plain: Value, f
     text, pattern = arguments.string(1, value), arguments.string(2, source)
     place = min(max(_place(arguments.long(3, start, 1), len(text)) - 1, 0), len(text))
     if finds and (is_true(plain) or not pattern.partition(b"\0")[0].strip(_PLAIN)):
-        run.spend_bytes(len(text) - place + len(pattern))
+        run.spend_scan(len(text) - place + len(pattern))
         at = text.find(pattern, place)
         return None if at < 0 else (float(at + 1), float(at + len(pattern)))
     bound = pattern.startswith(b"^")
@@ -136,6 +136,7 @@ def match(
 
 def gmatch(run: Run, value: Value = ABSENT, source: Value = ABSENT, *_: Value) -> Value:
     match = Match(run, arguments.string(1, value), compiled(run, arguments.string(2, source)))
+    run.allocate(2 * FUNCTION_BYTES)
     place = 0
 
     def next_match(run: Run, *_: Value) -> Value:
@@ -227,6 +228,7 @@ def _filled(template: bytes, match: Match) -> bytes:
         text = to_string(found) or b""
         # Charge for each substituted capture before the whole replacement string is allocated.
         match.run.spend(_REFERENCE_STEPS + len(text) // BYTES_A_STEP)
+        match.run.allocate(len(text))
         return text
 
     return _REFERENCE.sub(fill, template)

@@ -13,11 +13,10 @@ from typing import Final, NamedTuple
 from balsadb.kv.commands.config import CONFIG_SET, EVENTS
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_classes
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
-from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, FLAGS_APPLIED
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, FLAGS_APPLIED, SETTING_LEVELS
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.clients.commands import statistics
@@ -98,17 +97,18 @@ _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change i
 
 def _replicated(view: NodeView) -> frozenset[bytes]:
     """Return the names of the settings that are cluster-wide at the cluster's feature level."""
-    return _REPLICATED if view.level >= ROBUST else frozenset({EVENTS})
+    return frozenset(name for name in _REPLICATED if SETTING_LEVELS.get(name, 0) <= view.level)
 
 
 def _parameters(view: NodeView) -> dict[bytes, bytes]:
     status = view.status()
     host, port = split_address(status.client_address)
     path, mode = status.unix_socket
+    replicated = _replicated(view)
     return {
         **_FIXED,
         **view.settings.shown(),
-        **{name: value for name, value in view.cluster_settings.shown.items() if name in _replicated(view)},
+        **{name: value for name, value in view.cluster_settings.shown.items() if name in replicated},
         EVENTS: show_classes(view.events),
         **{name: b"%d" % live.get(view) for name, live in _LIVE.items()},
         b"maxclients": b"%d" % view.registry.clients_max,
@@ -149,7 +149,7 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         name = written.lower() if len(written) <= WORD_BYTES_MAX else b""
         # Below feature level 4 `maxmemory` is 0, and its policy is a setting of each node.
         if name in _REPLICATED - _replicated(view) and name != POLICY and (name, value) != (LIMIT, b"0"):
-            return _failed(written, b"it needs feature level %d; upgrade all members" % ROBUST)
+            return _failed(written, b"it needs feature level %d; upgrade all members" % SETTING_LEVELS[name])
         if name not in parameters:
             return ErrorReply(
                 b"ERR Unknown option or number of arguments for CONFIG SET - '%b'" % shown(written)
