@@ -207,6 +207,13 @@ def test_a_full_disk(free, whole, found):
     assert ["is nearly full" in f.problem for f in findings] == [True] * found
 
 
+@pytest.mark.parametrize(("limit", "found"), [(0, 0), (GIB, 0), (GIB // 2, 1)])
+def test_settings_that_need_more_memory_than_the_cgroup_allows(limit, found):
+    findings = diagnose([well(1, memory_limit_bytes=limit, memory_needed_bytes=GIB), well(2), well(3)])
+    problem = "the settings of node 1 need 1.0 GiB of memory, and the cgroup allows 512 MiB"
+    assert [finding.problem for finding in findings] == [problem] * found
+
+
 @pytest.mark.parametrize(("state", "words"), [("low", "1.0 GiB are left for data"), ("full", "disk is full")])
 def test_a_disk_near_its_reserve(state, words):
     cluster = [well(1, disk_state=state, disk_spare_bytes=GIB), well(2), well(3)]

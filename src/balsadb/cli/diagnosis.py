@@ -492,6 +492,18 @@ def _disks(cluster: Cluster) -> Iterator[Finding]:
             )
 
 
+def _memory(cluster: Cluster) -> Iterator[Finding]:
+    for (limit, needed), nodes in _alike(cluster, "memory_limit_bytes", "memory_needed_bytes").items():
+        if needed > limit:
+            yield Finding(
+                Severity.WARNING,
+                f"the settings of {_nodes(nodes)} need {_bytes(needed)} of memory, and the cgroup allows "
+                f"{_bytes(limit)}",
+                "Raise that limit, or lower --cache-bytes or script-max-memory (CONFIG SET). "
+                "Every node runs every script, so the kernel could kill them all at one log entry.",
+            )
+
+
 def _backups(cluster: Cluster) -> Iterator[Finding]:
     for node, facts in _facts(cluster):
         if facts.get("backup_problem"):
@@ -629,6 +641,7 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _backup_age,
     _backups,
     _disks,
+    _memory,
     _turns,
     _lags,
     _elections,

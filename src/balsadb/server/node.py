@@ -289,6 +289,7 @@ class Node:
                 self._book.known,
                 self.incidents,
                 self._disk_guard,
+                self.config.cache_bytes,
             )
         )
         self._introspection.leadership.on_leader = self._tell_master

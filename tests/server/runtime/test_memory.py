@@ -9,7 +9,7 @@ import weakref
 import pytest
 import uvloop
 
-from balsadb.server.runtime.memory import NEVER, freeze_long_work
+from balsadb.server.runtime.memory import NEVER, cgroup_limit, freeze_long_work
 from server.lone_node import lone_node, redis
 
 CLIENTS = 50
@@ -90,3 +90,23 @@ def test_the_objects_of_a_long_command_are_frozen_and_those_of_short_ones_are_no
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(play())
+
+
+@pytest.mark.parametrize(
+    ("groups", "files", "limit"),
+    [
+        ("0::/", {"memory.max": 100}, 100),
+        ("0::/a/b", {"a/b/memory.max": "max", "a/memory.max": 100, "memory.max": 200}, 100),
+        ("0::/a", {"a/memory.max": "max"}, 0),
+        ("5:cpu:/b\n4:memory:/a\n0::/", {"memory/a/memory.limit_in_bytes": 100}, 100),
+        ("4:memory:/docker/a", {"memory/memory.limit_in_bytes": 100}, 100),
+        ("4:memory:/", {"memory/memory.limit_in_bytes": 2**63 - 4096}, 0),
+        ("", {}, 0),
+    ],
+)
+def test_the_memory_limit_is_the_lowest_of_the_cgroup_and_its_parents(tmp_path, groups, files, limit):
+    texts = {"proc/self/cgroup": groups} | {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
+    for name, text in texts.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert cgroup_limit(tmp_path) == limit

@@ -161,6 +161,7 @@ def test_status_uses_the_names_of_raft_status_and_more(tmp_path):
             assert (facts["id"], facts["role"], facts["leader"], facts["ready"]) == (1, "leader", 1, True)
             assert facts["unready"] == ""
             assert 0 < facts["commit_p99_us"] < 10_000_000
+            assert facts["memory_needed_bytes"] == 2**30, "the defaults fit the documented sizing"
             assert facts["disk_bytes"] > facts["disk_free_bytes"] > 0
             (member,) = facts["members"]
             assert (member["matched_index"], member["lag"], member["silent_ms"]) == (

@@ -1,10 +1,12 @@
-"""Tuning of the garbage collector and the allocator."""
+"""Tuning of the garbage collector and the allocator, and the memory that a node needs and may use."""
 
 from __future__ import annotations
 
 import asyncio
 import ctypes
 import gc
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 COLLECTION_AFTER: Final = 2_000
@@ -26,6 +28,27 @@ A full collection traverses all clients and records: 10,000 clients pause the no
 records for two seconds.
 """
 NEVER: Final = 2**31 - 1
+BASE_BYTES: Final = 256 * 1024 * 1024
+"""The least memory that a node needs besides its cache and a script: for itself, buffers and checkpoints."""
+_UNLIMITED: Final = 1 << 62
+"""cgroup v1 shows the lack of a limit as a number above this."""
+
+
+def cgroup_limit(root: Path = Path("/")) -> int:
+    """Return the lowest memory limit of this process's cgroup (v1 or v2) and its parents; 0 for none."""
+    limit = _UNLIMITED
+    with suppress(OSError, ValueError):  # not Linux
+        for line in (root / "proc/self/cgroup").read_text().splitlines():
+            _, controllers, name = line.split(":", 2)
+            if controllers and "memory" not in controllers.split(","):
+                continue
+            file = "memory.limit_in_bytes" if controllers else "memory.max"
+            # A container may see its own cgroup as the root, and so only the last of these paths.
+            for group in Path(name), *Path(name).parents:
+                with suppress(OSError, ValueError):  # no such file, or `max`
+                    directory = root / "sys/fs/cgroup" / controllers / group.relative_to("/")
+                    limit = min(limit, int((directory / file).read_text()))
+    return limit if limit < _UNLIMITED else 0
 
 
 def give_back() -> None:

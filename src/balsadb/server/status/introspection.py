@@ -25,6 +25,7 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.runtime.memory import BASE_BYTES, cgroup_limit
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.status.fault_facts import fault_facts
 from balsadb.server.status.history import History
@@ -70,6 +71,7 @@ class Parts(NamedTuple):
     """The peer addresses of the other members."""
     incidents: Incidents
     disk: DiskGuard
+    cache_bytes: int
 
 
 class Introspection:
@@ -145,7 +147,7 @@ class Introspection:
 
     def _open_figures(self) -> Facts:
         """Return the metrics that both RAFT STATUS and /status show. /status needs no login."""
-        parts, history = self.parts, self.history
+        parts, history, settings = self.parts, self.history, self.parts.replica.machine.settings
         volume = os.statvfs(parts.checkpoints.store.path)
         size = "live-sst-files-size"
         times = {
@@ -165,11 +167,13 @@ class Introspection:
             "log_bytes": parts.wal.bytes,
             "state_bytes": parts.checkpoints.store.properties([size]).get(size, 0),
             "memory_bytes": resident_bytes(),
+            "memory_needed_bytes": BASE_BYTES + parts.cache_bytes + settings.script_memory,
+            "memory_limit_bytes": cgroup_limit(),
             "disk_bytes": volume.f_frsize * volume.f_blocks,
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
             "disk_spare_bytes": parts.disk.budget.spare,
             "disk_state": parts.disk.budget.state,
-            "writes_refused": int(parts.replica.machine.settings.disks_full),
+            "writes_refused": int(settings.disks_full),
             **self._backups(),
             **fault_facts(parts.replica, parts.incidents),
         }
