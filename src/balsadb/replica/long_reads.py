@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from balsadb.errors import ViewClosed
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.limits import DIGESTS_KEPT
+from balsadb.kv.protocol.limits import DIGESTS_KEPT, READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.protocol.wrappers import unwrap_run_as
@@ -22,6 +23,7 @@ from balsadb.raft.types import Index
 from balsadb.replica.checkpoints import Checkpoints
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.open_requests import OpenRequests
+from balsadb.replica.refusals import VIEW_CLOSED
 from balsadb.replica.request import Command, Request
 from balsadb.replica.time_slices import TimeSlices
 
@@ -59,6 +61,12 @@ class _Job:
         self.held: list[tuple[Request, list[Reply]]] = []
         """The requests that can't be answered until this job has filled in their RAFT DIGEST reply."""
 
+    @property
+    def earlier_bytes(self) -> int:
+        """The size of the replies to the request's earlier commands."""
+        progress = None if self.request is None else self.request.progress
+        return 0 if progress is None else progress.reply_bytes
+
     def start(self, is_over: Callable[[], bool]) -> None:
         """Start the job on its read view, and run it for one time slice."""
         assert self.view is not None
@@ -76,12 +84,15 @@ class _Job:
     def _work(self) -> None:
         view = self.view
         assert view is not None
-        if self.request is None:
-            self.reply = view.digest(view.meter)
-        else:
-            view.tell_time(self.request.clock_ms)
-            self.reply = view.read_long(self.argv)
-            self.reply_bytes = reply_bytes(self.reply, view.meter.end_interval)
+        try:
+            if self.request is None:
+                self.reply = view.digest(view.meter)
+            else:
+                view.tell_time(self.request.clock_ms)
+                self.reply = view.read_long(self.argv)
+                self.reply_bytes = reply_bytes(self.reply, view.meter.end_interval)
+        except ViewClosed:
+            self.reply = VIEW_CLOSED
         self.is_done = True
 
     def end(self) -> None:
@@ -207,6 +218,10 @@ class LongReads:
             progress = job.request.interrupt()
             progress.replies.append(job.reply)
             progress.reply_bytes += job.reply_bytes
+            # No limit on a client sees the replies of a request that goes on, so all such requests share one.
+            held = progress.reply_bytes + sum([other.earlier_bytes for other in self.jobs])
+            if held > READS_BYTES_MAX:
+                progress.reply_bytes = held
             stopwatch = observed.stopwatch
             if stopwatch is not None and job.began_ns:
                 took_ns = stopwatch.clock() - job.began_ns
@@ -220,10 +235,11 @@ class LongReads:
             local[job.index] = job.reply
         else:
             local.pop(job.index, None)
+            job.reply = DIGEST_ABORTED
         for unfilled in job.unfilled:
-            unfilled[1] = job.reply if job.is_done else DIGEST_ABORTED
+            unfilled[1] = job.reply
         for request, replies in job.held:
-            failed = [] if job.is_done else job.unfilled
+            failed = job.unfilled if job.reply is DIGEST_ABORTED else []
             self.finish(request, [DIGEST_ABORTED if reply in failed else reply for reply in replies])
         asking, self._asking = self._asking, []
         for request in asking:

@@ -23,7 +23,9 @@ _raft = Family("raft", level=PLAIN)
 DIGEST_PENDING: Final = ErrorReply(
     b"TRYAGAIN the digest is still being computed; nothing was done", by_node=True
 )
-DIGEST_ABORTED: Final = ErrorReply(b"ERR the digest was aborted by a snapshot, a shutdown or newer digests")
+DIGEST_ABORTED: Final = ErrorReply(
+    b"ERR the digest was aborted by a snapshot, a shutdown, newer digests or the budget of long reads"
+)
 
 _ADMIN: Final = "admin noscript loading stale"
 _DANGEROUS: Final = "admin slow dangerous"
@@ -137,6 +139,19 @@ def add_part(space: Keyspace, argv: list[bytes]) -> Reply:
         space.state.parts.drop(space.origin)
         return OK
     return OK if space.state.parts.add(space.origin, number, argv[2]) else _PART_MISSING
+
+
+def abandon_parts(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `RAFT.ABANDON origin count`, which deletes an origin's parts if it still has `count` of them.
+
+    Only the leader proposes it.
+    """
+    if not space.features.abandoned_parts:
+        return unknown_command(argv)
+    origin = integer(argv[1]) or 0
+    if space.state.parts.count(origin) == integer(argv[2]):
+        space.state.parts.drop(origin)
+    return OK
 
 
 COMMANDS: Final = _raft.commands

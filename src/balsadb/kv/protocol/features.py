@@ -26,7 +26,7 @@ ROBUST: Final = 4
 """Feature level 4: everything that a command or script can observe, including a script's step count, depends
 only on the log."""
 TRANSPARENT: Final = 5
-"""Feature level 5: a proxy needs no permissions beyond those of its clients."""
+"""Feature level 5: a proxy needs no permissions beyond those of its clients, and memory has more limits."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT)
 """The feature levels that a leader raises its cluster to once all members support them, ascending."""
 NEWEST: Final = TRANSPARENT
@@ -115,6 +115,10 @@ class Features:
         """ONCE and SESSION need no ACL permission of their own."""
         self.nopop = level >= TRANSPARENT
         """BLMPOP has NOPOP."""
+        self.script_memory = level >= TRANSPARENT
+        """The setting `script-max-memory` limits a script's memory."""
+        self.abandoned_parts = level >= TRANSPARENT
+        """The leader deletes the parts of a large request whose origin has stopped."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

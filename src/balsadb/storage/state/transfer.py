@@ -19,13 +19,15 @@ import msgspec
 
 from balsadb.errors import DataError, ProtocolError, StorageError
 from balsadb.storage.io.failures import failure
-from balsadb.storage.io.files import Files
+from balsadb.storage.io.files import Files, free_bytes
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
 from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, Resume, StateFile
 
 READ_BYTES = 1 << 20
 MARGIN_BYTES = 64 * 1024 * 1024
 """Free space that must remain after a snapshot has been received; on a small disk, a sixteenth of it."""
+INCOMING = "incoming"
+"""The directory of a snapshot that is being received."""
 
 
 class Outgoing:
@@ -73,7 +75,7 @@ class Incoming:
         self.offer = offer
         self._group = group
         self._files = files
-        self._path = f"{group}/incoming"
+        self._path = f"{group}/{INCOMING}"
         names = [file.name for file in offer.files]
         if not names or len(set(names)) != len(names) or offer.index == 0:
             raise ProtocolError("a peer offers a state that can't be one")
@@ -154,7 +156,7 @@ class Incoming:
 
     def _begin(self) -> None:
         shutil.rmtree(self._path, ignore_errors=True)
-        total, _, free = shutil.disk_usage(self._group)
+        total, free = shutil.disk_usage(self._group).total, free_bytes(self._group)
         if free < self.offer.length + min(MARGIN_BYTES, total // 16):
             raise StorageError(f"{self._path}: {free} bytes are free and the state has {self.offer.length}")
         os.makedirs(f"{self._path}/files", mode=0o700)
