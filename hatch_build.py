@@ -58,7 +58,7 @@ HOT = (
     "proxy/upstreams.py",
     "raft/*.py",
     "replica/*.py",
-    "replica/batching/*.py",
+    "replica/*/*.py",
     "resp/*.py",
     "server/clients/context/client_state.py",
     "server/clients/dispatch/acl_gate.py",

@@ -17,7 +17,7 @@ from unittest.mock import patch
 
 from msgspec import structs
 
-from balsadb.replica import ReplicaOptions
+from balsadb.replica.limits import ReplicaOptions
 from balsadb.server import process
 from balsadb.server.node import Node
 from balsadb.testing import LocalCluster, LocalNode

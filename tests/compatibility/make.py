@@ -27,7 +27,7 @@ sys.path.insert(0, str(HERE.parent))
 from balsadb.cli.backup.taking import backup  # noqa: E402
 from balsadb.client.tools.ask import ask  # noqa: E402
 from balsadb.client.tools.contact import Contact  # noqa: E402
-from balsadb.raft.messages import ApplyReport  # noqa: E402
+from balsadb.replica.messages import ApplyReport  # noqa: E402
 from balsadb.server.node import Node  # noqa: E402
 from balsadb.util.address import parse_address  # noqa: E402
 from balsadb.version import __version__  # noqa: E402

@@ -9,9 +9,9 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.metadata import decode_metadata
-from balsadb.raft.messages import KeyUses
 from balsadb.replica.checkpoints import QUIET_TICKS
 from balsadb.replica.eviction_queue import ENTRY_BYTES
+from balsadb.replica.messages import KeyUses
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 

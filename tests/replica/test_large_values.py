@@ -17,7 +17,7 @@ from balsadb.kv.protocol.errors import TOO_MUCH, reply_too_long
 from balsadb.kv.protocol.features import AGREED
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
-from balsadb.replica import executor
+from balsadb.replica import read_runner
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
@@ -200,7 +200,7 @@ def test_mget_ends_where_its_reply_is_too_long():
 
 @pytest.mark.parametrize("behind_a_write", [False, True])
 def test_replies_to_reads_that_came_together_are_bounded(monkeypatch, behind_a_write):
-    monkeypatch.setattr(executor, "_READS_BYTES_MAX", ROOM)
+    monkeypatch.setattr(runner, "_READS_BYTES_MAX", ROOM)
     monkeypatch.setattr(execution, "READS_BYTES_MAX", ROOM)
     rig = on_disk(b"HSET", b"field", VALUE)
     reads = [[b"HGETALL", key] for key in KEYS]

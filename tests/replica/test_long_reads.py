@@ -9,9 +9,10 @@ from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
-from balsadb.replica import ConnectionOrder, executor, long_reads
+from balsadb.replica import read_runner, long_reads
 from balsadb.replica.long_reads import SLICE_UNITS
 from balsadb.replica.refusals import NOT_APPLIED, VIEW_CLOSED
+from balsadb.replica.request import ConnectionOrder
 from replica.sizes_rig import SizesRig, received
 
 ITEMS = [b"%04d" % number for number in range(3_000)]
@@ -59,7 +60,7 @@ def test_a_long_read_does_little_work_in_a_turn_even_if_there_is_time():
 @pytest.mark.patches
 def test_the_long_reads_of_all_pipelines_share_one_limit_on_their_replies(monkeypatch):
     monkeypatch.setattr(long_reads, "READS_BYTES_MAX", 40_000)
-    monkeypatch.setattr(executor, "_READS_BYTES_MAX", 40_000)
+    monkeypatch.setattr(runner, "_READS_BYTES_MAX", 40_000)
     rig = filled()
     pipelines = [rig.look(*["KEYS [0-9]*"] * 2) for _ in range(4)]
     rig.settle()
@@ -75,7 +76,7 @@ def test_a_read_or_digest_whose_view_is_closed_gets_an_error(monkeypatch):
     long, digest = rig.look("KEYS [0-9]*"), rig.ask("RAFT.DIGEST")
     rig.turn()
     rig.write()
-    for job in rig.replica._executor.long_reads.jobs:
+    for job in rig.replica._runner.long_reads.jobs:
         for name in "slice", "sorted_items":
             monkeypatch.setattr(job.view.store.base, name, closed)
     rig.settle()

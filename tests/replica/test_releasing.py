@@ -10,8 +10,8 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.node import Node, Options
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Member
-from balsadb.replica import Replica
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.storage.wal.records import SECTOR_BYTES
 

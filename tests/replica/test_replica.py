@@ -16,7 +16,9 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Heartbeat, ReadIndexRequest, ReadIndexResponse
 from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, EntryKind, HardState
-from balsadb.replica import ConnectionOrder, Replica, ReplicaOptions, Request, RequestKind
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.replica import Replica
+from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from replica.rig import BOOT, Rig
 
 VOTERS = (1, 2, 3)

@@ -10,8 +10,8 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.entry import encode_entry
-from balsadb.raft.messages import ApplyReport
 from balsadb.raft.types import Entry, EntryKind
+from balsadb.replica.messages import ApplyReport
 from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
 from balsadb.replica.request import Request
 from balsadb.replica.room import STUCK_TICKS, Room

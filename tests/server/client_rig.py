@@ -78,10 +78,9 @@ class Rig:
         self.replica = SimpleNamespace(
             submit=self._submit, requests=SimpleNamespace(held_bytes=0), now_ms=1, wall_ms=1
         )
-        self.replica.node, self.replica.boot = SimpleNamespace(id=1), 1
+        self.replica.view, self.replica.boot = SimpleNamespace(id=1, settings=DEFAULT_SETTINGS), 1
         self.replica.track = self.replica.listen = bool
         self.replica.time_commands = lambda stopwatch: None
-        self.replica.machine = SimpleNamespace(settings=DEFAULT_SETTINGS)
         self.wakes = 0
         self.settings = Settings()
         self.events = 0

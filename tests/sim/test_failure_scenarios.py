@@ -11,7 +11,7 @@ import pytest
 
 from balsadb.raft.messages import Append, CommitAdvance, Heartbeat, Message, ReadIndexResponse, VoteRequest
 from balsadb.raft.node import Node, Role
-from balsadb.replica import Replica
+from balsadb.replica.replica import Replica
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.history import Action
 from balsadb.sim.runs import Kind, run_seed

@@ -16,15 +16,11 @@ from balsadb.raft.types import NUMBER_MAX, Member
 
 Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
 """A term, index, round, time or node id that came over the network."""
-CHECKSUM_BYTES_MAX = 16 * 1024
-"""Size limit of the checksums in one `ApplyReport`."""
-CHANNEL_BYTES_MAX = 64 * 1024
-"""Size limit of a name in a `SubscriberReport`. Subscribers of longer names count only on their own node."""
-USED_KEYS_MAX = 8_192
-"""The most keys in one `KeyUses`."""
 
 
-class _Base(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class Addressed(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The fields with which every message between nodes begins. Tags 17 to 19 are in `replica.messages`."""
+
     source: Number
     """Node id of the sender."""
     target: Number
@@ -33,7 +29,7 @@ class _Base(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Term of the sender."""
 
 
-class VoteRequest(_Base, frozen=True, tag=1):
+class VoteRequest(Addressed, frozen=True, tag=1):
     """Asks for a vote, or asks whether one would be given (pre-vote, thesis 9.6).
 
     In a pre-vote `term` is the term that the sender would campaign in; no node changes its term for it.
@@ -46,7 +42,7 @@ class VoteRequest(_Base, frozen=True, tag=1):
     """True in a leadership transfer: voters grant the vote even though they hear a leader (rule M3)."""
 
 
-class VoteResponse(_Base, frozen=True, tag=2):
+class VoteResponse(Addressed, frozen=True, tag=2):
     """Answers a `VoteRequest`.
 
     A refusal carries the voter's own term, so that the candidate can adopt it; a granted pre-vote carries the
@@ -61,7 +57,7 @@ class VoteResponse(_Base, frozen=True, tag=2):
     """The sender's estimate of log time, for a candidate that has none (rule S6); 0 if unknown."""
 
 
-class Append(_Base, frozen=True, tag=3):
+class Append(Addressed, frozen=True, tag=3):
     """Raft's AppendEntries request. With no entries, it only probes whether the follower's log matches."""
 
     prev_index: Number
@@ -75,7 +71,7 @@ class Append(_Base, frozen=True, tag=3):
     """Encoded entries (`raft/entry.py`), consecutive from `prev_index` + 1."""
 
 
-class AppendResponse(_Base, frozen=True, tag=4):
+class AppendResponse(Addressed, frozen=True, tag=4):
     """Rejects an `Append`, or acknowledges entries that match the leader's log and are durable (rule W1)."""
 
     match: Number
@@ -92,7 +88,7 @@ class AppendResponse(_Base, frozen=True, tag=4):
     """Sender's wall clock (rule S6)."""
 
 
-class Heartbeat(_Base, frozen=True, tag=5):
+class Heartbeat(Addressed, frozen=True, tag=5):
     """The leader's heartbeat, with its ReadIndex round. A full append window never delays it (rule R4)."""
 
     commit: Number
@@ -115,7 +111,7 @@ class Heartbeat(_Base, frozen=True, tag=5):
     M3)."""
 
 
-class RoundAck(_Base, frozen=True, tag=6):
+class RoundAck(Addressed, frozen=True, tag=6):
     """Confirms that the sender still followed this leader when it got `round` (rules R2, R4).
 
     It also reports how far the follower's log matches, so that a lost append or a lost acknowledgement is
@@ -137,13 +133,13 @@ class RoundAck(_Base, frozen=True, tag=6):
     once (rule P7)."""
 
 
-class Propose(_Base, frozen=True, tag=7):
+class Propose(Addressed, frozen=True, tag=7):
     """Payloads forwarded to the leader, which may append them only in this message's term (rule P1)."""
 
     payloads: tuple[bytes, ...]
 
 
-class ProposeRejected(_Base, frozen=True, tag=8):
+class ProposeRejected(Addressed, frozen=True, tag=8):
     """A hint that a `Propose` was not appended. An earlier copy of it may still be in the log (rule P1)."""
 
     busy: bool = False
@@ -151,7 +147,7 @@ class ProposeRejected(_Base, frozen=True, tag=8):
     reached a node that does not lead its term."""
 
 
-class ReadIndexRequest(_Base, frozen=True, tag=9):
+class ReadIndexRequest(Addressed, frozen=True, tag=9):
     """A follower asks for an index at which it may serve linearizable reads (thesis 6.4)."""
 
     boot: Number
@@ -159,7 +155,7 @@ class ReadIndexRequest(_Base, frozen=True, tag=9):
     """(source, boot, counter) names the request and is never used again (rule R3)."""
 
 
-class ReadIndexResponse(_Base, frozen=True, tag=10):
+class ReadIndexResponse(Addressed, frozen=True, tag=10):
     """Answers a `ReadIndexRequest` once a majority has confirmed that the sender is still the leader."""
 
     boot: Number
@@ -169,28 +165,28 @@ class ReadIndexResponse(_Base, frozen=True, tag=10):
     """The leader's log time, for computing TTLs (rule S6). Version 0.1.0 sends its wall clock instead."""
 
 
-class CommitAdvance(_Base, frozen=True, tag=11):
+class CommitAdvance(Addressed, frozen=True, tag=11):
     """Tells the origin of an entry at once that the commit index moved (rule P7). Not answered."""
 
     commit: Number
 
 
-class StateRequest(_Base, frozen=True, tag=12):
+class StateRequest(Addressed, frozen=True, tag=12):
     """Requests a snapshot, for a follower whose log is intact but whose state is lost (rule W5)."""
 
     index: Number
     """The last compacted index of the follower's log. The snapshot must cover at least this index."""
 
 
-class TimeoutNow(_Base, frozen=True, tag=13):
+class TimeoutNow(Addressed, frozen=True, tag=13):
     """Tells the target of a leadership transfer to campaign at once (thesis 3.10)."""
 
 
-class Removed(_Base, frozen=True, tag=14):
+class Removed(Addressed, frozen=True, tag=14):
     """Tells the receiver that its removal is committed, so that it stops participating (rule M1)."""
 
 
-class ChangeRequest(_Base, frozen=True, tag=15):
+class ChangeRequest(Addressed, frozen=True, tag=15):
     """An operator's request for a membership change or a leadership transfer."""
 
     number: Number
@@ -207,7 +203,7 @@ class ChangeRequest(_Base, frozen=True, tag=15):
     successor: Number = 0
 
 
-class ChangeResponse(_Base, frozen=True, tag=16):
+class ChangeResponse(Addressed, frozen=True, tag=16):
     """Answers a `ChangeRequest`: begun, retry later, or refused."""
 
     number: Number
@@ -215,76 +211,6 @@ class ChangeResponse(_Base, frozen=True, tag=16):
     """A `balsadb.raft.membership.ChangeStatus`."""
     reason: str = ""
     """Why the change did not start, as a message for the operator."""
-
-
-class ApplyReport(_Base, frozen=True, tag=17, kw_only=True):
-    """The apply progress and checksums of the sender's state machine (rules S9, S10).
-
-    Raft ignores this message. Replicas exchange it, and only with nodes that support feature level 4.
-    """
-
-    boot: Number
-    sequence: Number
-    """Numbers the reports within a boot, so that a delayed one is recognized as stale."""
-    commit: Number = 0
-    applied: Number = 0
-    """The sender's applied index."""
-    reached: Number = 0
-    """The highest index that this process has ever applied; above `applied` after a rollback."""
-    returned: Number = 0
-    """The sender has given up any permission to apply entries that the log granted it at or before this index
-    (`replica/appliers.py`)."""
-    failed: Number = 0
-    """Index of the entry at which the sender is stuck because applying it raised; 0 for none."""
-    position: Number = 0
-    """Position of the failed command within the entry `failed`."""
-    verdicts: Number = 0
-    """Number of verdicts on the entry `failed` that were in force on the sender when that entry raised."""
-    forced: bool = False
-    """True if the entry `failed` has not run at all, because an operator named it in `--skip-entry`."""
-    diverged: bool = False
-    donor: Number = 0
-    """The node from which the sender wants a snapshot; 0 for none."""
-    checksums: Annotated[bytes, Meta(max_length=CHECKSUM_BYTES_MAX)] = b""
-    """The state checksum after each of the newest entries up to `applied`: 4 bytes each, little endian."""
-    disk_full: bool = False
-    """True if only the reserve is left on the sender's disk (`replica/room.py`)."""
-    disk_room: Number = 0
-    """How many bytes one request may add to the sender's disk; 0 if that is unknown."""
-    disk_behind: bool = False
-    """True if the sender's unapplied entries take so much of its disk that new writes should wait."""
-
-
-ChannelCount: TypeAlias = tuple[
-    Annotated[int, Meta(ge=0, le=2)], Annotated[bytes, Meta(max_length=CHANNEL_BYTES_MAX)], Number
-]
-"""The kind of a subscription (channel, pattern or shard channel), its name, and its number of subscribers."""
-
-
-class SubscriberReport(_Base, frozen=True, tag=18, kw_only=True):
-    """Changes in the numbers of the sender's Pub/Sub subscribers. Its `term` is 0.
-
-    Raft ignores this message. Servers exchange it from feature level 4 on.
-    """
-
-    boot: Number
-    sequence: Number
-    """Numbers the reports to one receiver within a boot, so that a lost one is noticed."""
-    fresh: bool = False
-    """True if the receiver must forget the counts of earlier reports."""
-    missed: bool = False
-    """True if the sender has missed a report of the receiver, and asks for all counts again."""
-    counts: tuple[ChannelCount, ...] = ()
-
-
-class KeyUses(_Base, frozen=True, tag=19):
-    """Tells the leader which keys a follower's reads have used, for the eviction policies.
-
-    Raft ignores this message. It is sent only while there is a memory limit, which needs feature level 4.
-    """
-
-    names: Annotated[tuple[bytes, ...], Meta(max_length=USED_KEYS_MAX)]
-    """Storage keys."""
 
 
 Message: TypeAlias = (
@@ -304,7 +230,4 @@ Message: TypeAlias = (
     | Removed
     | ChangeRequest
     | ChangeResponse
-    | ApplyReport
-    | SubscriberReport
-    | KeyUses
 )

@@ -18,12 +18,10 @@ from balsadb.raft.log import Log
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
-    ApplyReport,
     ChangeRequest,
     ChangeResponse,
     CommitAdvance,
     Heartbeat,
-    KeyUses,
     Message,
     Propose,
     ProposeRejected,
@@ -32,7 +30,6 @@ from balsadb.raft.messages import (
     Removed,
     RoundAck,
     StateRequest,
-    SubscriberReport,
     TimeoutNow,
     VoteRequest,
     VoteResponse,
@@ -563,8 +560,5 @@ _HANDLERS: Final[Mapping[type[Message], Callable[[Core, Any], None]]] = {
     Removed: membership.handle_removed,
     ChangeRequest: membership.handle_request,
     ChangeResponse: membership.handle_response,
-    ApplyReport: _ignore,
-    SubscriberReport: _ignore,
-    KeyUses: _ignore,
 }
 """The function that handles each kind of message."""

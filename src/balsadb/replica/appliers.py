@@ -24,9 +24,9 @@ import msgspec
 from balsadb.errors import LocalFault
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY
 from balsadb.raft.entry import payload_of
-from balsadb.raft.messages import ApplyReport
 from balsadb.raft.quorum import Halves, is_quorum_of
 from balsadb.raft.types import Entry, Index, NodeId
+from balsadb.replica.messages import ApplyReport
 
 VERDICTS_MAX: Final = 8
 """Limit on the single-command verdicts on one entry, since each failed attempt to apply the entry costs a

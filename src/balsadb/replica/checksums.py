@@ -10,9 +10,9 @@ import struct
 from bisect import bisect_left
 from typing import Final
 
-from balsadb.raft.messages import CHECKSUM_BYTES_MAX
 from balsadb.raft.quorum import Halves, is_quorum_of
 from balsadb.raft.types import Index, NodeId
+from balsadb.replica.messages import CHECKSUM_BYTES_MAX
 
 KEPT: Final = 8_192
 """Number of recent checksums kept per node, one per entry; up to twice as many between trims. Nodes whose

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.checkpoint import Checkpoint
-from balsadb.raft.messages import Message
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.incidents import Incident
+from balsadb.replica.messages import PeerMessage
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.request import Request
 from balsadb.replica.touched import Touched
@@ -38,7 +38,7 @@ class Effects:
 
     def __init__(self, finished: list[Request]) -> None:
         """Start with no I/O to do, except to send the replies of the `finished` requests."""
-        self.messages: list[Message] = []
+        self.messages: list[PeerMessage] = []
         """Raft messages to send at once."""
         self.write: WriteBatch | None = None
         """Log write to make durable; then call `Replica.persisted`."""

@@ -14,10 +14,10 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.state.memory_limits import NO_EVICTION, MemoryLimits, Pool
 from balsadb.kv.state.observations import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key
-from balsadb.raft.messages import USED_KEYS_MAX, KeyUses, Message
 from balsadb.raft.node import Node, Role
 from balsadb.raft.types import NO_NODE
 from balsadb.replica.eviction_queue import EvictionQueue
+from balsadb.replica.messages import USED_KEYS_MAX, KeyUses, PeerMessage
 from balsadb.replica.own_entries import OwnEntries
 
 EVICTED_MIN: Final = 8
@@ -62,7 +62,7 @@ class Evictor:
         if self._by_generation and len(self._reported) < 4 * USED_KEYS_MAX:
             self._reported += [name for name in message.names if is_key(name)]
 
-    def turn(self, now_ms: int, clients_wait: bool) -> Message | None:
+    def turn(self, now_ms: int, clients_wait: bool) -> PeerMessage | None:
         """Process the recent uses; return the report to send, if any. No entry may be partly applied.
 
         With `clients_wait`, this turn has requests to propose or answer. The leader then leaves the uses to a

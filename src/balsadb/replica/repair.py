@@ -14,7 +14,6 @@ from typing import Final
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.faults import Fault
-from balsadb.raft.messages import ApplyReport
 from balsadb.raft.node import Node, Role
 from balsadb.raft.quorum import is_quorum_of
 from balsadb.raft.types import NO_NODE, EntryKind, Index, NodeId
@@ -25,6 +24,7 @@ from balsadb.replica.effects import Effects
 from balsadb.replica.gate import ApplyGate
 from balsadb.replica.incidents import Disputed, Diverged, Repairing, Unresolved
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.messages import ApplyReport
 from balsadb.replica.refusals import DIVERGED, REPAIRING, unresolved
 from balsadb.replica.reports import Reports
 

@@ -11,7 +11,6 @@ from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
-from balsadb.raft.messages import ApplyReport, KeyUses, Message
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
@@ -31,6 +30,7 @@ from balsadb.replica.gate import ApplyGate
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.long_reads import LongReads
 from balsadb.replica.membership import Membership
+from balsadb.replica.messages import ApplyReport, KeyUses, PeerMessage, SubscriberReport
 from balsadb.replica.origin import Origin
 from balsadb.replica.own_entries import OwnEntries
 from balsadb.replica.phase import MachineStatus
@@ -47,6 +47,7 @@ from balsadb.replica.reports import Reports
 from balsadb.replica.request import Request
 from balsadb.replica.room import Room
 from balsadb.replica.turn import Turn
+from balsadb.replica.view import ReplicaView
 
 WAITING_MS: Final = 1_000
 """For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
@@ -79,6 +80,10 @@ class Replica:
         """
         self.node = node
         self.machine = machine
+        """`node` and `machine` are for reports, the simulator and tests. A server decides by `view`."""
+        self.view = ReplicaView(node, machine)
+        self.store = machine.store
+        """The records, whose checkpoints the driver writes."""
         self.boot = boot
         self.options = options
         self._deadlines = Deadlines(options.request_timeout_ms)
@@ -256,13 +261,13 @@ class Replica:
 
     # ------------------------------------------------------- input from outside
 
-    def step(self, message: Message) -> None:
+    def step(self, message: PeerMessage) -> None:
         """Handle a peer's message. Raises ProtocolError, changing nothing, if it is malformed."""
-        if type(message) is ApplyReport:
+        if isinstance(message, ApplyReport):
             self.repair.due |= self.repair.reports.take(message)
-        elif type(message) is KeyUses:
+        elif isinstance(message, KeyUses):
             self._evictor.take(message)
-        else:
+        elif not isinstance(message, SubscriberReport):  # which the server takes
             self.node.step(message, self.wall_ms, self.now_ms)
 
     def tell_time(self, now_ms: int, wall_ms: int) -> None:
@@ -337,6 +342,14 @@ class Replica:
         False, ignoring the snapshot, if this node has applied that far in the meantime.
         """
         return self._executor.install(base, metadata, sessions)
+
+    def set_eligible(self, is_eligible: bool) -> None:
+        """Say whether this node may vote and campaign (rule W5)."""
+        self.node.eligible = is_eligible
+
+    def note_removed(self) -> None:
+        """Record that a peer has said that this node was removed."""
+        self.node.note_removed()
 
     def peer_up(self, peer: NodeId) -> None:
         """Note that `peer` is reachable again, and resend what it may have missed (rule P3)."""

@@ -6,12 +6,12 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import features_at
-from balsadb.raft.messages import ApplyReport, Message
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.checksums import Checksums
 from balsadb.replica.gate import ApplyGate
 from balsadb.replica.limits import UNLIMITED_BYTES
+from balsadb.replica.messages import ApplyReport, PeerMessage
 
 REPORT_TICKS: Final = 25
 """Ticks between periodic reports."""
@@ -140,7 +140,7 @@ class Reports:
             disk_behind=self.disk_behind,
         )
 
-    def send(self, donor: NodeId) -> list[Message]:
+    def send(self, donor: NodeId) -> list[PeerMessage]:
         """Return the `ApplyReport`s to send, one per peer that supports them; empty if none is due."""
         node, summary = self._node, _summary(self.own(donor))
         if node.removed or (summary == self._said and not self.due):
@@ -148,7 +148,7 @@ class Reports:
             return []
         self._said, self.wanted = summary, False
         self._sequence, self._sent = self._sequence + 1, node.core.now
-        reports: list[Message] = []
+        reports: list[PeerMessage] = []
         for one in sorted({*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}):
             if features_at(self._levels.get(one, 0)).verdicts:
                 # Send the checksums since the last report or, to a lagging node, since its applied index.

@@ -87,12 +87,12 @@ class Bootstrap:
     async def _watch_start(self, node: Node) -> str | None:
         """Return why the cluster rejects the node's data directory, or None once the node serves."""
         replica, refused, leaderless = node.replica, 0, 0
-        while not replica.node.eligible or node.unready() is not None:
+        while not replica.view.eligible or node.unready() is not None:
             await asyncio.sleep(LOOK_SECONDS)
             view = await self._discovery.look()
             if view is None:
                 continue
-            is_unproven = bool(node.config.cluster) and not replica.node.eligible and not replica.node.leader
+            is_unproven = bool(node.config.cluster) and not replica.view.eligible and not replica.view.leader
             refused = refused + 1 if is_unproven and view.serves else 0
             leaderless = leaderless + 1 if is_unproven and not view.serves else 0
             if leaderless == ADVICE_LOOKS:

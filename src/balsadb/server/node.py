@@ -20,7 +20,6 @@ from typing import Self
 from balsadb.errors import UsageError
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.checkpoint import Checkpoint
-from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
@@ -338,9 +337,9 @@ class Node:
 
     def _update_addresses(self) -> None:
         replica = self.replica
-        for configuration in (replica.configuration, replica.node.configuration):
+        for configuration in (replica.configuration, replica.view.latest_configuration):
             self._book.learn(configuration)
-        self._book.forget(replica.node.gone)
+        self._book.forget(replica.view.gone)
 
     def _configuration_changed(self) -> None:
         self._admission.configuration_changed()
@@ -400,7 +399,7 @@ class Node:
         deadline = self._clock.monotonic_ms() + int(DRAIN_SECONDS_MAX * 1000)
         if self.replica.transfer() != NO_NODE:
             self._driver.wake()
-            while self.replica.node.role is Role.LEADER and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
+            while self.replica.view.is_leader and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(TICK_SECONDS)
         # Poll: the drive loop does not signal when the last request has finished.
         while not self.replica.idle and self._clock.monotonic_ms() < deadline:  # noqa: ASYNC110
@@ -493,25 +492,21 @@ class Node:
     @property
     def level(self) -> int:
         """The cluster's feature level."""
-        return self.replica.machine.level
+        return self.replica.view.features.level
 
     def may_batch(self, argv: list[bytes]) -> bool:
-        """Tell whether a script may share a request with the commands that follow it.
-
-        The script must be known to be fast, and the cluster must be at feature level 4 or above.
-        """
-        machine = self.replica.machine
-        return machine.features.early_end and not machine.takes_long([argv])
+        """Tell whether a script may share a request with the commands that follow it."""
+        return self.replica.view.may_batch(argv)
 
     @property
     def events(self) -> int:
         """The classes of keyspace notifications that are enabled."""
-        return self.replica.machine.state.classes
+        return self.replica.view.event_classes
 
     @property
     def cluster_settings(self) -> ClusterSettings:
         """The settings that CONFIG SET changes for the whole cluster."""
-        return self.replica.machine.state.settings
+        return self.replica.view.settings
 
     @property
     def waited_keys(self) -> tuple[int, int]:
@@ -530,7 +525,7 @@ class Node:
 
     def keys(self) -> Iterable[bytes]:
         """Iterate over the keys of the applied state."""
-        return self.replica.machine.statistics.keys()
+        return self.replica.view.statistics.keys()
 
     def wall_ms(self) -> int:
         """Return the wall clock in milliseconds since the Unix epoch."""

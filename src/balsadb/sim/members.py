@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import msgspec
 
-from balsadb.raft.messages import Message, TimeoutNow
+from balsadb.raft.messages import TimeoutNow
 from balsadb.raft.node import Role
 from balsadb.raft.types import Configuration, NodeId, Term
-from balsadb.replica import Replica
+from balsadb.replica.messages import PeerMessage
+from balsadb.replica.replica import Replica
 
 
 class MemberCounts(msgspec.Struct, frozen=True):
@@ -69,7 +70,7 @@ class MemberWatch:
             self.asked, self._begun, self._added, self._removed, self._replaced, self._handed_over
         )
 
-    def delivered(self, message: Message) -> None:
+    def delivered(self, message: PeerMessage) -> None:
         """Record a message if it is a TimeoutNow, which starts a leadership transfer."""
         if isinstance(message, TimeoutNow):
             self._ordered.add((message.term + 1, message.target))

@@ -23,13 +23,13 @@ from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry
 from balsadb.raft.invariants import Observation, check_step
-from balsadb.raft.messages import Message
 from balsadb.raft.node import Node, Options
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Entry, HardState, Index, NodeId
-from balsadb.replica import Replica, ReplicaOptions
 from balsadb.replica.incidents import Incident
-from balsadb.replica.limits import staggered
+from balsadb.replica.limits import ReplicaOptions, staggered
+from balsadb.replica.messages import PeerMessage
+from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender, TransferChannel
 from balsadb.server.runtime.checkpoints import CheckpointWriter
@@ -170,7 +170,7 @@ class Server:
         self._receiver: SnapshotReceiver | None = None
         self._preempted_s = 0.0
         """Total time for which the process was preempted. `Server.seconds` adds it to the clock."""
-        self._buffered: list[Message] = []
+        self._buffered: list[PeerMessage] = []
         """Messages that arrived while the process was paused."""
         self._observation: Observation | None = None
 
@@ -457,14 +457,14 @@ class Server:
             self._preempted_s += self._rng.random() * PREEMPTED_S_MAX
         return self._world.scheduler.now_us / 1e6 + self._preempted_s
 
-    def receive(self, message: Message) -> None:
+    def receive(self, message: PeerMessage) -> None:
         """Take a message from the network."""
         if self.paused:
             self._buffered.append(message)
         elif self._driver is not None:
             self._loop.enter(self._step, message)
 
-    def _step(self, message: Message) -> None:
+    def _step(self, message: PeerMessage) -> None:
         assert self._driver is not None
         with self._world.log_checker.watching_commit(self._driver.replica.node):
             self._driver.receive([message])
@@ -489,7 +489,7 @@ class Server:
 
     # -------------------------------------------------------------------- output
 
-    def send(self, target: NodeId, messages: list[Message]) -> None:
+    def send(self, target: NodeId, messages: list[PeerMessage]) -> None:
         """Give messages to the network."""
         for message in messages:
             self._world.network.send(message)

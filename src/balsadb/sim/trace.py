@@ -9,11 +9,8 @@ from typing import Any, NamedTuple
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
-    ApplyReport,
     CommitAdvance,
     Heartbeat,
-    KeyUses,
-    Message,
     Propose,
     ProposeRejected,
     ReadIndexRequest,
@@ -23,6 +20,7 @@ from balsadb.raft.messages import (
     VoteResponse,
 )
 from balsadb.raft.types import Index, NodeId
+from balsadb.replica.messages import ApplyReport, KeyUses, PeerMessage
 from balsadb.sim.failures import SafetyViolation
 
 TOLD_MAX = 40
@@ -64,7 +62,7 @@ def _concerns(event: Event, failure: SafetyViolation) -> bool:
     return not (failure.index and event.first) or event.first <= failure.index <= event.last
 
 
-def message_event(now_us: int, message: Message) -> Event:
+def message_event(now_us: int, message: PeerMessage) -> Event:
     """Describe the arrival of a message."""
     kind = type(message)
     about = _ABOUT.get(kind)

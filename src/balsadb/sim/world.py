@@ -15,10 +15,10 @@ import google_crc32c
 from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.core import Core
-from balsadb.raft.messages import Message
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term
 from balsadb.replica.incidents import Incident
+from balsadb.replica.messages import PeerMessage
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
@@ -84,7 +84,7 @@ class World:
         self.scheduler = Scheduler()
         self.network = Network(self.scheduler, self._fork(rng), self.plan, self._deliver)
         self.connections = Connections(self, random.Random(f"connections of {seed}"))
-        self._events: list[Event | tuple[int, Message]] = []
+        self._events: list[Event | tuple[int, PeerMessage]] = []
         """The trace. Message arrivals are stored unformatted, because there are so many."""
         self._hash = 0
         voters = tuple(range(1, self.plan.nodes + 1))
@@ -350,7 +350,7 @@ class World:
         """A hash of all events, for checking that two runs were identical."""
         return self._hash
 
-    def _deliver(self, message: Message) -> None:
+    def _deliver(self, message: PeerMessage) -> None:
         now = self.scheduler.now_us
         what = f"{now} {message.source}->{message.target} {type(message).__name__} {message.term}"
         self._hash = google_crc32c.extend(self._hash, what.encode())

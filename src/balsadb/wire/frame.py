@@ -22,8 +22,8 @@ import msgspec
 from msgspec import Meta
 
 from balsadb.errors import InvariantError, ProtocolError
-from balsadb.raft.messages import Message
 from balsadb.raft.types import NodeId
+from balsadb.replica.messages import PeerMessage
 from balsadb.util.pieces import Pieces
 from balsadb.wire.handshake import PROTOCOL_VERSION, Challenge, Greeting, Hello, Proof, Refused, Welcome
 from balsadb.wire.transfer import Transfer
@@ -72,12 +72,12 @@ _GREETING_DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Greeting]]] = {
 _TLS_RECORDS: Final = (b"\x16\x03", b"\x15\x03")
 """The first bytes of a TLS handshake and of a TLS alert, to recognize a peer that speaks TLS."""
 
-_Frame: TypeAlias = Greeting | tuple[Message, ...] | Transfer
+_Frame: TypeAlias = Greeting | tuple[PeerMessage, ...] | Transfer
 """The decoded content of a frame."""
 
 _encode_body: Final = msgspec.msgpack.Encoder().encode
-_message_decoder: Final[msgspec.msgpack.Decoder[tuple[Message, ...]]] = msgspec.msgpack.Decoder(
-    Annotated[tuple[Message, ...], Meta(max_length=MESSAGES_MAX)]
+_message_decoder: Final[msgspec.msgpack.Decoder[tuple[PeerMessage, ...]]] = msgspec.msgpack.Decoder(
+    Annotated[tuple[PeerMessage, ...], Meta(max_length=MESSAGES_MAX)]
 )
 
 _transfer_decoder: Final[msgspec.msgpack.Decoder[Transfer]] = msgspec.msgpack.Decoder(Transfer)
@@ -99,7 +99,7 @@ def encode_handshake(greeting: Greeting, group: int = 0) -> bytes:
     return frame
 
 
-def encode_messages(messages: Sequence[Message], group: int = 0) -> bytes:
+def encode_messages(messages: Sequence[PeerMessage], group: int = 0) -> bytes:
     """Encode messages for one peer, in order: one frame, or several when one would be too large."""
     body = _encode_body(messages)
     if len(body) + _HEAD_BYTES <= FRAME_BYTES_MAX and len(messages) <= MESSAGES_MAX:
@@ -178,7 +178,7 @@ class FrameDecoder:
         """Number of received bytes that are buffered and not yet decoded."""
         return len(self._held) + self._begun.length
 
-    def feed(self, data: bytes) -> list[Greeting | tuple[Message, ...] | Transfer]:
+    def feed(self, data: bytes) -> list[Greeting | tuple[PeerMessage, ...] | Transfer]:
         """Consume received bytes, and return the decoded content of each frame that they complete."""
         frames: list[_Frame] = []
         position = 0
@@ -259,7 +259,7 @@ class FrameDecoder:
                     return self._drop_misaddressed(messages)
         return messages
 
-    def _drop_misaddressed(self, messages: tuple[Message, ...]) -> tuple[Message, ...]:
+    def _drop_misaddressed(self, messages: tuple[PeerMessage, ...]) -> tuple[PeerMessage, ...]:
         kept = tuple(m for m in messages if m.source == self._source and m.target == self._target)
         self.misaddressed += len(messages) - len(kept)
         return kept

@@ -14,7 +14,7 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
-from balsadb.kv.store.database_view import EFFECTS_MAX
+from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.sim.commands import CommandGenerator
 
@@ -158,7 +158,7 @@ class Plan:
 
     def _long_pipeline(self) -> Step:
         """Return more writes than the checksum's input holds unfolded, with reads near the end."""
-        count = EFFECTS_MAX + 10
+        count = CHECKSUM_ITEMS_MAX + 10
         reads = (count - 2, self._lone_read()), (count - 1, [b"EVAL_RO", CALL, b"0", b"GET", b"pipelined"])
         return Step(Do.ENTRY, ([b"SET", b"pipelined", b"1"],) * count, 0, self._time_ms, lone_reads=reads)
 

@@ -13,7 +13,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.rdb.content import Elements
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.payload import seal, write_length
-from balsadb.kv.store.database_view import EFFECTS_MAX
+from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
 from balsadb.kv.store.pages import LIST
 from balsadb.kv.store.work_meter import WorkMeter
 from kv.commands.test_backlogs import Machine
@@ -152,7 +152,7 @@ def test_effects_stay_few_and_their_checksum_covers_the_first(command):
         space, lengths = machine.machine._space, [0]
         space.meter.on_interval = lambda: lengths.append(len((space._inner or space).effects))
         machine.batch(*command.format(" ".join([first, *map(str, range(2_499))])).split(";"))
-        assert max(lengths) <= EFFECTS_MAX
+        assert max(lengths) <= CHECKSUM_ITEMS_MAX
         return machine.machine.checksum
 
     assert checksum("a") == checksum("a") != checksum("b")
@@ -164,7 +164,7 @@ def test_a_stream_s_metadata_is_covered_after_a_fold():
         machine.batch("XADD x 1 f v", "XGROUP CREATE x g 0")
         space = machine.machine._space
         stream = streams.own(space, b"x")
-        space.fold_effects()
+        space.fold_checksum_input()
         stream.groups[0].entries_read = read
         machine.do("PING")
         return machine.machine.checksum

@@ -47,7 +47,7 @@ def filled() -> Machine:
 
 def read(machine: Machine, command: str, streams=False, limits=CURRENT, meter=None):
     space = machine.machine._reader
-    space.streams, space.features.limits, space.meter = streams, limits, meter or WorkMeter()
+    space.on_view, space.features.limits, space.meter = streams, limits, meter or WorkMeter()
     return machine.machine.read(command.encode().split())
 
 

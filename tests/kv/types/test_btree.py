@@ -176,7 +176,7 @@ def test_extending_gives_the_pages_steps_and_effects_of_single_inserts(kind):
             tree.extend(keys[70:], values[70:])
         for at, value in enumerate([] if at_once else values):
             tree.put(keys[at], value) if keys else tree.insert(at, value)
-        found.append((machine.digest(), space.looked, space.effects))
+        found.append((machine.digest(), space.looked, space.checksum_input))
     assert found[0] == found[1]
 
 

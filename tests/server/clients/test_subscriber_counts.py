@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.reply import Publication
-from balsadb.raft.messages import CHANNEL_BYTES_MAX
+from balsadb.replica.messages import CHANNEL_BYTES_MAX
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriber_counts import (
     REPORT_BYTES_HIGH,

@@ -10,7 +10,8 @@ import pytest
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, Member
-from balsadb.replica import Replica, ReplicaOptions
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.replica import Replica
 from balsadb.server.peers.admission import Admission
 from balsadb.sim.env.disk import Disk
 from balsadb.storage.directory.datadir import DataDirectory

@@ -13,7 +13,8 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Append
 from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, EntryKind, Member
-from balsadb.replica import Replica, ReplicaOptions
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.replica import Replica
 from balsadb.server.peers.admission import Admission
 from balsadb.sim.env.disk import Disk
 from balsadb.storage.directory.datadir import DataDirectory

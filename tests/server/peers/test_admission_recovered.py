@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from balsadb.replica.view import ReplicaView
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.peers.admission import Admission
 from balsadb.storage.directory.meta import Meta
@@ -40,15 +41,16 @@ class Server:
         raft = SimpleNamespace(
             id=node, configuration=configuration, eligible=False, gone=configuration.removed
         )
-        raft.note_removed = lambda: setattr(self, "silent", True)
         self.replica = SimpleNamespace(
-            machine=SimpleNamespace(level=0),
             levels={},
             now_ms=0,
             node=raft,
             configuration=msgspec.structs.replace(configuration, cluster_id=cluster_id),
             identities={node: (meta.store_id, f"client:{node}")},
         )
+        self.replica.view = ReplicaView(self.replica.node, SimpleNamespace(features=SimpleNamespace(level=0)))
+        self.replica.set_eligible = lambda is_eligible: setattr(self.replica.node, "eligible", is_eligible)
+        self.replica.note_removed = lambda: setattr(self, "silent", True)
         self.admission = Admission(self.replica, self.directory, b"digest")
 
     def dial(self, other: Server, target: int = 0) -> str | None:

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from balsadb.replica.view import ReplicaView
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.peers.admission import Admission
 from balsadb.storage.directory.meta import Meta
@@ -26,13 +27,14 @@ class Server:
         self.directory.update_meta = lambda new: setattr(self.directory, "meta", new)
         configuration = msgspec.structs.replace(FRESH, cluster_id=cluster_id)
         self.replica = SimpleNamespace(
-            machine=SimpleNamespace(level=0),
             levels={},
             now_ms=0,
             node=SimpleNamespace(id=node, configuration=configuration, eligible=False),
             configuration=configuration,
             identities={node: (store, f"client:{node}")},
         )
+        self.replica.view = ReplicaView(self.replica.node, SimpleNamespace(features=SimpleNamespace(level=0)))
+        self.replica.set_eligible = lambda is_eligible: setattr(self.replica.node, "eligible", is_eligible)
         digest = hashlib.sha256(TEXT.encode() + restored).digest()
         self.admission = Admission(self.replica, self.directory, digest)
 

@@ -46,8 +46,8 @@ class Members:
 
 
 def make(configuration: Configuration, book: AddressBook, node: int = 1) -> Peers:
-    raft = SimpleNamespace(id=node, configuration=configuration)
-    replica = SimpleNamespace(node=raft, peer_up=lambda *_: None, peer_lost=lambda _: None)
+    raft = SimpleNamespace(id=node, latest_configuration=configuration)
+    replica = SimpleNamespace(view=raft, peer_up=lambda *_: None, peer_lost=lambda _: None)
     driver = SimpleNamespace(replica=replica, wake=lambda: None, receive=lambda _: None)
     admission = SimpleNamespace(
         hello=lambda target: Hello(PROTOCOL_VERSION, b"c", b"", node, target, b"1" * 16, 1, "", True),

@@ -210,8 +210,8 @@ def test_what_can_be_no_name_is_a_name_without_an_address(host):
 
 def make(port: int) -> Peers:
     configuration = Configuration(voters=(1, 2), members=(Member(2, f"two.test:{port}", ""),))
-    raft = SimpleNamespace(id=1, configuration=configuration)
-    replica = SimpleNamespace(node=raft, peer_up=lambda *_: None, peer_lost=lambda node: None)
+    raft = SimpleNamespace(id=1, latest_configuration=configuration)
+    replica = SimpleNamespace(view=raft, peer_up=lambda *_: None, peer_lost=lambda node: None)
     driver = SimpleNamespace(replica=replica, wake=lambda: None, receive=lambda messages: None)
     admission = SimpleNamespace(
         hello=lambda target: Welcome(1, b"1" * 16, b"c", "", True),

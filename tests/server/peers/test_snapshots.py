@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsadb.replica.view import ReplicaView
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.server.peers import snapshots
 from balsadb.server.peers.calls import PROBE_SECONDS, Calls
@@ -47,9 +48,10 @@ class FakeReplica:
         """Older states are of no use."""
         core = SimpleNamespace(wants=lambda index: index >= self.least, wanted_index=0)
         self.gate = SimpleNamespace(diverged=0)
-        self.node = SimpleNamespace(first_index=base + 1, core=core)
+        self.node = SimpleNamespace(id=1, first_index=base + 1, core=core)
         self.snapshot_index = snapshot_index
         self.machine = SimpleNamespace(applied_index=applied)
+        self.view = ReplicaView(self.node, self.machine)
         self.kept: dict[int, int] = {}
         self.ended: list[tuple[int, int]] = []
         self.busy = 0

@@ -49,8 +49,8 @@ class Node:
 
     def __init__(self, node: int, trust: PeerTrust, address: tuple[str, int] | None = None) -> None:
         self.received: list[object] = []
-        raft = SimpleNamespace(id=node, configuration=MEMBERS)
-        replica = SimpleNamespace(node=raft, peer_up=lambda *_: None, peer_lost=lambda _: None)
+        raft = SimpleNamespace(id=node, latest_configuration=MEMBERS)
+        replica = SimpleNamespace(view=raft, peer_up=lambda *_: None, peer_lost=lambda _: None)
         driver = SimpleNamespace(replica=replica, wake=lambda: None, receive=self.received.append)
         admission = SimpleNamespace(
             hello=lambda target: Hello(PROTOCOL_VERSION, b"c", b"", node, target, b"1" * 16, 1, "", True),

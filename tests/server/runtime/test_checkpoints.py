@@ -61,7 +61,7 @@ class Writing:
         self.wakes = 0
         self.wal = FakeWal()
         replica = SimpleNamespace(
-            machine=self.machine,
+            store=self.machine.store,
             checkpoint_written=self._told,
             checkpoint_near=False,
             waits_for_checkpoints=False,

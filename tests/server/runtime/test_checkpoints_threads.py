@@ -42,9 +42,8 @@ class Bench:
         self.state = state
         self.store = CachedStore(state, 0, cache_bytes_max=0)
         self.done: list[int] = []
-        machine = SimpleNamespace(store=self.store)
         replica = SimpleNamespace(
-            machine=machine,
+            store=self.store,
             checkpoint_written=self._checkpoint_written,
             checkpoint_near=False,
             waits_for_checkpoints=False,

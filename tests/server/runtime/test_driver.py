@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsadb.replica.view import ReplicaView
 from balsadb.errors import InvariantError, ProtocolError, StorageError
 from balsadb.kv.commands.needs import Need
 from balsadb.raft.messages import Heartbeat
@@ -115,7 +116,8 @@ def test_a_node_that_can_not_record_a_peer_it_met_stops():
     configuration = Configuration(voters=(1, 2), members=(Member(2, "b:8001"),))
     node = SimpleNamespace(id=1, configuration=configuration, eligible=True)
     replica = SimpleNamespace(node=node, configuration=node.configuration, identities={1: (b"1" * 16, "")})
-    replica.machine, replica.levels = SimpleNamespace(level=0), {}
+    replica.view, replica.levels = ReplicaView(node, SimpleNamespace(features=SimpleNamespace(level=0))), {}
+    replica.set_eligible = lambda is_eligible: setattr(node, "eligible", is_eligible)
     hello = Hello(PROTOCOL_VERSION, b"", b"digest", 2, 1, b"2" * 16, 1, "", False)
     member = Admission(replica, directory, b"digest")
     with pytest.raises(Stopped, match="no space left"):

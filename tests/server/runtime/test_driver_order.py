@@ -25,7 +25,7 @@ class Replica:
     """Notes the order of its inputs."""
 
     configuration = None
-    node = SimpleNamespace(configuration=None)
+    view = SimpleNamespace(latest_configuration=None)
     removed = False
     has_work = True
     has_suspended = False

@@ -39,7 +39,7 @@ async def surveyed(answer, password_file=None, connected=(2,)):
         member = Member(2, "127.0.0.1:1", f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
         configuration = Configuration(voters=(1, 2), members=(member,), cluster_id=b"\xab")
         parts = SimpleNamespace(
-            replica=SimpleNamespace(configuration=configuration, node=SimpleNamespace(id=1)),
+            replica=SimpleNamespace(configuration=configuration, view=SimpleNamespace(id=1)),
             peers=SimpleNamespace(connected=frozenset(connected)),
             clock=SimpleNamespace(wall_ms=lambda: NOW_MS),
         )

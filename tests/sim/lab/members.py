@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import Configuration
-from balsadb.replica import Replica
+from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 

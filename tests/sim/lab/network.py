@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 from balsadb.raft.messages import (
     AppendResponse,
-    ApplyReport,
     Message,
     ProposeRejected,
     ReadIndexResponse,
     RoundAck,
     VoteResponse,
 )
+from balsadb.replica.messages import ApplyReport
 from balsadb.sim.env.network import Network
 from balsadb.sim.faults import FaultPlan
 from balsadb.wire.frame import encode_messages

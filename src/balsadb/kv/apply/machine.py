@@ -198,7 +198,7 @@ class StateMachine:
         source = Source(base, metadata, sessions)
         for part in self._parts:
             part.load(space, source)
-        space.effects.clear()
+        space.checksum_input.clear()
         space.recover()
         space.check_memory()
         self._pass_time()
@@ -381,7 +381,7 @@ class StateMachine:
         try:
             if space.features.checksums:
                 self.safeguards.extend(space, ran, self._execution.skips)
-            space.effects.clear()
+            space.checksum_input.clear()
             if space.state.digests.wanted:
                 space.state.digests.fulfil(space.index, self._digest(space.index, space.meter))
         except Exception as error:
@@ -523,7 +523,7 @@ class StateMachine:
         base = self.store.base.view()
         view = StateMachine((), None, None, VIEW_CACHE_BYTES)
         view.features.newest_limits = self.features.newest_limits
-        view._space.streams = view._reader.streams = True
+        view._space.on_view = view._reader.on_view = True
         view.restore(base, self._written, None if with_sessions else Sessions())
         view._reader.read_seed = self._reader.read_seed
         view._reader.change_state(events=0)  # `keymiss` was published before the read moved to this read view

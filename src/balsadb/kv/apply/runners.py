@@ -164,7 +164,7 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
     # As in Redis, a script that has begun to write may finish.
     if (
         space.full
-        and not (space.scripting and space.effects)
+        and not (space.scripting and space.checksum_input)
         and (denied := refuse_growth(space, argv)) is not None
     ):
         return denied

@@ -23,6 +23,11 @@ class Statistics:
         return len(self._space.state.scripts), len(kept), sum(len(one.functions) for one in kept)
 
     @property
+    def page_count(self) -> int:
+        """The number of pages of all collections."""
+        return sum(self._space.databases.pages)
+
+    @property
     def part_count(self) -> int:
         """The number of stored parts of large requests."""
         return sum([count for _, count in self._space.state.parts.counts()])

@@ -154,8 +154,8 @@ class Safeguards(Part):
         state = space.state
         # Sessions, scripts and users enter the checksum only by their counts and sizes.
         programs = len(state.scripts), len(state.libraries.kept), len(state.users.data)
-        space.effects.append((ran, skips, len(state.sessions), state.sessions.bytes, programs, state.classes))
-        self.checksum = checksum.extend(self.checksum, space.effects, self._buffer)
+        space.checksum_input.append((ran, skips, len(state.sessions), state.sessions.bytes, programs, state.classes))
+        self.checksum = checksum.extend(self.checksum, space.checksum_input, self._buffer)
 
     def load(self, space: Keyspace, source: Source) -> None:
         """Replace the checksum, the appliers and the pause."""
@@ -210,7 +210,7 @@ class _Usage(Part):
 
 class _LargeRequests(Part):
     def load(self, space: Keyspace, source: Source) -> None:
-        is_needed = not space.streams or source.sessions is None  # on a read view, only for a digest
+        is_needed = not space.on_view or source.sessions is None  # on a read view, only for a digest
         space.change_state(parts=Parts(source.base.parts() if is_needed else ()))
 
     def freeze(self, space: Keyspace, checkpoint: Checkpoint) -> None:

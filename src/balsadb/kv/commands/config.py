@@ -31,6 +31,6 @@ def set_for_cluster(space: Keyspace, argv: list[bytes]) -> Reply:
     except BadSettingError:
         return SYNTAX_ERROR
     space.change_state(settings=space.state.settings.updated(values))
-    space.effects.append(space.state.settings.changed)
+    space.checksum_input.append(space.state.settings.changed)
     space.choose_events(classes)
     return OK

@@ -122,7 +122,7 @@ def say_full(space: Keyspace, argv: list[bytes]) -> Reply:
     if not space.features.cluster_settings:
         return unknown_command(argv)
     space.change_state(settings=space.state.settings.with_disks(argv[1] == b"1"))
-    space.effects.append(space.state.settings.changed)
+    space.checksum_input.append(space.state.settings.changed)
     space.check_memory()
     return OK
 

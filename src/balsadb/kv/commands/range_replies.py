@@ -20,7 +20,7 @@ def array(items: list[Reply]) -> list[Reply]:
 
 def check_range(space: RecordSpace, count: int, command: bytes, instead: bytes) -> None:
     """Raise CommandFailed if a reply of `count` items is too long to be built in memory."""
-    if count > space.limits.items and not space.streams:
+    if count > space.limits.items and not space.on_view:
         # Charge the work before checking the item limit. A read that is charged this much is restarted on a
         # read view if possible, where the item limit does not apply.
         space.meter.add(count)
@@ -34,7 +34,7 @@ def range_reply(
 
     `hidden` is the number of these items that the converter `show` omits, such as expired hash fields.
     """
-    if tree.space.streams:
+    if tree.space.on_view:
         return Streamed(wrap([]), count - hidden, _chunks(tree, start, count, show, wrap, backwards))
     items = tree.read(start, count, show)
     if backwards:

@@ -1,6 +1,6 @@
 """A running checksum of the effects of all entries, which detects diverged replicas (rule S10).
 
-An entry's *effects* are a list (`RecordSpace.effects`) with one item for each change to a key or to a
+An entry's *effects* are a list (`RecordSpace.checksum_input`) with one item for each change to a key or to a
 collection's element. Pages are not included, so the layout of a B+-tree does not matter. The encoding of the
 effects is fixed by feature level 4: a node that records them differently counts as diverged.
 

@@ -34,7 +34,7 @@ from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.size_ledger import SizeLedger
 from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.cell import Cell
-from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
+from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.edited_string import EditedString, String
 from balsadb.kv.store.expiry_index import make_expiry_entry
@@ -201,9 +201,9 @@ class Keyspace(RecordSpace):
         if len(inner.sizes.pending) > 0:
             inner.sizes.settle(self.meter)
         inner.records.merge(self.meter)
-        self.effects += inner.effects
-        if len(self.effects) >= EFFECTS_MAX:
-            self.fold_effects()
+        self.checksum_input += inner.checksum_input
+        if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
+            self.fold_checksum_input()
         self.databases.take(inner.databases)
         self.observed.take(inner.observed)
         self.state = inner.state
@@ -217,12 +217,12 @@ class Keyspace(RecordSpace):
         self.looked += inner.looked
         inner.records.discard()
         inner.observed.discard()
-        inner.effects.clear()
+        inner.checksum_input.clear()
         inner.sizes.pending.clear()
 
-    def fold_effects(self) -> None:
-        """Replace the log entry's list of changes so far (`effects`) by its checksum, to bound its memory."""
-        self.effects[:] = checksum.fold(self.effects) if self.features.checksums else []
+    def fold_checksum_input(self) -> None:
+        """Replace the log entry's list of changes so far (`checksum_input`) by its checksum, to bound its memory."""
+        self.checksum_input[:] = checksum.fold(self.checksum_input) if self.features.checksums else []
 
     def recover(self) -> None:
         """Reset the per-command state after a command has raised an exception."""
@@ -325,7 +325,7 @@ class Keyspace(RecordSpace):
             if self._plain and self._has_ttls and direct.ends_ttl(key):
                 self.count_volatile(key, -1)
             direct.write(key, value, self.index, self.position, 0)
-            self.effects.append(
+            self.checksum_input.append(
                 (self.database, key, value if len(value) <= _NOTED_BYTES_MAX else _noted(value), 0)
             )
         else:
@@ -365,9 +365,9 @@ class Keyspace(RecordSpace):
             isinstance(value, Collection) and value.collection_id == old.collection_id
         ):
             self._drop_pages(old)
-        self.effects.append((self.database, self.key(name), _noted(value), deadline_ms))
-        if len(self.effects) >= EFFECTS_MAX:
-            self.fold_effects()
+        self.checksum_input.append((self.database, self.key(name), _noted(value), deadline_ms))
+        if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
+            self.fold_checksum_input()
 
     def _changed(
         self,
@@ -503,7 +503,7 @@ class Keyspace(RecordSpace):
             return OVER_BUDGET
         self.spent = spent
         self._set(self.name(key), value, 0 if former is None else deadline_of(former))
-        self.effects.append([(offset, _noted(data)) for offset, data in changes])
+        self.checksum_input.append([(offset, _noted(data)) for offset, data in changes])
         return None
 
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
@@ -536,9 +536,9 @@ class Keyspace(RecordSpace):
             self._drop_pages(value)
         if deadline_ms:
             self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
-        self.effects.append((self.database, self.key(name), None))
-        if len(self.effects) >= EFFECTS_MAX:
-            self.fold_effects()
+        self.checksum_input.append((self.database, self.key(name), None))
+        if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
+            self.fold_checksum_input()
 
     # -------------------------------------------------------------- collections
 
@@ -621,12 +621,12 @@ class Keyspace(RecordSpace):
         """Note that a collection will change. Its key enters the checksum ahead of its items' changes."""
         assert isinstance(collection, Collection)
         self._changed(name, collection, False, collection, 0, is_seen)
-        if len(self.effects) >= EFFECTS_MAX:
-            # Hash `effects` before the collection is appended, not after: a newly created stream has no
+        if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
+            # Hash `checksum_input` before the collection is appended, not after: a newly created stream has no
             # metadata yet, so it can't be encoded.
-            self.fold_effects()
+            self.fold_checksum_input()
         noted = collection if collection.kind == STREAM else collection.kind
-        self.effects.append((self.database, self.key(name), noted))
+        self.checksum_input.append((self.database, self.key(name), noted))
         return collection
 
     def settle(self, key: bytes, collection: Collection) -> None:
@@ -650,7 +650,7 @@ class Keyspace(RecordSpace):
         collection = self.own(key, kind, trees)
         self._drop_pages(collection)
         collection.collection_id, collection.pages, collection.item_bytes = 0, 0, UNKNOWN
-        self.effects.append("renew")
+        self.checksum_input.append("renew")
         collection.roots[:] = [empty_leaf() for _ in range(trees)]
         collection.measure()
         return collection
@@ -696,7 +696,7 @@ class Keyspace(RecordSpace):
             raise InvariantError("a read has tried to change a database")
 
     def _replaced(self, effect: object) -> None:
-        self.effects.append(effect)
+        self.checksum_input.append(effect)
         self.observed.database_replaced = True
         self.select(self.database)
 

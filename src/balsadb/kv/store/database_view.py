@@ -23,8 +23,8 @@ from balsadb.kv.store.work_meter import WorkMeter
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-EFFECTS_MAX: Final = 1_024
-"""When a log entry's list of changes (`RecordSpace.effects`) has this many items, they are replaced by their
+CHECKSUM_ITEMS_MAX: Final = 1_024
+"""When a log entry's list of changes (`RecordSpace.checksum_input`) has this many items, they are replaced by their
 checksum. The running checksum depends on this number, so all replicas must use the same."""
 
 
@@ -44,7 +44,7 @@ class RecordSpace:
         "_store",
         "database",
         "databases",
-        "effects",
+        "checksum_input",
         "features",
         "generation",
         "index",
@@ -55,7 +55,7 @@ class RecordSpace:
         "now_ms",
         "position",
         "records",
-        "streams",
+        "on_view",
         "writable",
     )
 
@@ -70,7 +70,7 @@ class RecordSpace:
         """The node's `CachedStore`; None inside a transaction, whose writes are buffered."""
         self._direct = None if is_reader else self._store
         """The same, for blind writes."""
-        self.effects: list[object] = []
+        self.checksum_input: list[object] = []
         """Changes made by the entry being applied, for its checksum (`kv.state.checksum`)."""
         self.databases = Databases()
         self.select(0)
@@ -87,7 +87,7 @@ class RecordSpace:
         """Position of the running command in its log entry. During a read, it is at least the position of
         every change that the entry has made so far."""
         self.features = Features()
-        self.streams = False
+        self.on_view = False
         """True on a read view. Its records never change, so a command may produce its reply in chunks
         (`Streamed`)."""
         self.looked = 0
@@ -116,12 +116,12 @@ class RecordSpace:
         if size > self.limits.reply_bytes:
             raise CommandFailed(reply_too_long(self.limits.reply_bytes))
 
-    def fold_effects(self) -> None:
-        """Shrink `effects`, the list of the current log entry's changes, to bound its memory.
+    def fold_checksum_input(self) -> None:
+        """Shrink `checksum_input`, the list of the current log entry's changes, to bound its memory.
 
         All replicas must call this at the same points, because the running checksum depends on it.
         """
-        self.effects.clear()
+        self.checksum_input.clear()
 
     def look(self, items: int) -> None:
         """Charge the items that a command reads to the work meter and to a script's step limit."""

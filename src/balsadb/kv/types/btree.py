@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
 from balsadb.errors import InvariantError
-from balsadb.kv.store.database_view import EFFECTS_MAX, RecordSpace
+from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import (
     ITEM_BYTES,
@@ -63,7 +63,7 @@ _MEASURED_BYTES: Final = 1024 * 1024
 ROOT: Final = b""
 """Stands for the storage key of a tree's root, which has none: it is inside the collection's record."""
 
-_EFFECTS_MAX: Final = EFFECTS_MAX  # module-level alias: mypyc looks up an imported name on every use
+_CHECKSUM_ITEMS_MAX: Final = CHECKSUM_ITEMS_MAX  # module-level alias: mypyc looks up an imported name on every use
 _PUT: Final = -1
 _INSERT: Final = -2
 _REMOVE: Final = -3
@@ -458,9 +458,9 @@ class Tree:
     def _note(self, effect: object, size: int) -> None:
         """Add a change of an item of `size` bytes to the running checksum."""
         space = self.space
-        space.effects.append(effect)
-        if size > _FOLDED_BYTES or len(space.effects) >= _EFFECTS_MAX:
-            space.fold_effects()
+        space.checksum_input.append(effect)
+        if size > _FOLDED_BYTES or len(space.checksum_input) >= _CHECKSUM_ITEMS_MAX:
+            space.fold_checksum_input()
             space.meter.add(size // UNIT_BYTES)
 
     def _estimate(self, count: int) -> int:

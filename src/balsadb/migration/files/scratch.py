@@ -114,7 +114,7 @@ class Scratch:
         space, records = self.space, self._store
         space.index += 1
         space.spent = _NO_BUDGET
-        space.effects.clear()
+        space.checksum_input.clear()
         space.pass_time(1, False)
         if len(records.buffer.changes) >= CHECKPOINT_KEYS or records.buffer.changed_bytes >= CHECKPOINT_BYTES:
             self._write_checkpoint()

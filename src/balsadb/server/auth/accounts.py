@@ -36,7 +36,7 @@ class Accounts:
 
     def serve(self, replica: Replica, admission: Admission) -> None:
         """Look up ACL users in this replica's state machine from now on."""
-        self._replica, self.users, self._admission = replica, replica.machine.users, admission
+        self._replica, self.users, self._admission = replica, replica.view.users, admission
 
     @property
     def older_member(self) -> NodeId | None:

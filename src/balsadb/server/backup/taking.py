@@ -85,7 +85,7 @@ class Backups:
         async with self.copy() as copy:
             directory = await asyncio.to_thread(tempfile.mkdtemp, dir=os.path.dirname(self._directory))
             try:
-                where = directory, cluster, "1", str(replica.node.id)
+                where = directory, cluster, "1", str(replica.view.id)
                 saved = await run_process("save", copy.path, *where)
                 with await asyncio.to_thread(open, saved.path, "rb") as file:
                     while piece := await asyncio.to_thread(file.read, FILE_PIECE_BYTES):
@@ -126,7 +126,7 @@ class Backups:
         self._driver.wake()
         if (refusal := await answer) is not None:
             raise Unavailable(refusal.text.decode(errors="replace"))
-        return replica.machine.applied_index
+        return replica.view.applied_index
 
     async def _checkpoint(self, index: Index) -> None:
         """Wait until a durable checkpoint covers log entry `index`, requesting one if needed."""

@@ -65,11 +65,11 @@ class Admission:
             protocol_version=PROTOCOL_VERSION,
             cluster_id=self._cluster_id(),
             cluster_digest=self._cluster_digest,
-            node_id=replica.node.id,
+            node_id=replica.view.id,
             target_id=target,
             store_id=meta.store_id,
             boot=meta.boot,
-            client_address=replica.identities[replica.node.id][1],
+            client_address=replica.identities[replica.view.id][1],
             admitted=meta.admitted,
             purpose=purpose,
             peer_address=self._peer_address,
@@ -89,7 +89,7 @@ class Admission:
             return Refused(reason)
         reason = self._meet(hello.node_id, hello.store_id, hello.client_address)
         if reason is not None:
-            gone = hello.node_id in self._replica.node.gone and hello.cluster_id == self._cluster_id()
+            gone = hello.node_id in self._replica.view.gone and hello.cluster_id == self._cluster_id()
             return Refused(reason, self._cluster_id() if gone else b"")
         refusal = self._refuse_copy(hello)
         if refusal is not None:
@@ -97,10 +97,10 @@ class Admission:
         self._note_level(hello.node_id, hello.batch_format)
         replica = self._replica
         return Welcome(
-            node_id=replica.node.id,
+            node_id=replica.view.id,
             store_id=self._directory.meta.store_id,
             cluster_id=self._cluster_id(),
-            client_address=replica.identities[replica.node.id][1],
+            client_address=replica.identities[replica.view.id][1],
             never_met_other=True,
             batch_format=FORMAT_VERSION,
             boot=self._directory.meta.boot,
@@ -134,7 +134,7 @@ class Admission:
         if refusal.copy:
             stop_process(f"{refusal.reason}. {ONE_ALONE}")
         if refusal.removed_from and refusal.removed_from == self._cluster_id():
-            self._replica.node.note_removed()
+            self._replica.note_removed()
         return refusal.reason
 
     def configuration_changed(self) -> None:
@@ -178,7 +178,7 @@ class Admission:
         return self._replica.configuration.cluster_id or self._directory.meta.cluster_id
 
     def _objection(self, hello: Hello) -> str | None:
-        me = self._replica.node.id
+        me = self._replica.view.id
         if hello.protocol_version != PROTOCOL_VERSION:
             return (
                 f"node {me} (BalsaDB {__version__}) speaks peer protocol {PROTOCOL_VERSION}, and node "
@@ -189,7 +189,7 @@ class Admission:
             return f"this is node {me}, not node {hello.target_id}; correct --cluster or --dial"
         if hello.node_id == me:
             return f"node {me} is another process already; ids must be unique"
-        level = self._replica.machine.level
+        level = self._replica.view.features.level
         if hello.batch_format < level:
             return (
                 f"node {hello.node_id} runs an older BalsaDB, which reads command batches up to format "
@@ -222,8 +222,8 @@ class Admission:
 
     def _meet(self, node: NodeId, store_id: bytes, client_address: str) -> str | None:
         """Check a node's store id against the log and `META`, and record it; return any reason to refuse."""
-        configuration = self._replica.node.configuration
-        if self._cluster_id() and configuration.member(node) is None and node not in self._replica.node.gone:
+        configuration = self._replica.view.latest_configuration
+        if self._cluster_id() and configuration.member(node) is None and node not in self._replica.view.gone:
             # Accept a node that is missing from our configuration, because our log may be lagging (rule M1).
             # If the node is a voter, refusing it could keep it from ever being elected. Checking its store id
             # is left to the members that have it in their configuration.
@@ -255,13 +255,13 @@ class Admission:
             stop_process(str(error))
 
     def _update_eligibility(self) -> None:
-        node, meta = self._replica.node, self._directory.meta
+        meta = self._directory.meta
         if not meta.admitted:
             if not self._known_by_the_log() and not self._confirmed_by_all():
-                node.eligible = False
+                self._replica.set_eligible(False)
                 return
             self._write_meta(msgspec.structs.replace(meta, admitted=True))
-        node.eligible = True
+        self._replica.set_eligible(True)
 
     def _known_by_the_log(self) -> bool:
         """Tell whether this node joined an existing cluster and the configuration records its store id.
@@ -270,13 +270,13 @@ class Admission:
         is recorded, so no other data directory can have voted under this id.
         """
         meta = self._directory.meta
-        member = self._replica.node.configuration.member(meta.node_id)
+        member = self._replica.view.latest_configuration.member(meta.node_id)
         return meta.joined and member is not None and member.store_id == meta.store_id
 
     def _confirmed_by_all(self) -> bool:
         """Tell whether all other initial members confirmed that they saw no other store id for this node."""
-        node, meta = self._replica.node, self._directory.meta
-        others = {member for member in node.configuration.voters if member != node.id}
+        view, meta = self._replica.view, self._directory.meta
+        others = {member for member in view.latest_configuration.voters if member != view.id}
         return not meta.joined and others <= self._confirmed
 
 

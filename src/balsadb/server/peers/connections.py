@@ -17,8 +17,8 @@ import ssl
 from typing import Final, cast
 
 from balsadb.errors import ProtocolError
-from balsadb.raft.messages import Message
 from balsadb.raft.types import NodeId
+from balsadb.replica.messages import PeerMessage
 from balsadb.server import sockets
 from balsadb.server.peers import names
 from balsadb.server.peers.addresses import AddressBook
@@ -332,7 +332,7 @@ class Peers:
             if victim.transport is not None:
                 victim.transport.abort()
 
-    def send(self, target: NodeId, messages: list[Message]) -> None:
+    def send(self, target: NodeId, messages: list[PeerMessage]) -> None:
         """Send messages in one frame, or drop them if the peer is disconnected or slow (rule B1)."""
         link = self._links.get(target)
         # A broken connection stays in `_links` for a moment, and writing to it would raise.
@@ -356,7 +356,7 @@ class Peers:
         pause = REDIAL_SECONDS_MIN
         last_reason: str | None = None
         nudge = self._nudges.setdefault(node, asyncio.Event())
-        me, known = self.driver.replica.node.id, self.driver.replica.node.configuration
+        me, known = self.driver.replica.view.id, self.driver.replica.view.latest_configuration
         if me not in known.everyone() and me not in known.removed:
             await nudge.wait()  # a joining node does not dial a peer before that peer has dialled it
         while not self._stopping:  # `_stopping` ends this task even if an error masks its cancellation

@@ -124,7 +124,7 @@ async def ask_in(
     First this node must authenticate on a member's peer port (`introduce`). Otherwise a client password would
     be enough to add a member that lacks the peer secret or a peer certificate.
     """
-    node = replica.node.id
+    node = replica.view.id
     words = [b"RAFT", b"ADD", b"%d" % node, peer_address.encode(), client_address.encode()]
     said, turn, introduced = "", 0, False
     while node not in replica.configuration.everyone() and not replica.removed:

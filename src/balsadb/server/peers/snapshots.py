@@ -184,7 +184,7 @@ class SnapshotSender:
                 self._removal = None
             copy = self._copy
             is_ours = self._copied is self._checkpoints.store
-            if copy is None or not is_ours or copy.offer.index < max(least, replica.node.first_index - 1):
+            if copy is None or not is_ours or copy.offer.index < max(least, replica.view.first_index - 1):
                 self._copy, self._copied = None, self._checkpoints.store
                 self._let_go(copy)
                 index = replica.snapshot_index
@@ -289,7 +289,7 @@ class SnapshotReceiver:
         If this node does not need the snapshot, the reply is `Installed` with its applied index.
         """
         if self._has(offer):
-            return Installed(self._driver.replica.machine.applied_index)
+            return Installed(self._driver.replica.view.applied_index)
         self._check_use(offer)
         if self._installing:
             raise ProtocolError("a snapshot is being installed")
@@ -325,7 +325,7 @@ class SnapshotReceiver:
                 async with self._files:
                     if self._owner is owner:
                         await asyncio.to_thread(incoming.drop)
-                return Installed(replica.machine.applied_index)
+                return Installed(replica.view.applied_index)
             self._check_use(incoming.offer)
             await asyncio.sleep(TICK_SECONDS)
         # From here nothing is applied until the install is done, and a failure stops the process: the state
@@ -351,11 +351,11 @@ class SnapshotReceiver:
     def _has(self, offer: Offer) -> bool:
         """Tell whether the offered snapshot is unnecessary: its index is applied and no repair is due."""
         replica = self._driver.replica
-        return offer.index <= replica.machine.applied_index and not replica.node.core.wanted_index
+        return not replica.view.is_behind(offer.index)
 
     def _check_use(self, offer: Offer) -> None:
         """Raise ProtocolError if the offered snapshot is too old to repair this node or continue its log."""
-        if not self._driver.replica.node.core.wants(offer.index):
+        if not self._driver.replica.view.wants_snapshot(offer.index):
             raise ProtocolError("the snapshot is older than the beginning of the log")
 
     def _of(self, owner: Inbox) -> Incoming:

@@ -169,7 +169,7 @@ class CheckpointWriter:
             (done, future), self._postponed = self._postponed, None
             self._worked(done, future)
             return
-        store = self._replica.machine.store
+        store = self._replica.store
         buffered = len(store.buffer.changes)
         changed, self._changed_keys = buffered - self._changed_keys, buffered
         slices = changed // KEYS_A_SLICE if len(self._queue) > 1 else 0
@@ -224,7 +224,7 @@ class CheckpointWriter:
             stop_process(str(error))  # rule W4: a node must acknowledge nothing after a disk error
 
     def _counted(self, checkpoint: Checkpoint, keys: Sequence[bytes], deadlines: list[int | None]) -> None:
-        self._replica.machine.store.key_count.counted(checkpoint, keys, deadlines)
+        self._replica.store.key_count.counted(checkpoint, keys, deadlines)
         self._go_on()
 
     def _written(self, checkpoint: Checkpoint, written: int) -> None:

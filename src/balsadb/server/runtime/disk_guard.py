@@ -73,7 +73,7 @@ class DiskGuard:
     def start(self) -> None:
         """Measure now, and periodically from now on."""
         # A restart must not reset the hysteresis.
-        self.budget = Budget(is_full=self._replica.machine.state.settings.disks_full)
+        self.budget = Budget(is_full=self._replica.view.settings.disks_full)
         self._looking.start()
 
     def stop(self) -> None:
@@ -89,7 +89,7 @@ class DiskGuard:
             usage = checkpoints.store.usage()
         except OSError:
             return  # out of file descriptors; any real fault of the disk stops the node at its next write
-        unsaved = replica.unapplied_bytes + replica.machine.changed_bytes + checkpoints.waiting_bytes
+        unsaved = replica.unapplied_bytes + replica.view.changed_bytes + checkpoints.waiting_bytes
         if self._live.store is not checkpoints.store:
             self._live = LiveSize(checkpoints.store)
         live = self._live.bound(checkpoints.written_bytes)
@@ -117,9 +117,9 @@ class DiskGuard:
         self._tell(before, usage)
 
     def _is_sweeping(self) -> bool:
-        machine, kept = self._replica.machine, 1 - SWEPT_SHARE
-        keys, parts = machine.statistics.keys_about, machine.statistics.part_count
-        records = keys + PAGE_WEIGHT * sum(machine.databases.pages) + PART_WEIGHT * parts
+        counts, kept = self._replica.view.statistics, 1 - SWEPT_SHARE
+        keys, parts = counts.keys_about, counts.part_count
+        records = keys + PAGE_WEIGHT * counts.page_count + PART_WEIGHT * parts
         self._keys_peak, self._records_peak = max(self._keys_peak, keys), max(self._records_peak, records)
         if self.budget.is_low and (keys < kept * self._keys_peak or records < kept * self._records_peak):
             self._keys_peak, self._records_peak, self._sweep_end = keys, records, monotonic() + SWEEP_SECONDS
@@ -151,7 +151,7 @@ class DiskGuard:
                 spare_bytes=budget.spare,
                 message=_SENTENCES[budget.state],
             )
-        is_refusing = self._replica.machine.state.settings.disks_full
+        is_refusing = self._replica.view.settings.disks_full
         if is_refusing and not self._is_refusing:
             sentence = "too few voters have room on their disks; delete data or enlarge the disks"
             event_log.say("writes-refused", "error", message=sentence)

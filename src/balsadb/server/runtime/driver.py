@@ -19,10 +19,10 @@ from balsadb.errors import BalsaError, EntriesLost, ProtocolError, StorageError
 from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.records import Record
-from balsadb.raft.messages import Message, SubscriberReport
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Configuration, Entry, Index, NodeId
 from balsadb.replica.incidents import Incident
+from balsadb.replica.messages import PeerMessage, SubscriberReport
 from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
@@ -97,7 +97,7 @@ class Disk(Protocol):
 class Sender(Protocol):
     """Sends Raft messages to other nodes."""
 
-    def send(self, target: NodeId, messages: list[Message]) -> None:
+    def send(self, target: NodeId, messages: list[PeerMessage]) -> None:
         """Send messages to a node, or drop them when they can't be sent (rule B1)."""
         ...
 
@@ -216,7 +216,7 @@ class Driver:
             if not self._turning:
                 self._loop.call_soon(self._turn)
 
-    def receive(self, messages: Sequence[Message]) -> None:
+    def receive(self, messages: Sequence[PeerMessage]) -> None:
         """Deliver a peer's messages. A malformed one raises ProtocolError and has no effect."""
         self.replica.tell_time(self._clock.monotonic_ms(), self._clock.wall_ms())
         try:
@@ -312,7 +312,7 @@ class Driver:
             self._write(effects.write)
         for fetch in effects.fetches:
             self._fetch(fetch)
-        applied, known = replica.configuration, replica.node.configuration
+        applied, known = replica.configuration, replica.view.latest_configuration
         if applied is not self._applied or known is not self._known or replica.removed != self._removed:
             self._applied, self._known, self._removed = applied, known, replica.removed
             self.on_configuration()
@@ -343,14 +343,14 @@ class Driver:
             self._called = True
             self._loop.call_later(replica.options.return_ms_max / 1000, self._on_call)
 
-    def _send(self, messages: list[Message]) -> None:
+    def _send(self, messages: list[PeerMessage]) -> None:
         """Send each peer its messages of this turn in one frame."""
         if self.peers is None:
             return
         if len(messages) == 1:
             self.peers.send(messages[0].target, messages)
             return
-        by_target: dict[NodeId, list[Message]] = {}
+        by_target: dict[NodeId, list[PeerMessage]] = {}
         for message in messages:
             batch = by_target.get(message.target)
             if batch is None:

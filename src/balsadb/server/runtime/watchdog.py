@@ -92,7 +92,7 @@ class Watchdog:
                 passed = min(passed, computed)
             limit = STOPPING_HANG_SECONDS if self._stopping else self._seconds
             signal.setitimer(signal.ITIMER_VIRTUAL, self._seconds and self._seconds + _TIMER_LATER_SECONDS)
-            before, progress = progress, replica.machine.progress
+            before, progress = progress, replica.view.progress
             still = still + passed if progress == before and self._beats == beats else 0.0
             busy = busy + passed if progress == before and replica.is_busy else 0.0
             beats = self._beats

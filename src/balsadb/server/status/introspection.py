@@ -147,7 +147,7 @@ class Introspection:
 
     def _open_figures(self) -> Facts:
         """Return the metrics that both RAFT STATUS and /status show. /status needs no login."""
-        parts, history, settings = self.parts, self.history, self.parts.replica.machine.state.settings
+        parts, history, settings = self.parts, self.history, self.parts.replica.view.settings
         volume = os.statvfs(parts.checkpoints.store.path)
         size = "live-sst-files-size"
         times = {
@@ -202,17 +202,17 @@ class Introspection:
         """Return memory usage by MEMORY STATS field, with Redis' field names where they exist."""
         parts = self.parts
         properties = parts.checkpoints.store.properties([*ROCKSDB_MEMORY])
-        resident, store = resident_bytes(), parts.replica.machine.store
+        resident, store = resident_bytes(), parts.replica.store
         return {
             "peak.allocated": max(peak_bytes(), resident),
             "total.allocated": resident,
             "swapped": swapped_bytes(),
             "clients.normal": parts.registry.buffers.total_bytes,
             "requests": parts.replica.requests.held_bytes,
-            "records.changed": parts.replica.machine.changed_bytes,
+            "records.changed": parts.replica.view.changed_bytes,
             "records.cached": store.cache.cached_bytes,
             **{shown: properties.get(name, 0) for name, shown in ROCKSDB_MEMORY.items()},
-            "keys.count": parts.replica.machine.statistics.keys_about,
+            "keys.count": parts.replica.view.statistics.keys_about,
         }
 
     def tallies(self) -> dict[str, int]:

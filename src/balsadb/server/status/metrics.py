@@ -261,7 +261,7 @@ class NodeCollector(Collector):
 
     def _disk(self) -> Iterator[Metric]:
         parts = self._introspection.parts
-        budget, is_refusing = parts.disk.budget, parts.replica.machine.state.settings.disks_full
+        budget, is_refusing = parts.disk.budget, parts.replica.view.settings.disks_full
         yield _gauge("disk_spare_bytes", "Free disk space beyond the node's reserve.", budget.spare)
         yield _gauge("disk_low", "1 while less than a quarter of the disk space is spare.", budget.is_low)
         yield _gauge("disk_full", "1 while only the reserve is left on this node's disk.", budget.is_full)

@@ -18,11 +18,11 @@ def why_unready(replica: Replica, now_ms: int) -> str | None:
         return f"log entry {fault.index} has failed on this node"
     if replica.loading:
         return "the log is being replayed"
-    if replica.node.id not in replica.configuration.everyone():
+    if replica.view.id not in replica.configuration.everyone():
         return "this node is not a member of the cluster yet"
-    if not replica.node.eligible and not replica.node.leader:
+    if not replica.view.eligible and not replica.view.leader:
         return "waiting to meet all initial members once"
-    if not replica.node.leader:
+    if not replica.view.leader:
         return "no leader is known"
     stale_ms = replica.stale_ms(now_ms)
     # Tolerate more staleness during a long command. All nodes apply a long write at the same time, so

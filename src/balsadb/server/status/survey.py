@@ -141,7 +141,7 @@ class Survey:
     def follow(self) -> None:
         """Begin to ask the members that are not asked yet, and forget those that have left."""
         replica = self._parts.replica
-        members = {one for one in replica.configuration.members if one.id != replica.node.id}
+        members = {one for one in replica.configuration.members if one.id != replica.view.id}
         self._cancel(self._tasks.keys() - members)
         self._records = {one.id: self._records.get(one.id) or _Record() for one in members}
         for member in members - self._tasks.keys():
@@ -213,7 +213,7 @@ class Survey:
             connection = _Connection(reader, writer)
             if self._password_file is not None:
                 await connection.ask(b"AUTH", read_password_file(self._password_file))
-            await connection.ask(b"CLIENT", b"SETNAME", b"dashboard-of-node-%d" % self._parts.replica.node.id)
+            await connection.ask(b"CLIENT", b"SETNAME", b"dashboard-of-node-%d" % self._parts.replica.view.id)
             for turn in count():
                 report = await connection.report(whole=not turn)
                 figures, cluster = report.figures, self._parts.replica.configuration.cluster_id.hex()

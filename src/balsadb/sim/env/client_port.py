@@ -13,7 +13,6 @@ from types import SimpleNamespace
 from typing import cast
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import Reply
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import ConnectionOrder, Request
@@ -58,7 +57,7 @@ class _View:
         return self._replica.machine.level
 
     def may_batch(self, argv: list[bytes]) -> bool:
-        return features_at(self.level).early_end and not self._replica.machine.takes_long([argv])
+        return self._replica.view.may_batch(argv)
 
 
 class ClientPort(asyncio.Protocol):

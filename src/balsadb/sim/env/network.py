@@ -9,8 +9,8 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable
 
-from balsadb.raft.messages import Message
 from balsadb.raft.types import NodeId
+from balsadb.replica.messages import PeerMessage
 from balsadb.sim.env.scheduler import Scheduler, draw_below
 from balsadb.sim.faults import FaultPlan
 
@@ -28,14 +28,14 @@ class Network:
         scheduler: Scheduler,
         rng: random.Random,
         plan: FaultPlan,
-        deliver: Callable[[Message], None],
+        deliver: Callable[[PeerMessage], None],
     ) -> None:
         self._scheduler = scheduler
         self._rng = rng
         self._plan = plan
         self._deliver = deliver
         self._cut: set[tuple[NodeId, NodeId]] = set()
-        self._clogged: dict[tuple[NodeId, NodeId], list[Message]] = {}
+        self._clogged: dict[tuple[NodeId, NodeId], list[PeerMessage]] = {}
         self.healthy = False
         """True in the liveness phase, when messages are no longer lost, duplicated or held back."""
         self._arrivals: dict[tuple[NodeId, NodeId], int] = {}
@@ -83,7 +83,7 @@ class Network:
 
     # ----------------------------------------------------------------- sending
 
-    def send(self, message: Message) -> None:
+    def send(self, message: PeerMessage) -> None:
         """Send a message, which may be lost or duplicated."""
         self.sent += 1
         link = (message.source, message.target)
@@ -118,7 +118,7 @@ class Network:
         least = self._plan.delay_us_min
         return least + draw_below(rng, self._plan.delay_us_max - least + 1)
 
-    def _arrive(self, message: Message) -> None:
+    def _arrive(self, message: PeerMessage) -> None:
         # A cut also drops the messages in flight, as a pulled cable does.
         if (message.source, message.target) in self._cut:
             self.lost += 1

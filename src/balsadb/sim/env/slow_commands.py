@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.replica import Replica
+from balsadb.replica.replica import Replica
 from balsadb.server.runtime.driver import SLICE_SECONDS
 from balsadb.sim.env.loop import ProcessLoop
 

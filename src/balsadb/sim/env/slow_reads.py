@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.replica import Replica
+from balsadb.replica.replica import Replica
 from balsadb.sim.watched import WatchedMachine
 
 

@@ -10,8 +10,8 @@ from typing import Final
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Publication, Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
-from balsadb.raft.messages import SubscriberReport
 from balsadb.raft.types import NodeId
+from balsadb.replica.messages import SubscriberReport
 from balsadb.replica.refusals import removed_refusal
 from balsadb.replica.replica import Replica
 from balsadb.replica.request import Request
@@ -106,7 +106,7 @@ class ClientRegistry:
         driver.on_finished = self.finished
         self.subscriptions = Subscriptions(self._push, self._may_hear, self._replica.listen)
         self.subscribers = SubscriberCounts(
-            self.subscriptions, self._replica.node.id, self._replica.boot, self._counting_peers, self._report
+            self.subscriptions, self._replica.view.id, self._replica.boot, self._counting_peers, self._report
         )
         self._reporting = Periodic("reporting subscribers", STEP_SECONDS, self.subscribers.step)
         driver.on_subscribers = self.subscribers.take
@@ -155,7 +155,7 @@ class ClientRegistry:
 
     def scan_cursor(self, key: bytes) -> int:
         """Return the cursor with which a SCAN on this node begins at `key`."""
-        return self._replica.machine.state.cursors.cursor(key)
+        return self._replica.view.scan_cursor(key)
 
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
         """Return whether `maxclients` leaves a slot for this user; `connection` may already hold one."""
@@ -298,9 +298,9 @@ class ClientRegistry:
     def _counting_peers(self) -> list[NodeId]:
         """Return the nodes with which subscriber counts are exchanged. Older releases know no such report."""
         replica = self._replica
-        if not replica.machine.features.subscriber_counts or replica.removed:
+        if not replica.view.features.subscriber_counts or replica.removed:
             return []
-        return [node for node in replica.configuration.everyone() if node != replica.node.id]
+        return [node for node in replica.configuration.everyone() if node != replica.view.id]
 
     def _report(self, report: SubscriberReport) -> None:
         if self._driver.peers is not None:
@@ -309,7 +309,7 @@ class ClientRegistry:
     def _drop_subscribers(self) -> None:
         """Disconnect all subscribers after this node has missed Pub/Sub messages, so they notice the gap."""
         if self._replica.removed:
-            self.subscriptions.refusal = removed_refusal(self._replica.node.id)
+            self.subscriptions.refusal = removed_refusal(self._replica.view.id)
         for connection in list(self._connections.values()):
             if any(connection.state.subscribed.values()):
                 connection.drop()
@@ -358,7 +358,7 @@ class ClientRegistry:
 
     def finished(self, requests: list[Request]) -> None:
         """Schedule a flush for the connections whose requests were answered in this turn."""
-        policies = self._replica.machine.state.settings.memory.policies
+        policies = self._replica.view.settings.memory.policies
         if policies != self._policies:
             self._policies = policies
             self.key_frequency.choose(policies)

@@ -12,8 +12,8 @@ from typing import Final, TypeAlias
 
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.reply import Publication
-from balsadb.raft.messages import CHANNEL_BYTES_MAX, SubscriberReport
 from balsadb.raft.types import NodeId
+from balsadb.replica.messages import CHANNEL_BYTES_MAX, SubscriberReport
 from balsadb.server.clients.services.subscriptions import (
     NODE_BYTES_MAX,
     SUBSCRIPTION_BYTES,
