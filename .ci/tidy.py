@@ -21,6 +21,8 @@ HEADER = (
     "# What exceeds the limits of tidy.py: file, name, measure, size. Sizes may only fall (`make tidy`).\n"
 )
 LIMITS = {"lines": 60, "branches": 24, "class-lines": 300, "methods": 36, "fields": 24}
+TABLES = {"Features"}
+"""Classes that are a list of named values, and grow by design."""
 
 BRANCHES = (ast.If, ast.IfExp, ast.For, ast.AsyncFor, ast.While, ast.ExceptHandler, ast.match_case)
 Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -97,7 +99,7 @@ def offenders(package: Path) -> dict[Item, int]:
     found: dict[Item, int] = {}
     for file in package.rglob("*.py"):
         for name, measure, size in measures(ast.parse(file.read_bytes(), file)):
-            if size > LIMITS[measure]:
+            if size > LIMITS[measure] and name.partition(".")[0] not in TABLES:
                 item = Item(file.relative_to(package).as_posix(), name, measure)
                 found[item] = max(size, found.get(item, 0))  # overloads and setters share a name
     return found

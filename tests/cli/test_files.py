@@ -21,7 +21,7 @@ from balsadb.kv.protocol.features import TYPES
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind, HardState
-from balsadb.replica.appliers import Appliers, encode_appliers
+from balsadb.replica.recovery.appliers import Appliers, encode_appliers
 from balsadb.storage.backup.file import write_backup
 from balsadb.storage.state.rocksdb import StateStore
 

@@ -14,7 +14,7 @@ import installed
 from balsadb.client.tools.ask import ask
 from balsadb.kv.store.databases import keys_among
 from balsadb.kv.store.key_encoding import is_patch
-from balsadb.replica.appliers import decode_appliers
+from balsadb.replica.recovery.appliers import decode_appliers
 from balsadb.storage.backup.file import verify_backup
 from balsadb.storage.backup.restore import restore
 from balsadb.storage.io.files import OsFiles

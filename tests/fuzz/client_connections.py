@@ -9,7 +9,7 @@ from __future__ import annotations
 import hiredis
 
 from balsadb.kv.protocol.reply import OK, Reply
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.dispatch import command_group

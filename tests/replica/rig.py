@@ -11,10 +11,10 @@ from balsadb.raft.messages import Append, Heartbeat, Propose
 from balsadb.raft.node import Node, Options, Recovered, Role
 from balsadb.raft.ready import WriteBatch
 from balsadb.raft.types import Configuration, Entry, Member
+from balsadb.replica.applying.prefetch import Prefetch
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.prefetch import Prefetch
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.runtime.record_reader import read_rest
 from kv.conftest import at_level
 from kv.delta_model import write as write_checkpoint

@@ -10,8 +10,8 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.membership import ChangeStatus, final, joint, planned
 from balsadb.raft.messages import ChangeRequest, ChangeResponse, Heartbeat, Removed
 from balsadb.raft.types import EntryKind, Member
-from balsadb.replica.changes import ACCEPTED, GIVEN_UP, NO_LEADER, OPEN, SYNTAX, ChangeGoal, parse
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.cluster.changes import ACCEPTED, GIVEN_UP, NO_LEADER, OPEN, SYNTAX, ChangeGoal, parse
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 NEW = Member(4, "h:8", "h:7")

@@ -7,7 +7,7 @@ import pytest
 from balsadb.replica.batching.clients import PAUSE_MAX, ClientBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 
 OPTIONS = ReplicaOptions(return_ms_max=2, collect_ms_max=10, collect_commands_min=64)
 

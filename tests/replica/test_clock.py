@@ -14,7 +14,7 @@ from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.types import EntryKind
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.commands.test_expiry import ExpiryIndex
 from replica.rig import WALL_MS, Rig
 

@@ -9,10 +9,10 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.metadata import decode_metadata
-from balsadb.replica.checkpoints import QUIET_TICKS
-from balsadb.replica.eviction_queue import ENTRY_BYTES
+from balsadb.replica.applying.checkpoints import QUIET_TICKS
 from balsadb.replica.messages import KeyUses
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.space.eviction_queue import ENTRY_BYTES
 from replica.rig import Rig
 
 VALUE = "v" * 931

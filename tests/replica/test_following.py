@@ -8,7 +8,7 @@ from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state import change_feed
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 

@@ -8,8 +8,8 @@ from balsadb.kv.protocol.errors import SESSIONS_TOO_LARGE
 from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
-from balsadb.replica.refusals import BEHIND_OPEN, BEHIND_REFUSAL, BUSY, NO_LEADER, UNKNOWN
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.refusals import BEHIND_OPEN, BEHIND_REFUSAL, BUSY, NO_LEADER, UNKNOWN
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import WALL_MS, Rig
 
 

@@ -17,8 +17,8 @@ from balsadb.kv.protocol.errors import TOO_MUCH, reply_too_long
 from balsadb.kv.protocol.features import AGREED
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
-from balsadb.replica import read_runner
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.reads import runner
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 pytestmark = pytest.mark.patches

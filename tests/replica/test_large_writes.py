@@ -13,9 +13,9 @@ from balsadb.kv.protocol.limits import LEGACY, Limits
 from balsadb.kv.protocol.reply import OK
 from balsadb.kv.state.parts import ABANDON, PART, WHOLE, split
 from balsadb.kv.store.metadata import decode_metadata
-from balsadb.replica.own_entries import ABANDONED_TICKS
-from balsadb.replica.refusals import BUSY, NOT_APPLIED
-from balsadb.replica.request import ConnectionOrder
+from balsadb.replica.requests.refusals import BUSY, NOT_APPLIED
+from balsadb.replica.requests.request import ConnectionOrder
+from balsadb.replica.writes.own_entries import ABANDONED_TICKS
 from replica.sizes_rig import SizesRig
 
 VALUE = bytes(range(256)) * 400

@@ -9,10 +9,10 @@ from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
-from balsadb.replica import read_runner, long_reads
-from balsadb.replica.long_reads import SLICE_UNITS
-from balsadb.replica.refusals import NOT_APPLIED, VIEW_CLOSED
-from balsadb.replica.request import ConnectionOrder
+from balsadb.replica.reads import long_reads, runner
+from balsadb.replica.reads.long_reads import SLICE_UNITS
+from balsadb.replica.requests.refusals import NOT_APPLIED, VIEW_CLOSED
+from balsadb.replica.requests.request import ConnectionOrder
 from replica.sizes_rig import SizesRig, received
 
 ITEMS = [b"%04d" % number for number in range(3_000)]

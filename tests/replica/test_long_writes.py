@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 NOTE = b"redis.call('APPEND', 'log', ARGV[1]) "

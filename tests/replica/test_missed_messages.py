@@ -15,7 +15,7 @@ from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, Entry, EntryKind, HardState
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.delta_model import write as write_checkpoint
 from replica.rig import BOOT, STORE, WALL_MS, Rig
 

@@ -9,7 +9,7 @@ import pytest
 
 from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.replica.phase import MachineStatus, Phase
+from balsadb.replica.applying.phase import MachineStatus, Phase
 
 
 def status_in(phase: Phase, replaying: bool = False, diverged: int = 0) -> MachineStatus:

@@ -13,8 +13,8 @@ from balsadb.kv.store import expiry_index
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
-from balsadb.replica import prefetch
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.applying import prefetch
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import WALL_MS, Rig, write_of
 from replica.sizes_rig import SizesRig
 

@@ -10,9 +10,9 @@ from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
 from balsadb.kv.store.metadata import version_of
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.proposals import Proposals
-from balsadb.replica.refusals import NOT_APPLIED
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.refusals import NOT_APPLIED
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.writes.proposals import Proposals
 from replica.rig import Rig
 
 BOOT = 3

@@ -4,8 +4,8 @@ from balsadb.raft.ready import ReadState
 from balsadb.replica.batching.reads import LOOKS_MAX
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.reads import Reads
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.reads.read_index import Reads
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 
 
 class Asked:

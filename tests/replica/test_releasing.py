@@ -12,7 +12,7 @@ from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Member
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.storage.wal.records import SECTOR_BYTES
 
 RELEASE_BYTES = 200_000

@@ -18,7 +18,7 @@ from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, EntryKind, HardState
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import BOOT, Rig
 
 VOTERS = (1, 2, 3)

@@ -12,9 +12,9 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.messages import ApplyReport
-from balsadb.replica.refusals import NO_ROOM_FOR_COMMAND
-from balsadb.replica.request import Request
-from balsadb.replica.room import STUCK_TICKS, Room
+from balsadb.replica.requests.refusals import NO_ROOM_FOR_COMMAND
+from balsadb.replica.requests.request import Request
+from balsadb.replica.space.room import STUCK_TICKS, Room
 from replica.rig import Rig, write_of
 from replica.test_following import do
 

@@ -7,9 +7,9 @@ import pytest
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import OK
-from balsadb.replica.deadlines import STALL_MS_MAX
-from balsadb.replica.refusals import NOT_APPLIED, UNKNOWN
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.deadlines import STALL_MS_MAX
+from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 
 KEYS = [b"key%d" % number for number in range(2_000)]

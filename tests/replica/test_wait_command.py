@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.messages import Heartbeat
-from balsadb.replica.request import Request, RequestKind
+from balsadb.replica.requests.request import Request, RequestKind
 from replica.rig import Rig, write_of
 
 

@@ -11,8 +11,8 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE
 from balsadb.kv.protocol.features import NEWEST, ROBUST
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from balsadb.replica.waiters import SPARE_TIMES, Waiters
+from balsadb.replica.blocking.waiters import SPARE_TIMES, Waiters
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.conftest import Fed
 from replica.rig import Rig
 from replica.test_snapshots import commands, state_of

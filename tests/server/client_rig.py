@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.types import Configuration
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.connection import ClientConnection
 from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS

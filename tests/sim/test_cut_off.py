@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.reply import OK
-from balsadb.replica.refusals import CUT_OFF, CUT_OFF_OPEN
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.refusals import CUT_OFF, CUT_OFF_OPEN
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 from sim.test_failure_scenarios import replica, settled
 from tiers import few

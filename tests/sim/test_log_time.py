@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.server import START_MS
 from sim.lab.cluster import LabCluster
 

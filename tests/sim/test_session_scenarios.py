@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.protocol.errors import SESSION_EXPIRED
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 
 HOUR_MS = 3_600_000

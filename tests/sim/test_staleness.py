@@ -8,8 +8,8 @@ import pytest
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.refusals import TOO_OLD
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.refusals import TOO_OLD
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.world import World
 from sim.lab.cluster import LabCluster
 

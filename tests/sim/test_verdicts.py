@@ -7,10 +7,10 @@ import pytest
 from balsadb.kv.apply.expiring_keys import ExpiringKeys
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.messages import Append
-from balsadb.replica.appliers import VERDICTS_MAX
-from balsadb.replica.phase import Phase
-from balsadb.replica.refusals import DIVERGED
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.applying.phase import Phase
+from balsadb.replica.recovery.appliers import VERDICTS_MAX
+from balsadb.replica.requests.refusals import DIVERGED
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bugs import DRIFTS, RAISES, Bugs, PlantedError
 from sim.lab.cluster import LabCluster
 from tiers import few

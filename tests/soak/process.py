@@ -26,7 +26,7 @@ def scale_down() -> None:
     """Make a node reach, within minutes, the limits that take it hours or months."""
     from balsadb.kv.apply import machine
     from balsadb.kv.store import headers
-    from balsadb.replica import checksums
+    from balsadb.replica.recovery import checksums
     from balsadb.server.peers import snapshots
     from balsadb.server.runtime import data
     from balsadb.server.status import history

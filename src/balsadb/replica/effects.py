@@ -8,11 +8,11 @@ from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Index, NodeId
-from balsadb.replica.incidents import Incident
+from balsadb.replica.applying.prefetch import Prefetch
+from balsadb.replica.applying.touched import Touched
 from balsadb.replica.messages import PeerMessage
-from balsadb.replica.prefetch import Prefetch
-from balsadb.replica.request import Request
-from balsadb.replica.touched import Touched
+from balsadb.replica.recovery.incidents import Incident
+from balsadb.replica.requests.request import Request
 
 
 class Effects:

@@ -32,7 +32,7 @@ class ApplyReport(Addressed, frozen=True, tag=17, kw_only=True):
     """The highest index that this process has ever applied; above `applied` after a rollback."""
     returned: Number = 0
     """The sender has given up any permission to apply entries that the log granted it at or before this index
-    (`replica/appliers.py`)."""
+    (`replica/recovery/appliers.py`)."""
     failed: Number = 0
     """Index of the entry at which the sender is stuck because applying it raised; 0 for none."""
     position: Number = 0
@@ -47,7 +47,7 @@ class ApplyReport(Addressed, frozen=True, tag=17, kw_only=True):
     checksums: Annotated[bytes, Meta(max_length=CHECKSUM_BYTES_MAX)] = b""
     """The state checksum after each of the newest entries up to `applied`: 4 bytes each, little endian."""
     disk_full: bool = False
-    """True if only the reserve is left on the sender's disk (`replica/room.py`)."""
+    """True if only the reserve is left on the sender's disk (`replica/space/room.py`)."""
     disk_room: Number = 0
     """How many bytes one request may add to the sender's disk; 0 if that is unknown."""
     disk_behind: bool = False

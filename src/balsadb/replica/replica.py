@@ -14,40 +14,40 @@ from balsadb.kv.store.records import Record
 from balsadb.raft.node import Node, Role
 from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
-from balsadb.replica.admission import Admission
-from balsadb.replica.all_queues import Queues
+from balsadb.replica.applying.checkpoints import Checkpoints
+from balsadb.replica.applying.executor import Executor
+from balsadb.replica.applying.origin import Origin
+from balsadb.replica.applying.phase import MachineStatus
+from balsadb.replica.applying.prefetch import Prefetch, Prefetcher
+from balsadb.replica.applying.turn import Turn
 from balsadb.replica.batching.applying import ApplyBatching
 from balsadb.replica.batching.wait import Wait
-from balsadb.replica.checkpoints import Checkpoints
-from balsadb.replica.checksums import Checksums
-from balsadb.replica.contact import Contact
-from balsadb.replica.deadlines import Deadlines
-from balsadb.replica.disk import DiskPace
+from balsadb.replica.cluster.contact import Contact
+from balsadb.replica.cluster.disk import DiskPace
+from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.effects import Effects
-from balsadb.replica.eviction import Evictor
-from balsadb.replica.executor import Executor
-from balsadb.replica.gate import ApplyGate
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.long_reads import LongReads
-from balsadb.replica.membership import Membership
 from balsadb.replica.messages import ApplyReport, KeyUses, PeerMessage, SubscriberReport
-from balsadb.replica.origin import Origin
-from balsadb.replica.own_entries import OwnEntries
-from balsadb.replica.phase import MachineStatus
-from balsadb.replica.prefetch import Prefetch, Prefetcher
-from balsadb.replica.queues import Ending
-from balsadb.replica.read_runner import ReadRunner
-from balsadb.replica.refusals import (
+from balsadb.replica.reads.long_reads import LongReads
+from balsadb.replica.reads.runner import ReadRunner
+from balsadb.replica.recovery.checksums import Checksums
+from balsadb.replica.recovery.gate import ApplyGate
+from balsadb.replica.recovery.repair import Repair
+from balsadb.replica.recovery.reports import Reports
+from balsadb.replica.requests.admission import Admission
+from balsadb.replica.requests.deadlines import Deadlines
+from balsadb.replica.requests.interface import Ending
+from balsadb.replica.requests.queues import Queues
+from balsadb.replica.requests.refusals import (
     CUT_OFF,
     CUT_OFF_OPEN,
     UNKNOWN,
 )
-from balsadb.replica.repair import Repair
-from balsadb.replica.reports import Reports
-from balsadb.replica.request import Request
-from balsadb.replica.room import Room
-from balsadb.replica.turn import Turn
+from balsadb.replica.requests.request import Request
+from balsadb.replica.space.eviction import Evictor
+from balsadb.replica.space.room import Room
 from balsadb.replica.view import ReplicaView
+from balsadb.replica.writes.own_entries import OwnEntries
 
 WAITING_MS: Final = 1_000
 """For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader

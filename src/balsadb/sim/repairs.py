@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from balsadb.kv.state.faults import Fault
 from balsadb.raft.quorum import halves_of, is_quorum_of
 from balsadb.raft.types import Configuration, NodeId
-from balsadb.replica.incidents import Disputed, Diverged, Incident
+from balsadb.replica.recovery.incidents import Disputed, Diverged, Incident
 from balsadb.sim.bugs import PlantedError
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.server import Cluster, Server

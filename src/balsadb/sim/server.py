@@ -26,11 +26,11 @@ from balsadb.raft.invariants import Observation, check_step
 from balsadb.raft.node import Node, Options
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Entry, HardState, Index, NodeId
-from balsadb.replica.incidents import Incident
 from balsadb.replica.limits import ReplicaOptions, staggered
 from balsadb.replica.messages import PeerMessage
+from balsadb.replica.recovery.incidents import Incident
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender, TransferChannel
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.disk import Log

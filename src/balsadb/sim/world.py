@@ -17,9 +17,9 @@ from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.core import Core
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term
-from balsadb.replica.incidents import Incident
 from balsadb.replica.messages import PeerMessage
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.recovery.incidents import Incident
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
 from balsadb.sim.checkers.ledger import check_ledger

@@ -4,7 +4,7 @@ from balsadb.client.core.call import ClerkOptions
 from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.client.core.link import GRACE_SECONDS
 from balsadb.errors import OutcomeUnknown
-from balsadb.replica.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
+from balsadb.replica.requests.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
 from client.core.test_core import READ, SERVERS, WRITE, Highest, Play
 
 TAGGED, UNTAGGED = b"*3\r\n$3\r\ntag\r\n*0\r\n:0\r\n", b"-ERR unknown command 'CLERK'\r\n"

@@ -25,7 +25,7 @@ from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.store.records import deadline_of
 from balsadb.kv.store.usage import key_bytes
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
-from balsadb.replica.prefetch import ROUNDS_MAX, Prefetch
+from balsadb.replica.applying.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
 from balsadb.server.runtime.record_reader import read_rest
 from balsadb.sim.commands import is_repeatable
@@ -168,7 +168,7 @@ class Machines:
         return replies[0]
 
     def _prefetch(self, add_needs: Callable[[Needs], object], time_ms: int) -> None:
-        """Read records in rounds, as `replica.prefetch` has a node do it."""
+        """Read records in rounds, as `replica.applying.prefetch` has a node do it."""
         store, room = self.cold.store, PREFETCH_BYTES
         for _ in range(ROUNDS_MAX):
             needs = dict.fromkeys(self.cold.cold.due_keys(time_ms, 1), Need.HEADER)
@@ -267,7 +267,7 @@ def _encoded(reply: Reply) -> bytes:
 def _check_waits(machine: StateMachine, argv: list[bytes], database: int, reply: Blocked) -> None:
     """Nothing has run behind a blocked command, so its node must see no reason to run it again.
 
-    Otherwise it would get the same reply, for ever (`replica.blocking`).
+    Otherwise it would get the same reply, for ever (`replica.blocking.blocked`).
     """
     awaited = awaited_by(argv, database)
     for name in machine.awaited.names_of(awaited):

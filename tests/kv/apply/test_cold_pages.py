@@ -10,7 +10,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
-from balsadb.replica.prefetch import ROUNDS_MAX
+from balsadb.replica.applying.prefetch import ROUNDS_MAX
 from kv.conftest import at_level
 
 

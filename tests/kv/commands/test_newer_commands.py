@@ -11,7 +11,7 @@ from balsadb.kv.apply.permissions import Permissions
 from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.features import ROBUST, TYPES
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.conftest import Fed, words
 from kv.transcript import FOLDER, Machine, answered
 from replica.rig import Rig

@@ -26,7 +26,7 @@ from balsadb.kv.protocol.reply import (
     Verbatim,
 )
 from balsadb.kv.protocol.reply_size import held_bytes, reply_bytes, value_bytes
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.clients.net.reply_weight import unread_bytes
 from kv.conftest import Fed
 

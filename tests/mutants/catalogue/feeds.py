@@ -16,7 +16,7 @@ FEED_BUGS = (
         "P1",
         40,
         (
-            "replica.proposals:Proposals.discard_dead",
+            "replica.writes.proposals:Proposals.discard_dead",
             "for request in payload.requests]",
             "for request in payload.requests if not request.waits]",
         ),
@@ -26,14 +26,18 @@ FEED_BUGS = (
         "a blocking command runs twice for two elements",
         "P2",
         40,
-        ("replica.waiters:Waiters.wake", "waiter.retrying or not (", "not ("),
+        ("replica.blocking.waiters:Waiters.wake", "waiter.retrying or not (", "not ("),
         focus=FEEDS,
     ),
     mutant(
         "a client that stops waiting leaves a command that takes an element",
         "P2",
         40,
-        ("replica.waiters:Waiters.forget", "None if waiter.retrying else waiter.reply", "waiter.reply"),
+        (
+            "replica.blocking.waiters:Waiters.forget",
+            "None if waiter.retrying else waiter.reply",
+            "waiter.reply",
+        ),
         focus=CALM,
         first=15,
     ),
@@ -41,7 +45,11 @@ FEED_BUGS = (
         "a blocking command never times out",
         "P4",
         10,
-        ("replica.blocking:BlockedCommands.tick", "self.waiters.overdue(now_ms)", "self.waiters.overdue(0)"),
+        (
+            "replica.blocking.blocked:BlockedCommands.tick",
+            "self.waiters.overdue(now_ms)",
+            "self.waiters.overdue(0)",
+        ),
         focus=FEEDS,
     ),
     mutant(
@@ -49,7 +57,7 @@ FEED_BUGS = (
         "P1",
         10,
         (
-            "replica.admission:Admission._queue_write",
+            "replica.requests.admission:Admission._queue_write",
             "    is_small = ",
             "    from balsadb.kv.protocol.reply import Publication\n"
             "    published = [argv for argv in request.commands if argv[0] == b'PUBLISH']\n"
@@ -73,14 +81,18 @@ FEED_BUGS = (
         "subscribers are not told that their node installed a snapshot",
         "C4",
         40,
-        ("replica.origin:Origin.installed", "self.missed = True", "pass"),
+        ("replica.applying.origin:Origin.installed", "self.missed = True", "pass"),
         focus=FEEDS,
     ),
     mutant(
         "a restart republishes the messages that it replays",
         "S4",
         40,
-        ("replica.executor:Executor._apply_entry", "if index <= self._status.loaded_index:", "if False:"),
+        (
+            "replica.applying.executor:Executor._apply_entry",
+            "if index <= self._status.loaded_index:",
+            "if False:",
+        ),
         focus=FEEDS,
     ),
     mutant(
@@ -156,7 +168,7 @@ FEED_BUGS = (
         "S4",
         20,
         (
-            "replica.origin:Origin.tell_changes",
+            "replica.applying.origin:Origin.tell_changes",
             "blocked.wake_following(self._machine.awaited.keep_changes())",
             "self._machine.awaited.keep_changes()",
         ),

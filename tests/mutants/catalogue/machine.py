@@ -35,14 +35,18 @@ MACHINE = (
         "a long read takes the last checkpoint, however old",
         "R6",
         10,
-        ("replica.long_reads:LongReads.open_views", " and job.index <= self._checkpoints.durable_index", ""),
+        (
+            "replica.reads.long_reads:LongReads.open_views",
+            " and job.index <= self._checkpoints.durable_index",
+            "",
+        ),
         focus=LONG_READS,
     ),
     mutant(
         "a read view lacks the last applied entry",
         "R6",
         10,
-        ("replica.long_reads:LongReads.add_read", ".applied_index,", ".applied_index - 1,"),
+        ("replica.reads.long_reads:LongReads.add_read", ".applied_index,", ".applied_index - 1,"),
         focus=LONG_READS,
     ),
     mutant(
@@ -50,7 +54,7 @@ MACHINE = (
         "R6",
         10,
         (
-            "replica.long_reads:LongReads.open_views",
+            "replica.reads.long_reads:LongReads.open_views",
             "job.view = self._machine.open_view(job.request is None)",
             "job.view = vars(self).pop('spare', None) or vars(self).setdefault(\n"
             "                'spare', self._machine.open_view(True)\n"

@@ -45,7 +45,7 @@ PRESSURE = (
         "B4",
         "replica/test_time_slices.py",
         (
-            "replica.read_runner:ReadRunner.answer",
+            "replica.reads.runner:ReadRunner.answer",
             "self._status.is_usable",
             "self._status.is_usable or self._status.is_busy",
         ),

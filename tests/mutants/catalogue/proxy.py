@@ -51,7 +51,7 @@ PROXY_BUGS = (
         "a node does not renew the session of a blocked command",
         "S2",
         150,
-        ("replica.blocking:BlockedCommands.keep_sessions", "self._proposals.add(renewal)", "pass"),
+        ("replica.blocking.blocked:BlockedCommands.keep_sessions", "self._proposals.add(renewal)", "pass"),
         focus=HEALTHY_PROXY,
     ),
     mutant(

@@ -33,7 +33,7 @@ READS = (
         "R1",
         20,
         (
-            "replica.reads:Reads.flush",
+            "replica.reads.read_index:Reads.flush",
             "if self._node.read_index(self._context):",
             "if self._node.leader != self._node.id:\n"
             "        self._confirmed.append((0, self._node.term, ReadIndexBatch(requests, now_ms)))\n"
@@ -44,7 +44,7 @@ READS = (
         "a confirmed read does not wait for its index",
         "R1",
         20,
-        ("replica.reads:Reads.runnable", "confirmed[0][0] <= applied", "True"),
+        ("replica.reads.read_index:Reads.runnable", "confirmed[0][0] <= applied", "True"),
     ),
     mutant(
         "a read joins a read-index request that was already sent",

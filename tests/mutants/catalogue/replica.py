@@ -8,7 +8,7 @@ REPLICA = (
         "P1",
         40,
         (
-            "replica.proposals:Proposals.flush",
+            "replica.writes.proposals:Proposals.flush",
             "if window and window[-1].term != node.term:",
             "if window and window[-1].term != node.term:\n"
             "            self.discard_dead(node.term)\n"
@@ -20,7 +20,11 @@ REPLICA = (
         "payloads of the current term are treated as dead",
         "P1",
         20,
-        ("replica.proposals:Proposals.discard_dead", "window[0].term >= term", "window[0].term > term"),
+        (
+            "replica.writes.proposals:Proposals.discard_dead",
+            "window[0].term >= term",
+            "window[0].term > term",
+        ),
     ),
     mutant(
         "a duplicate payload runs again",
@@ -54,7 +58,7 @@ REPLICA = (
         "a client gets the reply to a write of a cloned node",
         "P2",
         "replica/test_replica.py::test_rule_p2_no_client_is_answered_with_what_a_copy_of_the_node_wrote",
-        ("replica.origin:Origin.answer", "if own is None:", "if outcome.boot > self.boot:"),
+        ("replica.applying.origin:Origin.answer", "if own is None:", "if outcome.boot > self.boot:"),
     ),
     mutant(
         "the boot counter is not incremented",
@@ -78,7 +82,7 @@ REPLICA = (
         "scenario 33",
         40,
         (
-            "replica.origin:Origin.answer",
+            "replica.applying.origin:Origin.answer",
             "if not outcome.ran or outcome.node != self._node or outcome.boot < self._boot:\n"
             "        return False\n    if own is None:",
             "window = self.proposals._window\n"
@@ -93,7 +97,7 @@ REPLICA = (
         "an unknown outcome is reported as not applied",
         "P1",
         40,
-        ("replica.proposals:Proposals.tick", "(request, UNKNOWN)", "(request, not_proposed(True))"),
+        ("replica.writes.proposals:Proposals.tick", "(request, UNKNOWN)", "(request, not_proposed(True))"),
         first=8,
     ),
     mutant(
@@ -101,7 +105,7 @@ REPLICA = (
         "P6",
         40,
         (
-            "replica.request:ConnectionOrder.admits",
+            "replica.requests.request:ConnectionOrder.admits",
             "return not self.backlog and (self.in_flight == 0 or self.kind is kind)",
             "return True",
         ),
@@ -111,7 +115,7 @@ REPLICA = (
         "P6",
         20,
         (
-            "replica.proposals:Proposals._take",
+            "replica.writes.proposals:Proposals._take",
             "(base + position - start, command) for",
             "(base, command) for",
         ),
@@ -120,13 +124,13 @@ REPLICA = (
         "payloads without progress are not sent again",
         "P3",
         40,
-        ("replica.proposals:Proposals.resend", "node.leader != node.id", "False"),
+        ("replica.writes.proposals:Proposals.resend", "node.leader != node.id", "False"),
     ),
     scripted(
         "payloads are resent in reverse order",
         "P3",
         "replica/test_proposals.py::test_payloads_without_progress_are_sent_again_in_order_byte_for_byte",
-        ("replica.proposals:Proposals.resend", "in self._window]", "in reversed(self._window)]"),
+        ("replica.writes.proposals:Proposals.resend", "in self._window]", "in reversed(self._window)]"),
     ),
     scripted(
         "a write in flight outlives the refusal of the write before it",
@@ -139,7 +143,7 @@ REPLICA = (
         "P9",
         30,
         (
-            "replica.admission:Admission._dispatch",
+            "replica.requests.admission:Admission._dispatch",
             "order.refused_from and order.is_refused(request)",
             "False",
         ),
@@ -156,7 +160,7 @@ REPLICA = (
         "P3",
         40,
         (
-            "replica.proposals:Proposals.discard_dead",
+            "replica.writes.proposals:Proposals.discard_dead",
             "self._requeue([request for payload in window for request in payload.requests])",
             "pass",
         ),

@@ -40,7 +40,7 @@ SESSIONS = (
         "S6",
         20,
         (
-            "replica.executor:Executor._apply_commands",
+            "replica.applying.executor:Executor._apply_commands",
             "entry.time_ms, payload, slots",
             "self._node.core.wall_ms, payload, slots",
         ),

@@ -60,7 +60,11 @@ SNAPSHOTS = (
         "a checkpoint includes entries that are not synced locally",
         "C3",
         100,
-        ("replica.checkpoints:Checkpoints.freeze", "or machine.applied_index > node.durable_index", ""),
+        (
+            "replica.applying.checkpoints:Checkpoints.freeze",
+            "or machine.applied_index > node.durable_index",
+            "",
+        ),
         focus={"small_checkpoints": True, "power_losses": 60.0, "slow_sync": 0.1},
         first=13,
     ),
@@ -69,7 +73,7 @@ SNAPSHOTS = (
         "C1",
         60,
         (
-            "replica.checkpoints:Checkpoints.freeze",
+            "replica.applying.checkpoints:Checkpoints.freeze",
             "return machine.freeze()",
             "checkpoint = machine.freeze(); node.compact(checkpoint.index); return checkpoint",
         ),
@@ -80,7 +84,7 @@ SNAPSHOTS = (
         "C1, scenario 58",
         60,
         (
-            "replica.checkpoints:Checkpoints.written",
+            "replica.applying.checkpoints:Checkpoints.written",
             "min([checkpoint.index, tail_first - 1, *kept])",
             "min(self._node.applied_index, self._node.durable_index)",
         ),
@@ -103,16 +107,17 @@ SNAPSHOTS = (
         "the log after a snapshot is compacted during its transfer",
         "C5",
         "replica/test_snapshots.py::test_what_a_follower_is_being_sent_keeps_the_log_behind_it",
-        ("replica.checkpoints:Checkpoints.written", "tail_first - 1, *kept", "tail_first - 1"),
+        ("replica.applying.checkpoints:Checkpoints.written", "tail_first - 1, *kept", "tail_first - 1"),
     ),
     scripted(
         "payloads that a snapshot includes are reported as not applied",
         "P4",
         "replica/test_snapshots.py",
         (
-            "replica.origin:Origin.installed",
+            "replica.applying.origin:Origin.installed",
             "self._requests.refuse(request, UNKNOWN)",
-            "from balsadb.replica.refusals import NOT_APPLIED; self._requests.refuse(request, NOT_APPLIED)",
+            "from balsadb.replica.requests.refusals import NOT_APPLIED; "
+            "self._requests.refuse(request, NOT_APPLIED)",
         ),
     ),
     mutant(
@@ -144,6 +149,6 @@ SNAPSHOTS = (
         "reads of cold keys are answered out of order",
         "P6",
         "replica/test_prefetch.py",
-        ("replica.read_runner:ReadRunner._answer_due", "request = due.popleft()", "request = due.pop()"),
+        ("replica.reads.runner:ReadRunner._answer_due", "request = due.popleft()", "request = due.pop()"),
     ),
 )

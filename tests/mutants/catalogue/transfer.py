@@ -60,7 +60,7 @@ TRANSFER = (
         100,
         (f"{RECEIVER}.begin", "if self._has(offer):", "if False:"),
         ("raft.core:Core.wants", "index > self.log.applied_index", "True"),
-        ("replica.executor:Executor.begin_install", "self._machine.store.checkpoints", "False"),
+        ("replica.applying.executor:Executor.begin_install", "self._machine.store.checkpoints", "False"),
         focus=LATE,
     ),
 )

@@ -9,14 +9,14 @@ VERDICTS = (
         "a majority skips what another node may have applied",
         "S9",
         30,
-        ("replica.appliers:revise", "elif failed > floor and not admitted:", "elif failed:"),
+        ("replica.recovery.appliers:revise", "elif failed > floor and not admitted:", "elif failed:"),
         focus=RAISING,
     ),
     scripted(
         "a process that has exited is assumed to have applied nothing",
         "S9",
         "sim/test_verdicts.py::test_what_was_acknowledged_before_a_restart_is_not_skipped_when_its_replay_raises",
-        ("replica.appliers:revise", "floor = index", "pass"),
+        ("replica.recovery.appliers:revise", "floor = index", "pass"),
     ),
     mutant(
         "a command that raised is not rolled back",
@@ -33,7 +33,11 @@ VERDICTS = (
         "a node replaces its state without an agreeing majority",
         "S10",
         "sim/test_verdicts.py::test_without_an_agreeing_majority_nothing_is_replaced",
-        ("replica.checksums:Checksums.outvoted_by", "if is_quorum_of(halves, agreeing):", "if True:"),
+        (
+            "replica.recovery.checksums:Checksums.outvoted_by",
+            "if is_quorum_of(halves, agreeing):",
+            "if True:",
+        ),
     ),
     mutant(
         "a checkpoint forgets the checksum",

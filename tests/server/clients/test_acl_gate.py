@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.apply.acl import Account
-from balsadb.replica.request import ConnectionOrder
+from balsadb.replica.requests.request import ConnectionOrder
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.clients.commands.client import describe
 from balsadb.server.clients.context.client_state import ClientState

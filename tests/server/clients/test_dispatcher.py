@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Status
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
-from balsadb.replica.request import ConnectionOrder, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.dispatch import transaction

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.reply import Publication
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import HELD_BYTES_MAX, Kind, Subscriptions
 

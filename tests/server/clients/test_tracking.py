@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
-from balsadb.replica.touched import Touched
+from balsadb.replica.applying.touched import Touched
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.clients.context.client_state import ClientState, Mode, TrackingState
 from balsadb.server.clients.services import tracking
 from balsadb.server.clients.services.tracking import Tracking

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from balsadb.replica.view import ReplicaView
 from balsadb.raft.types import Configuration, Member
+from balsadb.replica.view import ReplicaView
 from balsadb.server.peers.admission import Admission
 from balsadb.storage.directory.meta import Meta
 from balsadb.wire.frame import Refused, Welcome

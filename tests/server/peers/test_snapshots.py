@@ -12,8 +12,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsadb.replica.view import ReplicaView
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.replica.view import ReplicaView
 from balsadb.server.peers import snapshots
 from balsadb.server.peers.calls import PROBE_SECONDS, Calls
 from balsadb.server.peers.snapshots import Inbox, SnapshotReceiver, SnapshotSender

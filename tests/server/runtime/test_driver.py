@@ -8,13 +8,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsadb.replica.view import ReplicaView
 from balsadb.errors import InvariantError, ProtocolError, StorageError
 from balsadb.kv.commands.needs import Need
 from balsadb.raft.messages import Heartbeat
 from balsadb.raft.types import Configuration, Member
-from balsadb.replica.prefetch import Prefetch
-from balsadb.replica.time_slices import TimeSlices
+from balsadb.replica.applying.prefetch import Prefetch
+from balsadb.replica.applying.time_slices import TimeSlices
+from balsadb.replica.view import ReplicaView
 from balsadb.server.peers import admission
 from balsadb.server.peers.admission import Admission
 from balsadb.server.runtime import driver

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
 from balsadb.sim.workloads.clients import DEFINITE

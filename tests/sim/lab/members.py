@@ -5,7 +5,7 @@ from __future__ import annotations
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 
 CHANGE_MS = 5_000

@@ -1,6 +1,6 @@
 """The internal commands that measure the databases and evict keys. Only the leader proposes them.
 
-The leader chooses the keys (`replica.eviction`), because which keys were used is not replicated state.
+The leader chooses the keys (`replica.space.eviction`), because which keys were used is not replicated state.
 """
 
 from __future__ import annotations

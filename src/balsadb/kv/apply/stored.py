@@ -154,7 +154,9 @@ class Safeguards(Part):
         state = space.state
         # Sessions, scripts and users enter the checksum only by their counts and sizes.
         programs = len(state.scripts), len(state.libraries.kept), len(state.users.data)
-        space.checksum_input.append((ran, skips, len(state.sessions), state.sessions.bytes, programs, state.classes))
+        space.checksum_input.append(
+            (ran, skips, len(state.sessions), state.sessions.bytes, programs, state.classes)
+        )
         self.checksum = checksum.extend(self.checksum, space.checksum_input, self._buffer)
 
     def load(self, space: Keyspace, source: Source) -> None:

@@ -15,6 +15,7 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.limits import LOOKED_BYTES
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.string_writes import edit
 from balsadb.kv.store.edited_string import PIECE_BYTES, String, edited, part_of
 
 _bitmap = Family("bitmap")
@@ -349,7 +350,7 @@ def _bitfield(reads_only: bool, space: Keyspace, argv: list[bytes]) -> Reply:
             changes.append((first, piece))
         replies.append(old if name == b"SET" else new)
     if len(value) > len(before) or _differs(space, value, before, changes):
-        refusal = space.edit(argv[1], value, former, changes)
+        refusal = edit(space, argv[1], value, former, changes)
         if refusal is not None:
             return refusal
     if size:

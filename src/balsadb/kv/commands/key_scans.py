@@ -21,6 +21,7 @@ from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
+from balsadb.kv.state.key_ranges import last_key, slice_keys
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.btree import SLICE_BYTES
 
@@ -74,7 +75,7 @@ def scan(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | None) -> Reply:
     start = max(space.state.cursors.resume(cursor), glob.prefix)  # no other keys can match
-    keys, then, _ = space.slice(start, count, glob.prefix)
+    keys, then, _ = slice_keys(space, start, count, glob.prefix)
     found: list[Reply] = []
     left = SCAN_BYTES_MAX
     for key in keys:
@@ -162,7 +163,7 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
     space.count_items(_KEYS_LOOKS)
     position: bytes | None = glob.prefix
     while position is not None:
-        keys, position, _ = space.slice(position, _SLICE_KEYS, glob.prefix)
+        keys, position, _ = slice_keys(space, position, _SLICE_KEYS, glob.prefix)
         length = sum(len(key) for key in keys)
         # Each replica may get a different number of keys from `space.slice`. So near a limit of KEYS, check
         # the limit after each key instead of each batch, so that all replicas fail at the same key (rule S4).
@@ -197,7 +198,7 @@ def _legacy_keys(space: Keyspace, glob: Glob) -> Reply:
     looked = size = 0
     position: bytes | None = glob.prefix
     while position is not None and looked <= LEGACY_KEYS_MAX:
-        some, position, count = space.slice(position, LEGACY_KEYS_MAX + 1 - looked, glob.prefix)
+        some, position, count = slice_keys(space, position, LEGACY_KEYS_MAX + 1 - looked, glob.prefix)
         size += sum(len(key) for key in some)
         looked = looked + count if size <= LEGACY_BYTES_MAX else LEGACY_KEYS_MAX + 1
         if looked <= LEGACY_KEYS_MAX:
@@ -226,11 +227,11 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
     """Internal: return a key at or after a random point chosen by the node."""
     # `argv[1]` is 8 random bytes, which select a point between the database's first and last key.
     chance = int.from_bytes(argv[1][:8], "big")
-    some, then, _ = space.slice(b"", RANDOM_ALL_MAX)
+    some, then, _ = slice_keys(space, b"", RANDOM_ALL_MAX)
     if some and then is None:
         return some[chance % len(some)]
     start = some[0] if some else b""
-    last = space.last_key()
+    last = last_key(space)
     if last is None:
         return None
     same = 0
@@ -244,7 +245,7 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
         slices = RANDOM_SLICES_MAX
         while then is not None and slices:
             slices -= 1
-            some, then, _ = space.slice(then, SCAN_KEYS_MAX)
+            some, then, _ = slice_keys(space, then, SCAN_KEYS_MAX)
             if some:
                 return some[chance % min(len(some), _RANDOM_CHOICES)]
     return None
@@ -258,7 +259,7 @@ def logged_random_key(space: Keyspace, argv: list[bytes]) -> Reply:
     first: list[bytes] = []
     position: bytes | None = b""
     while position is not None and len(first) < SCAN_KEYS_MAX:
-        some, position, _ = space.slice(position, SCAN_KEYS_MAX)
+        some, position, _ = slice_keys(space, position, SCAN_KEYS_MAX)
         first += some
     del first[SCAN_KEYS_MAX:]
     space.count_items(_KEYS_LOOKS)

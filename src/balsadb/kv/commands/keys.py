@@ -7,12 +7,12 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.needs import Headers
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_SUCH_KEY
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, OVER_BUDGET
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import TYPE_NAMES, Collection, Value
-from balsadb.kv.store.records import VALUE
+from balsadb.kv.store.records import VALUE, Record, deadline_of
 from balsadb.kv.types.long_lists import SLICE_ITEMS
 
 _generic = Family("generic", level=PLAIN)
@@ -126,12 +126,23 @@ def _move(space: Keyspace, key: bytes, to: bytes) -> ErrorReply | None:
         return NO_SUCH_KEY
     if key == to:
         return None
-    refusal = space.rename(key, to, record)
+    refusal = _move_record(space, key, to, record)
     if refusal is None:
         # As in Redis, the keyspace event `new` is published even if the destination existed.
         space.notify(events.NEW, b"new", to)
         space.notify(events.GENERIC, b"rename_from", key)
         space.notify(events.GENERIC, b"rename_to", to)
+    return refusal
+
+
+def _move_record(space: Keyspace, key: bytes, to: bytes, record: Record) -> ErrorReply | None:
+    """Rename a key, keeping its TTL and overwriting the target; return the error reply if that fails."""
+    size = space.rewritten_bytes(record[VALUE])
+    if space.spent + len(key) + len(to) * 2 + size > space.spent_max:
+        return OVER_BUDGET  # the write budget is checked up front, because two writes follow
+    refusal = space.replace(to, record[VALUE], deadline_of(record), space.header(to))
+    if refusal is None:
+        space.remove(space.name(key), record, moved=True)
     return refusal
 
 

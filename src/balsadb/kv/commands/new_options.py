@@ -1,7 +1,7 @@
 """Recognizes the options that feature level 4 has added to older commands.
 
 Below that level a handler rejects such an option, as older versions do. A node looks for these options before
-it proposes a command, so that the client learns the real reason (`replica/levels.py`).
+it proposes a command, so that the client learns the real reason (`replica/writes/levels.py`).
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ from __future__ import annotations
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.string_writes import update
 from balsadb.kv.store.records import Record
 
 
@@ -26,7 +27,7 @@ def update_string(
     space: Keyspace, key: bytes, value: bytes, former: Record | None, event: bytes
 ) -> ErrorReply | None:
     """Set a string and keep its TTL (`Keyspace.update`); on success, publish the keyspace event `event`."""
-    refusal = space.update(key, value, former)
+    refusal = update(space, key, value, former)
     if refusal is None and space.state.events:
         space.notify(events.STRING, event, key, former is None)
     return refusal

@@ -8,6 +8,7 @@ from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.string_writes import edit
 from balsadb.kv.store.edited_string import EditedString, String, edited
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.store.work_meter import UNIT_BYTES
@@ -34,7 +35,7 @@ def overwrite(
     for at in range(_COPIED_BYTES, len(data), _COPIED_BYTES):
         space.meter.add(_COPIED_BYTES // UNIT_BYTES)
         value = edited(value, offset + at, data[at : at + _COPIED_BYTES])
-    refusal = space.edit(key, value, former, [(offset, data)])
+    refusal = edit(space, key, value, former, [(offset, data)])
     if refusal is None and space.state.events:
         space.notify(events.STRING, event, key, former is None)
     return refusal

@@ -16,6 +16,7 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR, VALUE_TOO_LONG, WRONG_TYPE,
 from balsadb.kv.protocol.features import PLAIN, ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.string_writes import update
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record
 
@@ -82,7 +83,7 @@ def _store(
     space: Keyspace, key: bytes, value: bytes, former: Record | None, keep: bool, deadline: int
 ) -> ErrorReply | None:
     """Set a key with the expiry time `deadline`, or with `keep` its former one, and publish the events."""
-    refusal = space.update(key, value, former) if keep else space.replace(key, value, deadline, former)
+    refusal = update(space, key, value, former) if keep else space.replace(key, value, deadline, former)
     if refusal is None:
         space.notify(events.STRING, b"set", key, former is None and not space.is_due(deadline))
         if deadline:

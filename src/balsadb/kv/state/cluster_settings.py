@@ -38,7 +38,7 @@ SETTING_LEVELS: Final[Mapping[bytes, int]] = {
 """The feature level from which each setting exists."""
 
 _DISKS_FULL: Final = b"disks-full"
-"""An entry beside the settings that only the leader sets (`replica/room.py`)."""
+"""An entry beside the settings that only the leader sets (`replica/space/room.py`)."""
 
 
 class ClusterSettings:

@@ -1,7 +1,7 @@
 """Commands that raise an exception (rule S9).
 
 A handler that raises may have made some of its changes, so the state machine is unusable until it is rolled
-back. The cluster then decides whether to skip the command (`replica.appliers`).
+back. The cluster then decides whether to skip the command (`replica.recovery.appliers`).
 """
 
 from __future__ import annotations

@@ -36,11 +36,11 @@ from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
 from balsadb.kv.store.databases import DATABASES
-from balsadb.kv.store.edited_string import EditedString, String
+from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.expiry_index import make_expiry_entry
-from balsadb.kv.store.headers import StringLength, header_of
+from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
-from balsadb.kv.store.key_encoding import NAMED, end_of, needs_no_escape, pages_of
+from balsadb.kv.store.key_encoding import needs_no_escape, pages_of
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
@@ -52,23 +52,14 @@ if TYPE_CHECKING:
 _NOTED_BYTES_MAX: Final = 4_096
 """For a value longer than this, only its CRC is added to the running checksum (`kv.state.checksum`), which
 saves copying the value."""
-_REWRITTEN_SHARE: Final = 256
-"""When a log entry rewrites a string that it has already written, this many bytes count as one byte of the
-write budget. The charge bounds the time spent copying."""
-_COPIED_BYTES: Final = 4_096
-"""Rewriting this many bytes of a string counts as one item read towards a script's step limit."""
-_EDITED_STRINGS: Final = 4
-"""Editing a long string charges its whole length to the write budget. Outside transactions, that charge is
-capped at `Limits.entry_bytes` divided by this number. Otherwise one SETBIT on a huge string would exceed
-`entry_bytes`, and the log entry's remaining commands would have to be proposed again."""
 
 
-def _noted(value: Value) -> object:
+def noted(value: Value) -> object:
     """Return the form in which a value enters the running checksum (`kv.state.checksum`)."""
     if isinstance(value, bytes):
         return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
     if isinstance(value, EditedString):
-        # For a string that was edited in place, the length is enough here: `Keyspace.edit` adds the changed
+        # For a string that was edited in place, the length is enough here: `edit` adds the changed
         # bytes to the running checksum separately.
         return value.size
     assert isinstance(value, Collection)
@@ -221,7 +212,7 @@ class Keyspace(RecordSpace):
         inner.sizes.pending.clear()
 
     def fold_checksum_input(self) -> None:
-        """Replace the log entry's list of changes so far (`checksum_input`) by its checksum, to bound its memory."""
+        """Replace the log entry's list of changes so far by its checksum, to bound its memory."""
         self.checksum_input[:] = checksum.fold(self.checksum_input) if self.features.checksums else []
 
     def recover(self) -> None:
@@ -326,10 +317,10 @@ class Keyspace(RecordSpace):
                 self.count_volatile(key, -1)
             direct.write(key, value, self.index, self.position, 0)
             self.checksum_input.append(
-                (self.database, key, value if len(value) <= _NOTED_BYTES_MAX else _noted(value), 0)
+                (self.database, key, value if len(value) <= _NOTED_BYTES_MAX else noted(value), 0)
             )
         else:
-            self._set(self.name(key), value, 0)
+            self.put(self.name(key), value, 0)
         return None
 
     def write_all(self, values: Mapping[bytes, bytes]) -> ErrorReply | None:
@@ -345,11 +336,11 @@ class Keyspace(RecordSpace):
             return OVER_BUDGET
         self.spent = spent
         for key, value in values.items():
-            self._set(self.name(key), value, 0)
+            self.put(self.name(key), value, 0)
         return None
 
-    def _set(self, name: bytes, value: Value, deadline_ms: int) -> None:
-        """Set a key's record, and free the old value's pages."""
+    def put(self, name: bytes, value: Value, deadline_ms: int) -> None:
+        """Set the record of a storage key without any check, and free the old value's pages."""
         self.meter.add(1)
         old: Value | None = b""  # where no count depends on the old record, it is not read
         had_ttl = False
@@ -365,7 +356,7 @@ class Keyspace(RecordSpace):
             isinstance(value, Collection) and value.collection_id == old.collection_id
         ):
             self._drop_pages(old)
-        self.checksum_input.append((self.database, self.key(name), _noted(value), deadline_ms))
+        self.checksum_input.append((self.database, self.key(name), noted(value), deadline_ms))
         if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
             self.fold_checksum_input()
 
@@ -433,7 +424,7 @@ class Keyspace(RecordSpace):
             else:
                 # Copy the collection: for RENAME and COPY it is still the source key's value.
                 value = value.copy()
-        self._set(name, value, deadline_ms)
+        self.put(name, value, deadline_ms)
         self._move_expiry_entry(name, former_ms, deadline_ms)
         if isinstance(value, Collection) and has_deadlines(value):
             self.schedule_field_expiry(key, Hash(self, value).next_deadline)
@@ -455,57 +446,6 @@ class Keyspace(RecordSpace):
             if deadline_ms:
                 self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
 
-    def update(self, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
-        """Set a key to a string and keep its TTL; return the error reply if that fails."""
-        deadline_ms = 0 if former is None else deadline_of(former)
-        reused = 0
-        if former is not None and self.features.exact_charges:
-            self.look_in_tree(len(value) // _COPIED_BYTES)
-            if former[INDEX] == self.index and isinstance(former[VALUE], (bytes, StringLength)):
-                # This log entry has already charged the old value to the write budget. The new value replaces
-                # it in memory, so most of that charge is refunded (rule S5).
-                reused = min(len(value), len(former[VALUE]))
-                reused -= reused // _REWRITTEN_SHARE
-        self.spent -= reused
-        refusal = self.replace(key, value, deadline_ms, former) if deadline_ms else self.write(key, value)
-        if refusal is not None:
-            self.spent += reused
-        return refusal
-
-    def edit(
-        self, key: bytes, value: String, former: Record | None, changes: list[tuple[int, bytes]]
-    ) -> ErrorReply | None:
-        """Like `update`, for a string that differs from `former` only by `changes`, as (offset, data).
-
-        The checksum covers only the changes, so that nothing reads the whole string.
-        """
-        if isinstance(value, bytes):
-            return self.update(key, value, former)
-        if not self.features.string_edits:
-            return self.update(key, value.joined(), former)
-        if len(key) > KEY_BYTES_MAX:
-            return KEY_TOO_LONG
-        if value.size > self.limits.value_bytes:
-            return VALUE_TOO_LONG
-        # Count the work of joining the `EditedString` into `bytes` now, because a later command that joins it
-        # does not count that work.
-        if self.scripting:
-            self.look_in_tree(value.size // _COPIED_BYTES)
-        else:
-            self.meter.add(min(value.size // _COPIED_BYTES, self.meter.interval))
-        # The whole string stays in memory until a checkpoint, so its length is charged to the write budget,
-        # once per log entry (rule S5).
-        held = value.size - (len(former[VALUE]) if former is not None and former[INDEX] == self.index else 0)
-        if not self.in_transaction:
-            held = min(held, self.limits.entry_bytes // _EDITED_STRINGS)
-        spent = self.spent + len(key) + max(held, sum([len(data) for _, data in changes]))
-        if spent > self.spent_max:
-            return OVER_BUDGET
-        self.spent = spent
-        self._set(self.name(key), value, 0 if former is None else deadline_of(former))
-        self.checksum_input.append([(offset, _noted(data)) for offset, data in changes])
-        return None
-
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
         """Delete keys atomically, given their records or headers; return the error reply if that fails."""
         spent = self.spent + sum(len(key) for key in former)
@@ -515,16 +455,6 @@ class Keyspace(RecordSpace):
         for key, record in former.items():
             self.remove(self.name(key), record)
         return None
-
-    def rename(self, key: bytes, to: bytes, record: Record) -> ErrorReply | None:
-        """Rename a key, keeping its TTL and overwriting the target; return the error reply if that fails."""
-        size = self.rewritten_bytes(record[VALUE])
-        if self.spent + len(key) + len(to) * 2 + size > self.spent_max:
-            return OVER_BUDGET  # the write budget is checked up front, because two writes follow
-        refusal = self.replace(to, record[VALUE], deadline_of(record), self.header(to))
-        if refusal is None:
-            self.remove(self.name(key), record, moved=True)
-        return refusal
 
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
         """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
@@ -556,11 +486,6 @@ class Keyspace(RecordSpace):
             if isinstance(value, bytes) or (size > LONG_ROOT_BYTES and self.features.exact_charges)
             else 0
         )
-
-    def check_removal(self, count: int, command: bytes, instead: bytes) -> None:
-        """Below feature level 4, raise CommandFailed if removing `count` items exceeds `limits.items`."""
-        if not self.features.large_limits:
-            self.check_items(count, command, instead)
 
     def check_room(self, key: bytes, size: int) -> None:
         """Raise CommandFailed if `key` is too long or `size` bytes exceed the remaining write budget.
@@ -598,7 +523,7 @@ class Keyspace(RecordSpace):
             if len(key) > KEY_BYTES_MAX:
                 raise CommandFailed(KEY_TOO_LONG)
             roots: list[Node] = [empty_leaf() for _ in range(trees)]
-            self._set(name, Collection(kind, roots), 0)
+            self.put(name, Collection(kind, roots), 0)
         elif found.size > LONG_ROOT_BYTES:
             cell = self.records.cell(name)
             if cell is not None and cell.index != self.index:
@@ -622,11 +547,11 @@ class Keyspace(RecordSpace):
         assert isinstance(collection, Collection)
         self._changed(name, collection, False, collection, 0, is_seen)
         if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
-            # Hash `checksum_input` before the collection is appended, not after: a newly created stream has no
+            # Fold the list before the collection is appended, not after: a newly created stream has no
             # metadata yet, so it can't be encoded.
             self.fold_checksum_input()
-        noted = collection if collection.kind == STREAM else collection.kind
-        self.checksum_input.append((self.database, self.key(name), noted))
+        item = collection if collection.kind == STREAM else collection.kind
+        self.checksum_input.append((self.database, self.key(name), item))
         return collection
 
     def settle(self, key: bytes, collection: Collection) -> None:
@@ -744,32 +669,3 @@ class Keyspace(RecordSpace):
                 messages.append(Publication(b"__keyspace@%d__:%b" % (number, key), event, False))
             if self.state.events & KEYEVENT:
                 messages.append(Publication(b"__keyevent@%d__:%b" % (number, event), key, False))
-
-    # -------------------------------------------------------------------- scans
-
-    def slice(self, start: bytes, count: int, prefix: bytes = b"") -> tuple[list[bytes], bytes | None, int]:
-        """Scan up to `count` records from `start` on for keys with a prefix.
-
-        Return the unexpired keys, the key to resume at (None at the end), and the number of keys found
-        including expired ones. The key at which one call stops may differ between replicas. The total over a
-        whole scan does not, so it may be charged to a script's step limit.
-        """
-        found, then = self.records.slice(self.name(start), count)
-        self.meter.add(len(found))
-        end = end_of(self.name(prefix)) if prefix else self._end
-        found = [one for one in found if one[0] < end]
-        keys = [self.key(name) for name, deadline in found if not self.is_due(deadline)]
-        return keys, self.key(then) if then is not None and then < end else None, len(found)
-
-    def last_key(self) -> bytes | None:
-        """Return the greatest key, which may be a recently deleted one; None if the database is empty.
-
-        The result differs between replicas, so only reads outside the log may use it.
-        """
-        last = self.store.last_key(self._end)
-        return None if last is None or last < self._prefix else self.key(last)
-
-    @property
-    def _end(self) -> bytes:
-        """The storage key at which the selected database's keys end (exclusive)."""
-        return end_of(self._prefix) if self._prefix else NAMED

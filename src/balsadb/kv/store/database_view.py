@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 CHECKSUM_ITEMS_MAX: Final = 1_024
-"""When a log entry's list of changes (`RecordSpace.checksum_input`) has this many items, they are replaced by their
+"""When a log entry's `RecordSpace.checksum_input` has this many items, they are replaced by their
 checksum. The running checksum depends on this number, so all replicas must use the same."""
 
 
@@ -42,9 +42,9 @@ class RecordSpace:
         "_plain",
         "_prefix",
         "_store",
+        "checksum_input",
         "database",
         "databases",
-        "checksum_input",
         "features",
         "generation",
         "index",
@@ -53,9 +53,9 @@ class RecordSpace:
         "looked",
         "meter",
         "now_ms",
+        "on_view",
         "position",
         "records",
-        "on_view",
         "writable",
     )
 
@@ -104,6 +104,11 @@ class RecordSpace:
         """Raise CommandFailed if a command would process too many items. The error suggests `instead`."""
         if count > self.limits.items:
             raise CommandFailed(too_many_items(command, self.limits.items, instead))
+
+    def check_removal(self, count: int, command: bytes, instead: bytes) -> None:
+        """Below feature level 4, raise CommandFailed if removing `count` items exceeds `limits.items`."""
+        if not self.features.large_limits:
+            self.check_items(count, command, instead)
 
     def check_lookups(self, count: int, command: bytes) -> None:
         """Raise CommandFailed if a multi-key command needs too many element lookups."""

@@ -70,7 +70,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     checksum: int = 0
     """Running checksum of the changes made by all entries since feature level 4 (`kv.state.checksum`)."""
     appliers: bytes = b""
-    """The encoded list of the processes that may apply entries (`replica.appliers`); initially empty."""
+    """The encoded list of the processes that may apply entries (`replica.recovery.appliers`)."""
     expiry_paused_ms: int = 0
     """Log time until which active expiry is paused because it raised an exception (rule S9)."""
     settings: tuple[tuple[bytes, bytes], ...] = ()

@@ -63,7 +63,9 @@ _MEASURED_BYTES: Final = 1024 * 1024
 ROOT: Final = b""
 """Stands for the storage key of a tree's root, which has none: it is inside the collection's record."""
 
-_CHECKSUM_ITEMS_MAX: Final = CHECKSUM_ITEMS_MAX  # module-level alias: mypyc looks up an imported name on every use
+_CHECKSUM_ITEMS_MAX: Final = (
+    CHECKSUM_ITEMS_MAX  # module-level alias: mypyc looks up an imported name on every use
+)
 _PUT: Final = -1
 _INSERT: Final = -2
 _REMOVE: Final = -3

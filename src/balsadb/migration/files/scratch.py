@@ -27,6 +27,7 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
+from balsadb.kv.state.key_ranges import slice_keys
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
@@ -152,7 +153,7 @@ class Scratch:
         """Yield each key with its value and absolute expiry time."""
         start: bytes | None = b""
         while start is not None:
-            keys, start, _ = self.space.slice(start, _SLICE_KEYS)
+            keys, start, _ = slice_keys(self.space, start, _SLICE_KEYS)
             for key in keys:
                 record = self.space.get(key)
                 assert record is not None

@@ -19,7 +19,7 @@ from typing import Final
 
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import ConnectionOrder, Request
+from balsadb.replica.requests.request import ConnectionOrder, Request
 
 TENTHS_ENOUGH: Final = 9
 """Queued writes wait for the next commands of the clients that were just answered. The wait ends once this

@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.replica.batching.clients import ClientBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.request import ConnectionOrder, Request
+from balsadb.replica.requests.request import ConnectionOrder, Request
 
 LONE_REQUESTS: Final = 2
 """With at most this many requests queued or in flight, writes don't wait for the batch in flight. Otherwise

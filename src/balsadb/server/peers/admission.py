@@ -18,7 +18,7 @@ from balsadb.errors import StorageError
 from balsadb.kv.protocol.batch import FORMAT_VERSION
 from balsadb.kv.protocol.features import USERS
 from balsadb.raft.types import NodeId
-from balsadb.replica.identity import stranger
+from balsadb.replica.cluster.identity import stranger
 from balsadb.replica.replica import Replica
 from balsadb.server.peers.copies import Copies, Identification
 from balsadb.server.runtime.failure import stop_process

@@ -15,7 +15,7 @@ from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node as RaftNode
 from balsadb.raft.node import Options
 from balsadb.raft.types import Configuration, Member, Millis, NodeId
-from balsadb.replica.identity import OLD_META, later_start
+from balsadb.replica.cluster.identity import OLD_META, later_start
 from balsadb.replica.limits import ReplicaOptions, staggered
 from balsadb.replica.replica import Replica
 from balsadb.server.config import ServeConfig

@@ -21,12 +21,12 @@ from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.records import Record
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Configuration, Entry, Index, NodeId
-from balsadb.replica.incidents import Incident
+from balsadb.replica.applying.prefetch import Prefetch
+from balsadb.replica.applying.touched import Touched
 from balsadb.replica.messages import PeerMessage, SubscriberReport
-from balsadb.replica.prefetch import Prefetch
+from balsadb.replica.recovery.incidents import Incident
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import Request
-from balsadb.replica.touched import Touched
+from balsadb.replica.requests.request import Request
 from balsadb.server.runtime.disk import Log, LogDisk
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.record_reader import is_short, read_rest, read_some

@@ -8,7 +8,7 @@ from balsadb.kv.commands.needs import Need
 from balsadb.kv.store.expiry_index import REFILL_ENTRIES
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, header_of
 from balsadb.kv.store.records import VALUE, Record
-from balsadb.replica.prefetch import Prefetch
+from balsadb.replica.applying.prefetch import Prefetch
 from balsadb.storage.state.reading import KEYS_AT_ONCE
 
 SHORT_KEYS_MAX: Final = 64

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from balsadb.kv.state.faults import Fault
 from balsadb.raft.types import Index, Millis
-from balsadb.replica.incidents import (
+from balsadb.replica.recovery.incidents import (
     Disputed,
     Diverged,
     Incident,

@@ -15,7 +15,7 @@ from typing import cast
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import Reply
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import ConnectionOrder, Request
+from balsadb.replica.requests.request import ConnectionOrder, Request
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.commands.view import NodeView

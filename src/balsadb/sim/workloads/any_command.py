@@ -16,7 +16,7 @@ from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
-from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.sim.commands import CommandGenerator, is_repeatable
 from balsadb.sim.failures import SafetyViolation

@@ -11,7 +11,7 @@ import random
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.order import OrderChecker
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation

@@ -9,7 +9,7 @@ import random
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Operation

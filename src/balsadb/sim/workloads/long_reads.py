@@ -13,7 +13,7 @@ from typing import Final
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import EXEC, RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.scaling import collected
 from balsadb.sim.views import ServerView, WorldView

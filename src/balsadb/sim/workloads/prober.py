@@ -6,7 +6,7 @@ import random
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.records import VALUE
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bugs import DRIFTS, RAISES
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.views import WorldView

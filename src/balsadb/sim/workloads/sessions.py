@@ -17,7 +17,7 @@ from balsadb.kv.protocol.batch import ONCE_EXEC
 from balsadb.kv.protocol.errors import SEQUENCE_BELOW, SESSION_EXPIRED
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
 from balsadb.sim.views import WorldView

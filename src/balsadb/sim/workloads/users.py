@@ -20,7 +20,7 @@ from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.errors import USER_GONE
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Operation
 from balsadb.sim.views import ServerView, WorldView

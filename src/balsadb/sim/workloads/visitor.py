@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 from balsadb.sim.history import Operation
 from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.clients import THINK_US_MAX

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.types import EntryKind, Millis
-from balsadb.replica.appliers import verdicts_in
+from balsadb.replica.recovery.appliers import verdicts_in
 from balsadb.storage.backup.file import write_backup
 from balsadb.storage.repair.inspect import at_rest, inspect
 from balsadb.storage.repair.sole_voter import configuration_in_force

@@ -12,7 +12,7 @@ from balsadb.kv.protocol.batch import decode_batch
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY
 from balsadb.raft.entry import has_appliers, payload_of
 from balsadb.raft.types import Entry, EntryKind, Index
-from balsadb.replica.appliers import decode_appliers
+from balsadb.replica.recovery.appliers import decode_appliers
 
 
 class EntrySummary(msgspec.Struct, frozen=True):

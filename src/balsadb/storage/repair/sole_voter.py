@@ -30,7 +30,7 @@ from balsadb.raft.configuration import decode_configuration, encode_configuratio
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Index, Member, Term
-from balsadb.replica.appliers import verdicts_in
+from balsadb.replica.recovery.appliers import verdicts_in
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.directory.meta import Meta
 from balsadb.storage.directory.opening import open_log

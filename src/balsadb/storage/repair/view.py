@@ -21,8 +21,8 @@ from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry, payload_of
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Entry, Index, NodeId
-from balsadb.replica.appliers import verdicts_in
-from balsadb.replica.entries import apply_entry
+from balsadb.replica.applying.entries import apply_entry
+from balsadb.replica.recovery.appliers import verdicts_in
 from balsadb.storage.directory.meta import Meta
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.space import open_whole

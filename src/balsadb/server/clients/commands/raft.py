@@ -3,8 +3,8 @@
 STATUS replies with a map of the fields of `facts.node_facts` and `Introspection.figures`. MEMBERS replies
 with one map per member, with the fields of `facts.member_facts`. `docs/monitoring.md` explains all fields.
 Only the leader knows the `matched_index` of other members; elsewhere it is 0. Booleans are 1 and 0, in RESP2
-and RESP3 alike. `replica.changes` answers ADD, REMOVE, REPLACE and TRANSFER, with +OK once the change is
-complete.
+and RESP3 alike. `replica.cluster.changes` answers ADD, REMOVE, REPLACE and TRANSFER, with +OK once the change
+is complete.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 
 
 class Replies(Enum):

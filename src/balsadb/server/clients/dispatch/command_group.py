@@ -10,7 +10,7 @@ from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
 from balsadb.kv.protocol.wrappers import inner_name
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, TrackingState

@@ -8,8 +8,8 @@ from __future__ import annotations
 from functools import partial
 
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.replica.refusals import is_retryable
-from balsadb.replica.request import Request
+from balsadb.replica.requests.refusals import is_retryable
+from balsadb.replica.requests.request import Request
 from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.auth.passwords import DEFAULT, WRONG_PASSWORD
 from balsadb.server.auth.user_changes import Loggable

@@ -18,7 +18,7 @@ from typing import Final, cast
 
 from balsadb.errors import ViewClosed
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import Attempt
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
 from balsadb.server.clients.context.client_state import Replies

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.replica.request import ConnectionOrder
+from balsadb.replica.requests.request import ConnectionOrder
 from balsadb.server.auth.passwords import NO_USER
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.client_input import ClientInput

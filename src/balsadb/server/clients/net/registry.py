@@ -12,9 +12,9 @@ from balsadb.kv.protocol.reply import ErrorReply, Publication, Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.raft.types import NodeId
 from balsadb.replica.messages import SubscriberReport
-from balsadb.replica.refusals import removed_refusal
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import Request
+from balsadb.replica.requests.refusals import removed_refusal
+from balsadb.replica.requests.request import Request
 from balsadb.resp.encode import encode_reply
 from balsadb.server import sockets
 from balsadb.server.auth.logins import Logins

@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.context.replies import tagged
 from balsadb.server.clients.dispatch.command_group import names_of

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from balsadb.kv.protocol.reply_size import ITEM_BYTES, held_bytes
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 
 
 def unread_bytes(waiting: Iterable[bytes | Request]) -> tuple[int, int]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.replica.replica import Replica
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 
 _DATA: Final = frozenset({RequestKind.READ, RequestKind.STALE_READ, RequestKind.WRITE})
 

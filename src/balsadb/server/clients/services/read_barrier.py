@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.replica.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 
 
 class ReadBarrier:

@@ -13,7 +13,7 @@ from time import perf_counter_ns
 from typing import Final, NamedTuple
 
 from balsadb.kv.state.observations import Stopwatch
-from balsadb.replica.request import Request
+from balsadb.replica.requests.request import Request
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import SLOW_COMMANDS, SLOWER_THAN_US
 from balsadb.server.clients.services.redaction import disclose, shorten

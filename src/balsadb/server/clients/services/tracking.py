@@ -17,8 +17,8 @@ from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import Push, Reply
 from balsadb.kv.protocol.wrappers import unwrap_run_as
 from balsadb.raft.types import Index
-from balsadb.replica.request import Request
-from balsadb.replica.touched import Touched
+from balsadb.replica.applying.touched import Touched
+from balsadb.replica.requests.request import Request
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState, TrackingState
 from balsadb.server.clients.context.settings import TRACKED_KEYS

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.replica.request import Command
+from balsadb.replica.requests.request import Command
 from balsadb.sim.workloads.visitor import Visitor
 
 

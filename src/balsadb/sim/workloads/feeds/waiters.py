@@ -9,7 +9,7 @@ from typing import Final
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.reply import ErrorReply, NullArray
 from balsadb.raft.types import NodeId
-from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.clients import DEFINITE

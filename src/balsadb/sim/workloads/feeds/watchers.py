@@ -16,7 +16,7 @@ from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply, Status
 from balsadb.kv.state.change_feed import HISTORY_BYTES_MAX
 from balsadb.raft.types import Index
-from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.watched import WatchedMachine

@@ -11,7 +11,7 @@ from typing import Final
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, PublishCount
-from balsadb.replica.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.feeds.book import Book

@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 
 from balsadb.kv.protocol import errors
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
-from balsadb.replica import refusals
+from balsadb.replica.requests import refusals
 from balsadb.sim.checkers.order import OrderChecker
 from balsadb.sim.checkers.witness import Effect
 from balsadb.sim.failures import SafetyViolation

@@ -1,0 +1,1 @@
+"""Applies committed entries, and makes checkpoints between them."""

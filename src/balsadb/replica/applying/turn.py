@@ -1,0 +1,75 @@
+"""What the entries and the reads of one turn share: its output, its time, and its budget."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.state.observations import Stopwatch
+from balsadb.replica.applying.phase import MachineStatus, Phase
+from balsadb.replica.applying.time_slices import TimeSlices
+from balsadb.replica.effects import Effects
+
+_STEP_BYTES: Final = 16
+"""In a turn's apply cost, one Lua step counts as this many written bytes, which take about as long."""
+
+
+class Turn:
+    """The current turn. A suspended command resumes in a later one, so it must not keep copies of fields."""
+
+    __slots__ = (
+        "_machine",
+        "_status",
+        "answered_bytes",
+        "deadline_ms",
+        "effects",
+        "now_ms",
+        "slices",
+        "spent_bytes",
+        "stopwatch",
+    )
+
+    def __init__(self, machine: StateMachine, status: MachineStatus) -> None:
+        self._machine = machine
+        self._status = status
+        self.slices = TimeSlices()
+        self.stopwatch: Stopwatch | None = None
+        """Times this node's commands; None if timing is off."""
+        self.effects = Effects([])
+        self.now_ms = 0
+        self.deadline_ms = 0
+        """The new deadline of a request that makes progress in this turn."""
+        self.spent_bytes = 0
+        """Apply cost of this turn: the bytes that entries wrote, plus script steps converted to bytes."""
+        self.answered_bytes = 0
+        """Bytes of the replies to the reads of this turn."""
+
+    def begin(self, effects: Effects, now_ms: int, deadline_ms: int) -> None:
+        """Begin a turn, whose output goes to `effects`."""
+        self.effects, self.now_ms, self.deadline_ms = effects, now_ms, deadline_ms
+        self.spent_bytes = self.answered_bytes = 0
+
+    def offer_yield(self) -> None:
+        """Suspend the running entry or read until a later turn, if its time slice is over."""
+        status = self._status
+        if not status.is_installing and self.slices.must_yield():
+            if not status.is_busy:
+                status.enter(Phase.SUSPENDED)
+            self.effects.again = True
+            self.slices.suspend()
+
+    def end_job(self) -> bool:
+        """Note that an entry or a read has finished; tell whether it had been suspended."""
+        was_suspended = self._status.is_busy
+        if was_suspended:
+            self._status.enter(Phase.IDLE)
+        return was_suspended
+
+    def note_scripts(self, is_own: bool) -> None:
+        """Charge the Lua steps of recent scripts to `spent_bytes`, and keep their log lines if `is_own`."""
+        scripts = self._machine.state.scripts
+        if scripts.steps:
+            self.spent_bytes += _STEP_BYTES * scripts.take_steps()
+            lines = scripts.take_lines()
+            if lines and is_own:
+                self.effects.logged = [*self.effects.logged, *lines]

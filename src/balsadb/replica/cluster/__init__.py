@@ -1,0 +1,1 @@
+"""This node among the others: members, identities, contact, and fitness to lead."""

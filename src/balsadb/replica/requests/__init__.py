@@ -1,0 +1,1 @@
+"""How a request gets in, where it waits, and how it is answered."""

@@ -1,0 +1,178 @@
+"""Decides where a new request goes: to one of the queues, or back to its client with an error."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.raft.node import Node
+from balsadb.replica.applying.phase import MachineStatus
+from balsadb.replica.cluster.contact import Contact
+from balsadb.replica.cluster.membership import Membership
+from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX, ReplicaOptions
+from balsadb.replica.recovery.repair import Repair
+from balsadb.replica.requests.deadlines import Deadlines
+from balsadb.replica.requests.queues import Queues
+from balsadb.replica.requests.refusals import (
+    BEHIND_REFUSAL,
+    BLOCKING_TOO_LARGE,
+    BUSY,
+    CUT_OFF,
+    LOADING,
+    NOT_APPLIED,
+    TOO_OLD,
+)
+from balsadb.replica.requests.request import Request, RequestKind
+from balsadb.replica.space.room import CHECKED_BYTES, Room
+from balsadb.replica.writes.levels import NEEDED_MAX
+
+# Aliases of enum members: an enum attribute lookup costs more than the rest of dispatching a request.
+_READ: Final = RequestKind.READ
+_CLOCK: Final = RequestKind.CLOCK
+_WRITE: Final = RequestKind.WRITE
+_CHANGE: Final = RequestKind.CHANGE
+_WAIT: Final = RequestKind.WAIT
+_STALE_READ: Final = RequestKind.STALE_READ
+_NEEDED_MAX: Final = NEEDED_MAX
+
+
+class Admission:
+    """The way of a request from its connection's backlog into a queue."""
+
+    def __init__(
+        self,
+        node: Node,
+        machine: StateMachine,
+        status: MachineStatus,
+        options: ReplicaOptions,
+        deadlines: Deadlines,
+        queues: Queues,
+        membership: Membership,
+        contact: Contact,
+        repair: Repair,
+        room: Room,
+    ) -> None:
+        self._node = node
+        self._machine = machine
+        self._status = status
+        self._options = options
+        self._deadlines = deadlines
+        self._requests = queues.requests
+        self._queues = queues
+        self._membership = membership
+        self._contact = contact
+        self._repair = repair
+        self._room = room
+        self._small_bytes = min(CHECKED_BYTES, options.large_bytes)
+        self.disks_full = False
+        """Whether the state said at the last tick that the disks are full."""
+
+    @property
+    def is_too_stale(self) -> bool:
+        """Tell whether the state is too old even for a READONLY read (rule R4)."""
+        stale_ms = self._queues.reads.stale_ms(self._deadlines.now_ms)
+        return stale_ms is None or stale_ms > self._options.stale_read_ms
+
+    def submit(self, request: Request) -> None:
+        """Accept a request that has just arrived."""
+        order, requests, deadlines = request.order, self._requests, self._deadlines
+        request.deadline_ms = deadlines.now_ms - deadlines.excused_ms + deadlines.timeout_ms
+        request.number = order.submitted = order.submitted + 1
+        if not requests.hold(request):  # rule B1: a request refused before it is queued never runs
+            order.in_flight += 1
+            requests.refuse(request, BUSY)
+        elif order.admits(request.kind):
+            self._dispatch(request)
+        else:
+            order.backlog.append(request)
+
+    def move_backlogs(self) -> None:
+        """Dispatch the requests that waited for earlier ones of another kind on their connection.
+
+        This loops instead of recursing, since a connection may have many such requests.
+        """
+        ready_backlogs = self._requests.ready_backlogs
+        while ready_backlogs:
+            order = ready_backlogs.popleft()
+            backlog = order.backlog
+            while backlog and (not order.in_flight or order.kind is backlog[0].kind):
+                self._dispatch(backlog.popleft())
+
+    def _dispatch(self, request: Request) -> None:
+        order, kind, deadlines = request.order, request.kind, self._deadlines
+        order.kind = kind
+        order.in_flight += 1
+        refusal = self._membership.outside
+        if refusal is not None:
+            pass
+        elif self._repair.refusal is not None:
+            refusal = self._repair.refusal
+        elif self._status.loading and kind is not _CLOCK:
+            refusal = LOADING
+        elif order.gapless and self._contact.cut_off and (kind is not _STALE_READ or request.waits):
+            refusal = CUT_OFF  # rule M5
+        elif order.refused_from and order.is_refused(request):
+            refusal = BEHIND_REFUSAL  # rule P9
+        elif request.deadline_ms <= deadlines.now_ms - deadlines.excused_ms:
+            refusal = NOT_APPLIED  # the request timed out in its connection's backlog
+        elif kind is _WRITE:
+            refusal = self._queue_write(request)
+        elif kind is _READ or kind is _CLOCK:
+            self._queues.reads.add(request)
+        else:
+            refusal = self._queue_other(request)
+        if refusal is not None:
+            self._requests.refuse(request, refusal)
+
+    def _queue_write(self, request: Request) -> ErrorReply | None:
+        """Put a write into the queue of its class, or return the error for it."""
+        queues, features = self._queues, self._machine.features
+        is_small = request.size <= self._small_bytes and len(request.commands) <= self._options.large_commands
+        if is_small and not (request.scripts or self.disks_full or features.level < _NEEDED_MAX):
+            queues.proposals.add(request)
+            return None
+        if request.size > CHECKED_BYTES or self.disks_full:
+            refusal = self.find_no_room(request, 0)
+            if refusal is not None:
+                return refusal
+        if features.level < _NEEDED_MAX and queues.levels.is_early(request):
+            return queues.levels.hold(request)
+        is_large = queues.large.exceeds(request)
+        if is_large and features.large_requests and not request.waits:
+            queues.large.add(request)
+        elif is_large and request.size > ENTRY_REQUEST_BYTES_MAX:
+            return BLOCKING_TOO_LARGE
+        elif not is_large and request.scripts and self._machine.takes_long(request.commands):
+            queues.long.add(request)
+        else:
+            queues.proposals.add(request)
+        return None
+
+    def find_no_room(self, request: Request, logged: int) -> ErrorReply | None:
+        """Return the error for a write that the disks can't take, of which `logged` bytes are in the log."""
+        return self._room.refusal(request, logged, self.is_too_stale)
+
+    def _queue_other(self, request: Request) -> ErrorReply | None:
+        if request.kind is _CHANGE:
+            return self._queues.changes.add(request)
+        if request.kind is _WAIT:
+            self._queue_wait(request)
+        elif self.is_too_stale:
+            return TOO_OLD
+        else:
+            self._queues.reads.watched, request.clock_ms = True, self._node.time_ms
+            self._requests.due.append(request)
+        return None
+
+    def _queue_wait(self, request: Request) -> None:
+        waits = self._queues.waits
+        try:
+            reply = waits.add(request, self._deadlines.now_ms)
+        except CommandFailed as refused:
+            reply = refused.refusal
+        if reply is None and request.leaving:
+            reply = waits.forget(request)
+        if reply is not None:
+            self._requests.finish(request, [reply])

@@ -1,0 +1,136 @@
+"""All places in which the requests of one replica wait."""
+
+from __future__ import annotations
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.raft.node import Node
+from balsadb.replica.blocking.blocked import BlockedCommands
+from balsadb.replica.blocking.wait_command import WaitCommands
+from balsadb.replica.blocking.waiters import Waiters
+from balsadb.replica.cluster.changes import Changes
+from balsadb.replica.cluster.membership import Membership
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.reads.read_index import Reads
+from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
+from balsadb.replica.requests.open_requests import OpenRequests
+from balsadb.replica.requests.refusals import (
+    BEHIND_OPEN,
+    BEHIND_REFUSAL,
+    NOT_APPLIED,
+    UNKNOWN,
+)
+from balsadb.replica.requests.request import Request
+from balsadb.replica.writes.large_writes import LargeWrites
+from balsadb.replica.writes.levels import FeatureLevels
+from balsadb.replica.writes.long_writes import LongWrites
+from balsadb.replica.writes.proposals import Proposals
+
+
+class Queues:
+    """The queues by name, for their own purposes, and as one list, for all that concerns every request."""
+
+    def __init__(
+        self,
+        node: Node,
+        machine: StateMachine,
+        boot: int,
+        options: ReplicaOptions,
+        membership: Membership,
+    ) -> None:
+        waiters = Waiters()
+        machine.observed.awaited = waiters.by_name
+        self.requests = requests = OpenRequests(waiters, options)
+        self.changes = Changes(node, options.resend_ms)
+        self.proposals = Proposals(node, boot, options)
+        self.reads = Reads(node, options)
+        self.long = LongWrites(lambda request: machine.takes_long(request.commands))
+        self.large = LargeWrites(requests, self.proposals, options)
+        self.levels = FeatureLevels(node.id, machine, self.proposals, self.large, membership)
+        self.blocked = BlockedCommands(machine, waiters, requests, self.proposals, options.request_timeout_ms)
+        self.waits = WaitCommands(node)
+        self.all: list[RequestQueue] = [
+            self.changes,
+            self.proposals,
+            self.reads,
+            self.long,
+            self.large,
+            self.levels,
+            self.blocked,
+            self.waits,
+        ]
+        """`Replica` adds its `ReadRunner`."""
+
+    def are_idle(self) -> bool:
+        """Tell whether no request waits for an answer, except for blocked commands."""
+        for queue in self.all:  # noqa: SIM110 - faster than a generator
+            if not queue.is_idle():
+                return False
+        return True
+
+    def have_work(self) -> bool:
+        """Tell whether a turn would move a request on."""
+        requests = self.requests
+        if requests.finished or requests.ready_backlogs or requests.has_gaps:
+            return True
+        for queue in self.all:  # noqa: SIM110 - faster than a generator
+            if queue.has_work():
+                return True
+        return False
+
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> None:
+        """Answer the requests that have timed out."""
+        for queue in self.all:
+            self._answer(queue.tick(now_ms, late_ms, has_leader))
+
+    def end(self, ending: Ending) -> None:
+        """Answer the requests that an ending affects."""
+        for queue in self.all:
+            self._answer(queue.end(ending))
+
+    def _answer(self, answers: Answers) -> None:
+        for request, reply in answers:
+            if isinstance(reply, ErrorReply):
+                self.blocked.refuse(request, reply)
+            else:
+                self.requests.finish(request, [reply])
+
+    def close_gaps(self) -> None:
+        """Refuse the requests behind a refused one, before any of them is proposed (again) (rule P9)."""
+        self.end(Ending(BEHIND_REFUSAL, BEHIND_OPEN, lambda request: request.order.is_refused(request)))
+        self.requests.has_gaps = False
+
+    def stop(self) -> list[Request]:
+        """Answer all pending requests because the node is stopping, and return the answered requests."""
+        requests = self.requests
+        self.end(Ending(NOT_APPLIED, UNKNOWN))
+        while requests.ready_backlogs:
+            order = requests.ready_backlogs.popleft()
+            while order.backlog:
+                order.in_flight += 1
+                requests.refuse(order.backlog.popleft(), NOT_APPLIED)
+        finished, requests.finished = requests.finished, []
+        return finished
+
+    def unblock(self, request: Request, refusal: ErrorReply | None = None) -> bool:
+        """Unblock a command. Return False if it is not blocked, or is already being retried."""
+        blocked = self.blocked.waiters.forget(request)
+        reply = self.waits.forget(request) if blocked is None else blocked.otherwise
+        if blocked is None and reply is None:
+            return False
+        self.requests.finish(request, [reply if refusal is None else refusal])
+        return True
+
+    def is_blocked(self, request: Request) -> bool:
+        """Tell whether a blocking command has found nothing and waits."""
+        return self.blocked.waiters.find(request) is not None or self.waits.has(request)
+
+    @property
+    def waited_keys(self) -> tuple[int, int]:
+        """How many keys have blocked commands, and how many of these keys would unblock one if deleted."""
+        return self.blocked.waiters.keys
+
+    @property
+    def waiting(self) -> int:
+        """The number of blocked commands, including WAIT and WAITAOF."""
+        return len(self.blocked.waiters) + len(self.waits)

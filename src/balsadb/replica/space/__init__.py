@@ -1,0 +1,1 @@
+"""Keeps the data within the limits of memory and disks."""

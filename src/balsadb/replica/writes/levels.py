@@ -1,0 +1,132 @@
+"""Tracks the members' feature levels, and delays writes until the cluster's level allows them (rule S4)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.new_options import has_new_option
+from balsadb.kv.commands.options import OPTIONS_MAX
+from balsadb.kv.commands.table import NEWEST_COMMAND, lookup
+from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED
+from balsadb.kv.protocol.limits import LEGACY
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
+from balsadb.raft.types import NodeId
+from balsadb.replica.cluster.membership import Membership
+from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
+from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
+from balsadb.replica.requests.refusals import too_new
+from balsadb.replica.requests.request import Request
+from balsadb.replica.writes.large_writes import LargeWrites
+from balsadb.replica.writes.proposals import Proposals
+
+NEEDED_MAX: Final = max(ROBUST, NEWEST_COMMAND)
+"""The highest feature level that a request can need. From this level on, requests are not checked."""
+
+
+def _is_too_large_for_older(request: Request) -> bool:
+    longest = max([max(map(len, argv), default=0) for argv in request.commands])
+    return request.size > ENTRY_REQUEST_BYTES_MAX or longest > LEGACY.value_bytes
+
+
+def _needed(request: Request) -> int:
+    """Return the cluster feature level that a request needs before it is proposed; 0 if any level will do."""
+    if request.size > LEGACY.value_bytes and _is_too_large_for_older(request):
+        return ROBUST
+    needed = TYPES if request.asker is not None and request.asker[2] else 0
+    for argv in request.commands:
+        # Older versions accept more than `OPTIONS_MAX` options, so such a command could make replicas differ.
+        if len(argv) > OPTIONS_MAX:
+            return ROBUST
+        command = lookup(argv[0]) if argv else None
+        if command is not None and command.name == b"ONCE":
+            command, argv = lookup(inner_name(argv)), unwrap_once(argv)
+        if command is not None and has_new_option(command.name, argv):
+            return ROBUST
+        if command is not None and command.level >= TYPES:
+            needed = max(needed, TYPES if command.level == UNSHARED else command.level)
+    return needed
+
+
+class FeatureLevels(RequestQueue):
+    """The feature level of each node, and the requests that need a higher one than the cluster has."""
+
+    def __init__(
+        self,
+        node: NodeId,
+        machine: StateMachine,
+        proposals: Proposals,
+        large: LargeWrites,
+        membership: Membership,
+    ) -> None:
+        self._large = large
+        self._machine = machine
+        self._proposals = proposals
+        self._membership = membership
+        self.by_node: dict[NodeId, int] = {node: NEWEST}
+        """The highest feature level of each node, as announced when it last connected."""
+        self._early: list[Request] = []
+        """Requests held until the cluster's feature level rises to one that all members already support."""
+        proposals.level = machine.level
+
+    def is_early(self, request: Request) -> bool:
+        """Tell whether a request must wait for a higher feature level, or behind a request that does."""
+        if any(other.order is request.order for other in self._early):
+            return True
+        return _needed(request) > self._machine.level
+
+    def hold(self, request: Request) -> ErrorReply | None:
+        """Hold a request until the feature level rises, or return an error if a member can't support it."""
+        older = self._find_older(_needed(request))
+        if older is not None:
+            return too_new(older)
+        self._early.append(request)  # the leader is about to raise the level
+        return None
+
+    def find_common(self) -> int:
+        """Return the highest feature level that all members have announced support for; 0 if none."""
+        return max((level for level in AGREED if self._find_older(level) is None), default=0)
+
+    def _find_older(self, level: int) -> NodeId | None:
+        """Return a member that is not known to support `level`, or None."""
+        members = self._membership.configuration.everyone()
+        return next((node for node in members if self.by_node.get(node, 0) < level), None)
+
+    def follow_log(self) -> None:
+        """Adopt the state machine's feature level, and propose the held requests that this level allows."""
+        proposals, level = self._proposals, self._machine.level
+        if level > proposals.level:
+            proposals.level = level
+        while self._early and _needed(self._early[0]) <= level:
+            request = self._early[0]
+            if self._large.holds(request.order):
+                break  # don't overtake this connection's unanswered large request
+            del self._early[0]
+            if self._machine.features.large_requests and self._large.is_large(request):
+                self._large.add(request)
+            else:
+                proposals.add(request)
+
+    def is_idle(self) -> bool:
+        """Tell whether no request waits for a higher level."""
+        return not self._early
+
+    def has_work(self) -> bool:
+        """Return False: a request moves on when an entry raises the level."""
+        return False
+
+    def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
+        """Remove and return the requests that have timed out waiting for a feature level."""
+        self.follow_log()
+        late: Answers = []
+        while self._early and self._early[0].deadline_ms <= late_ms:
+            request = self._early.pop(0)
+            late.append((request, too_new(self._find_older(_needed(request)))))
+        return late
+
+    def end(self, ending: Ending) -> Answers:
+        """Remove and return the affected requests."""
+        ended = ending.refuse(self._early)
+        self._early = [request for request in self._early if not ending.affects(request)]
+        return ended

@@ -1,0 +1,153 @@
+"""Entries that nodes propose without a client: identities, feature level, log time, settings and so on."""
+
+from __future__ import annotations
+
+from typing import Final
+from zlib import crc32
+
+from balsadb.kv.apply.eviction import MEASURE
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.config import CONFIG_SET
+from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.state.cluster_settings import FLAGS_APPLIED
+from balsadb.kv.state.parts import ABANDON
+from balsadb.raft.clock import lead_to_record
+from balsadb.raft.configuration import encode_configuration
+from balsadb.raft.node import Node, Role
+from balsadb.raft.types import EntryKind
+from balsadb.replica.cluster.identity import bind_members
+from balsadb.replica.cluster.membership import Membership
+from balsadb.replica.requests.open_requests import OpenRequests
+from balsadb.replica.requests.request import Command, Request
+from balsadb.replica.writes.levels import FeatureLevels
+from balsadb.replica.writes.proposals import Proposals
+
+ABANDONED_TICKS: Final = 6_000
+"""The parts of a large request are deleted once their origin has added none for this long, about a minute."""
+
+
+class OwnEntries:
+    """Proposes the entries that no client asked for, one internal command at a time except `say_full`."""
+
+    def __init__(
+        self,
+        node: Node,
+        machine: StateMachine,
+        requests: OpenRequests,
+        proposals: Proposals,
+        membership: Membership,
+        levels: FeatureLevels,
+        fresh_cluster_id: bytes,
+        settings: tuple[tuple[bytes, bytes], ...],
+    ) -> None:
+        self._node = node
+        self._machine = machine
+        self._requests = requests
+        self._proposals = proposals
+        self._membership = membership
+        self._levels = levels
+        self._fresh_cluster_id = fresh_cluster_id
+        self._saying: Request | None = None
+        """The latest request of `say_full`."""
+        self._parts_since: dict[tuple[int, int], int] = {}
+        """The tick at which this leader first saw each (origin, number of parts)."""
+        self._settings = [word for pair in settings for word in pair]
+        self._checksum = b"%d" % (1 + crc32(b" ".join(self._settings)))
+
+    @property
+    def idle(self) -> bool:
+        """Tell whether no internal command is in flight."""
+        return not self._requests.own_order.in_flight
+
+    def write(self, command: Command, first: bool = False) -> None:
+        """Propose an internal command; with `first`, ahead of the clients' commands."""
+        request = self._requests.own(command, sum([len(word) for word in command]) if first else 0)
+        if first:
+            self._proposals.add_first(request)
+        else:
+            self._proposals.add(request)
+
+    def begin_cluster(self) -> None:
+        """Raise a new cluster's feature level without waiting for a tick, ahead of its first clients."""
+        if self._node.role is Role.LEADER and self._machine.applied_term == self._node.term:
+            self._raise_level()
+
+    def tick(self) -> None:
+        """As leader, propose the internal entries that are due."""
+        if self._node.role is Role.LEADER:
+            if self._machine.applied_term == self._node.term:
+                self._bind_members()
+                self._raise_level()
+                self._configure()
+                self._abandon_parts()
+            self._move_clock()
+        else:
+            self._parts_since.clear()
+
+    def _bind_members(self) -> None:
+        """Propose a configuration with the store ids and client addresses from peers' `Hello`s (rule W5)."""
+        node, membership = self._node, self._membership
+        if node.configuration != membership.configuration:
+            return  # a membership change is in progress (rule M2: one at a time)
+        bound = bind_members(membership.configuration, membership.identities, self._fresh_cluster_id)
+        if bound is not None:
+            node.propose_entry(EntryKind.MEMBERSHIP, encode_configuration(bound))
+
+    def _raise_level(self) -> None:
+        """Raise the cluster's feature level once all members support a higher one."""
+        if self._machine.level < NEWEST and self.idle:
+            common = self._levels.find_common()
+            if common > self._machine.level:
+                self._proposals.level = common
+                self.write([RAISE_LEVEL, b"%d" % common])
+
+    def _configure(self) -> None:
+        """Apply the cluster-wide settings in this node's flags, and count the keys that are not counted yet.
+
+        Flags that were applied before are not applied again, so a later CONFIG SET survives a restart.
+        """
+        machine = self._machine
+        if not machine.features.cluster_settings or not self.idle:
+            return
+        if self._settings and machine.state.settings.shown[FLAGS_APPLIED] != self._checksum:
+            self.write([CONFIG_SET, FLAGS_APPLIED, self._checksum, *self._settings])
+        elif machine.databases.unmeasured is not None:
+            self.write([MEASURE])
+
+    def _abandon_parts(self) -> None:
+        """Delete the parts of a large request whose origin has died or is cut off (rule P8)."""
+        now, known = self._node.core.now, self._parts_since
+        self._parts_since = {parts: known.get(parts, now) for parts in self._machine.state.parts.counts()}
+        for (origin, count), since in self._parts_since.items():
+            if now - since >= ABANDONED_TICKS and self._machine.features.abandoned_parts and self.idle:
+                self.write([ABANDON, b"%d" % origin, b"%d" % count])
+
+    def say_full(self, is_full: bool) -> None:
+        """As leader, record whether the disks are full, if the state says otherwise."""
+        machine = self._machine
+        is_current = machine.features.cluster_settings and machine.applied_term == self._node.term
+        is_saying = self._saying is not None and self._saying.replies is None
+        if is_full != machine.state.settings.disks_full and is_current and not is_saying:
+            # This waits neither for other internal commands nor for the queued writes, which may be more than
+            # the disks can take.
+            self._saying = self._requests.own([SAY_FULL, b"%d" % is_full])
+            self._proposals.add_first(self._saying)
+
+    def _move_clock(self) -> None:
+        """Append a CLOCK entry when an expiry is due and no other entry would advance log time.
+
+        None is appended while any entry is unapplied, since that entry advances log time too. So CLOCK
+        entries don't pile up while the quorum is lost (rule S6).
+        """
+        node, machine = self._node, self._machine
+        ahead_ms = lead_to_record(machine.state.ahead_ms, node.ahead_ms)
+        if ahead_ms != machine.state.ahead_ms and machine.features.log_time_offset and self.idle:
+            self.write([SAY_AHEAD, b"%d" % ahead_ms])
+        if node.last_index != machine.applied_index:
+            return
+        deadline = machine.next_deadline_ms
+        if deadline is None:
+            node.settle_time()
+        elif node.stamp_ms >= deadline:
+            node.propose_entry(EntryKind.CLOCK, b"")
