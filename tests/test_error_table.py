@@ -33,7 +33,12 @@ def is_local(text):
     """True for errors of commands about a node or the cluster, which no session holds."""
     return all(
         name.startswith(
-            ("server/clients/commands/", "server/clients/services/subscriptions", "replica/changes", "proxy/")
+            (
+                "server/clients/commands/",
+                "server/clients/services/subscriptions",
+                "replica/cluster/changes",
+                "proxy/",
+            )
         )
         for name in sent_errors()[text]
     )

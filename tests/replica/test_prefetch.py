@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from balsadb.kv.apply import active_expiry, machine
+from balsadb.kv.apply import active_expiry, cold_keys
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.store import expiry_index
@@ -129,7 +129,7 @@ def test_a_follower_applies_the_batches_that_it_decoded_for_a_prefetch(monkeypat
 @pytest.mark.parametrize(("command", "searches"), [(b"DEL a", 1), (b"APPEND a v", 2)])
 def test_an_entry_is_searched_for_uncached_pages_only_if_it_needs_values(rig, monkeypatch, command, searches):
     rig.machine.store.cache.bytes_max = 2**20
-    monkeypatch.setattr(rig.machine, "cold_keys", search := Mock(wraps=rig.machine.cold_keys))
+    monkeypatch.setattr(rig.machine.cold, "of_entry", search := Mock(wraps=rig.machine.cold.of_entry))
     rig.replica.submit(write := Request(ConnectionOrder(), RequestKind.WRITE, [command.split()], [], 1, 1))
     rig.turn()
     assert (answer(rig), rig.finished, search.call_count) == ([b"a"], [write], searches)
@@ -160,7 +160,7 @@ def few_hints(monkeypatch):
     """So few hints in memory that most are on the disk."""
     monkeypatch.setattr(expiry_index, "NEAR_MAX", 4)
     monkeypatch.setattr(expiry_index, "REFILL_ENTRIES", 2)
-    for module in (active_expiry, machine):
+    for module in (active_expiry, cold_keys):
         monkeypatch.setattr(module, "EXPIRED_PER_ENTRY_MAX", 3)
 
 

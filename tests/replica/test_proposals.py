@@ -10,7 +10,7 @@ from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
 from balsadb.kv.store.metadata import version_of
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.requests.refusals import NOT_APPLIED
+from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.writes.proposals import Proposals
 from replica.rig import Rig
@@ -195,8 +195,7 @@ def test_an_answered_request_of_a_dead_payload_is_not_proposed_again(node, propo
     proposals.add(late)
     proposals.add(open_)
     proposals.flush(0, disk_idle=True)
-    in_flight, waiting = proposals.tick(20, 20)
-    assert (in_flight, waiting) == ([late], [])
+    assert proposals.tick(20, 20, True) == [(late, UNKNOWN)]
     late.replies = ["unknown"]
     node.term = 6
     proposals.discard_dead(6)
@@ -210,7 +209,7 @@ def test_a_request_that_was_refused_while_it_waited_is_not_proposed(node, propos
     late, open_ = write("late", deadline=10), write("open")
     proposals.add(late)
     proposals.add(open_)
-    assert proposals.tick(20, 20) == ([], [late])
+    assert proposals.tick(20, 20, True) == [(late, NOT_APPLIED)]
     late.replies = ["refused"]
     node.leader = 2
     proposals.flush(21, disk_idle=True)
@@ -245,9 +244,9 @@ def test_payloads_without_progress_are_sent_again_in_order_byte_for_byte(node, p
         proposals.flush(0, disk_idle=True)
     before = list(node.proposed)
     assert len(before) == 2
-    proposals.tick(50, 50)
+    proposals.tick(50, 50, True)
     assert node.proposed == before
-    proposals.tick(150, 150)
+    proposals.tick(150, 150, True)
     assert node.proposed == before + before
 
 
@@ -255,7 +254,7 @@ def test_a_leader_does_not_send_to_itself_again(node, proposals):
     node.leader = node.id
     proposals.add(write("a"))
     proposals.flush(0, disk_idle=True)
-    proposals.tick(1000, 1000)
+    proposals.tick(1000, 1000, True)
     assert len(node.proposed) == 1
 
 

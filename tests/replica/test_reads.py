@@ -89,10 +89,10 @@ def test_reads_that_were_refused_for_want_of_a_leader_are_not_kept():
     reads = Reads(node, ReplicaOptions())
     reads.add(read())
     reads.flush(0)
-    for request in list(reads.tick(1_000, 1_000)):
+    for request, _ in reads.tick(1_000, 1_000, False):
         request.replies = [None]
-    assert not list(reads.tick(1_010, 1_010))
-    assert reads.idle
+    assert not reads.tick(1_010, 1_010, False)
+    assert reads.is_idle()
 
 
 def test_the_state_is_as_old_as_the_newest_question_whose_answer_is_applied():
@@ -145,9 +145,9 @@ def test_a_node_that_answers_readonly_reads_asks_more_often():
 def test_a_question_without_reads_keeps_no_node_from_stopping():
     reads = Reads(Asked(), ReplicaOptions())
     reads.flush(0)
-    assert reads.idle
+    assert reads.is_idle()
     reads.add(read())
-    assert not reads.idle
+    assert not reads.is_idle()
 
 
 def test_a_node_without_a_leader_does_not_ask():

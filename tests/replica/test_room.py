@@ -58,7 +58,7 @@ def test_the_refusal_is_part_of_a_checkpoint(rig):
     note(rig, True)
     rig.replica.take_snapshot()
     rig.turn()
-    assert StateMachine((1,), rig.base, rig.checkpoints[-1].metadata).settings.disks_full
+    assert StateMachine((1,), rig.base, rig.checkpoints[-1].metadata).state.settings.disks_full
 
 
 def test_nothing_is_refused_while_older_nodes_may_be_members():

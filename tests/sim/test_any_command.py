@@ -18,8 +18,8 @@ def test_the_client_gets_many_answers_and_leaves_keys_in_its_own_databases():
     outcome, world = run_seed(1, FaultPlan(nodes=1, any_command=True))
     assert outcome.kind is Kind.PASSED, outcome.problem
     assert world.clients[-1].answers > 20
-    assert world.reference.keys_by_database[5]
-    assert not any(world.reference.keys_by_database[1:5])
+    assert world.reference.statistics.keys_by_database[5]
+    assert not any(world.reference.statistics.keys_by_database[1:5])
 
 
 def test_a_turn_that_never_ends_fails_the_run_and_shows_where(monkeypatch):

@@ -24,7 +24,7 @@ class Sessions(LabCluster):
 
     def applied(self, node, index, term, payload) -> None:
         super().applied(node, index, term, payload)
-        self.counts[index].add(len(self.machine(node).sessions))
+        self.counts[index].add(len(self.machine(node).state.sessions))
 
     def machine(self, node: int):
         replica = self.servers[node].replica
@@ -98,8 +98,8 @@ def test_a_session_ends_everywhere_at_the_same_entry_though_no_client_writes():
         id = lab.open(2_000)
         assert lab.ask(2, f"ONCE {id} 1 1 INCR counter") == 1
         lab.run(1_500)
-        assert {len(lab.machine(node).sessions) for node in lab.servers} == {1}
-        assert lab.wait(lambda: not any(len(lab.machine(node).sessions) for node in lab.servers), 5_000)
+        assert {len(lab.machine(node).state.sessions) for node in lab.servers} == {1}
+        assert lab.wait(lambda: not any(len(lab.machine(node).state.sessions) for node in lab.servers), 5_000)
         assert all(len(counts) == 1 for counts in lab.counts.values())
         for node in lab.servers:
             assert lab.ask(node, f"ONCE {id} 1 1 INCR counter") == SESSION_EXPIRED
@@ -129,4 +129,4 @@ def test_a_wall_clock_an_hour_wrong_on_any_one_node_changes_nothing(jump_ms):
         assert abs(left - (30_720 - (lab.now_ms - before))) < 1_000
         lab.servers[1].wall_offset_ms = jump_ms
         lab.run(1_000)
-        assert len(lab.machine(1).sessions) == 1
+        assert len(lab.machine(1).state.sessions) == 1

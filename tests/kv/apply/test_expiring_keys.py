@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from balsadb.kv.apply import active_expiry, machine
+from balsadb.kv.apply import active_expiry, cold_keys
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
@@ -228,7 +228,7 @@ def test_beside_older_members_a_hint_moves_with_its_deadline():
 @pytest.fixture
 def few_per_entry(monkeypatch):
     monkeypatch.setattr(active_expiry, "EXPIRED_PER_ENTRY_MAX", 3)
-    monkeypatch.setattr(machine, "EXPIRED_PER_ENTRY_MAX", 3)
+    monkeypatch.setattr(cold_keys, "EXPIRED_PER_ENTRY_MAX", 3)
 
 
 @pytest.mark.usefixtures("few_per_entry")

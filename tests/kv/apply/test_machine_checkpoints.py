@@ -74,8 +74,8 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
     found.restore(base, decode_metadata(base.data))
     assert found.applied_index == 35
     assert (found.applied_term, found.log_time_ms, found.members, found.configuration) == before
-    assert (found.origins, found.digests.kept) == (origins, digests)
-    assert list(found.digests.kept) == sorted(digests)
+    assert (found.origins, found.state.digests.kept) == (origins, digests)
+    assert list(found.state.digests.kept) == sorted(digests)
 
 
 def test_log_time_does_not_go_back_after_a_restore():

@@ -250,7 +250,7 @@ def test_what_is_wanted_belongs_to_the_state(fed):
     assert fed.machine.digest() != before
     checkpoint = fed.machine.freeze()
     found = StateMachine((), MemoryBackend(), decode_metadata(encode_metadata(checkpoint.metadata)))
-    assert show_classes(found.events) == b"AKE"
+    assert show_classes(found.state.classes) == b"AKE"
 
 
 @pytest.mark.parametrize("letters", ["", "AKE", "AKEm", "g$lshzxeKE", "gnKE", "tdK"])

@@ -24,10 +24,13 @@ def test_settings_are_in_checkpoints_and_digests(fed):
     fed.batch("CONFIG.SET script-max-steps 100000 notify-keyspace-events KA")
     metadata = decode_metadata(encode_metadata(fed.machine.freeze().metadata))
     restored = StateMachine([1, 2, 3], MemoryBackend(), metadata)
-    assert (restored.settings.script_steps, restored.events) == (100_000, fed.machine.state.classes)
-    assert restored.events
+    assert (restored.state.settings.script_steps, restored.state.classes) == (
+        100_000,
+        fed.machine.state.classes,
+    )
+    assert restored.state.classes
     assert restored.digest() == fed.machine.digest()
-    restored.settings.changed = ()
+    restored.state.settings.changed = ()
     assert restored.digest() != fed.machine.digest()
 
 

@@ -150,7 +150,7 @@ def test_effects_stay_few_and_their_checksum_covers_the_first(command):
     def checksum(first: str) -> int:
         machine = Machine(4)
         space, lengths = machine.machine._space, [0]
-        space.meter.on_interval = lambda: lengths.append(len((space._inner or space).effects))
+        space.meter.on_interval = lambda: lengths.append(len((space._inner or space).checksum_input))
         machine.batch(*command.format(" ".join([first, *map(str, range(2_499))])).split(";"))
         assert max(lengths) <= CHECKSUM_ITEMS_MAX
         return machine.machine.checksum

@@ -302,10 +302,10 @@ def test_every_line_of_acl_list_makes_the_same_user_again(modifiers):
     users.change(b"alice", [], SALT, 1)
     for modifier in modifiers:
         users.change(b"alice", [modifier], SALT, 1)
-    lines = list_users(SimpleNamespace(users=users), [])
+    lines = list_users(SimpleNamespace(state=SimpleNamespace(users=users)), [])
     _, salt, name, *words = make_loggable([b"ACL", b"SETUSER", *split(lines[0])[1:]], at_node(again))
     assert again.change(name, words, salt, 1) is None
-    assert list_users(SimpleNamespace(users=again), []) == lines
+    assert list_users(SimpleNamespace(state=SimpleNamespace(users=again)), []) == lines
     for key in (b"a", b"a b", b"x20", b"\\x20", b" ", b"\0", "\u00a0".encode()):
         for argv in ([b"GET", key], [b"SET", key, b"1"], [b"PUBLISH", key, b"1"], [b"CONFIG", b"GET", b"x"]):
             assert again.get(b"alice").permissions.refuse(argv) == users.get(b"alice").permissions.refuse(
@@ -315,7 +315,9 @@ def test_every_line_of_acl_list_makes_the_same_user_again(modifiers):
 
 @pytest.mark.parametrize("is_open", [True, False])
 def test_the_line_of_default_says_what_holds_and_changes_nothing(is_open):
-    [line] = list_users(SimpleNamespace(users=Users()), [b"ACL.LIST", *[b"nopass"] * is_open])
+    [line] = list_users(
+        SimpleNamespace(state=SimpleNamespace(users=Users())), [b"ACL.LIST", *[b"nopass"] * is_open]
+    )
     argv = [b"ACL", b"SETUSER", *split(line)[1:]]
     assert make_loggable(argv, at_node(Users(), is_open)) == OK
     if is_open:  # a node that needs a password does not go without one by a command

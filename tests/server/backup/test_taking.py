@@ -30,7 +30,7 @@ class Server:
         self.checkpoints_wanted = 0
         self.applied_index = 5
         self.snapshot_index = 5
-        self.machine = self
+        self.view = self
         self.replica = self
         self.store = StateStore(str(make_state(path / "state", RECORDS)))
         self.backups = Backups(self, SimpleNamespace(store=self.store), str(path / "outgoing" / "backup"))

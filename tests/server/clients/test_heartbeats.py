@@ -165,8 +165,7 @@ def test_a_node_that_is_cut_off_closes_listeners_with_heartbeats_first(server, s
 
 def test_a_node_that_stays_cut_off_also_closes_clients_that_block_later(server):
     server.replica.contact = SimpleNamespace(cut_off=True, cut_off_for_long=True)
-    server.replica.queues.is_blocked = lambda request: True
-    server.replica.queues.unblock = lambda request, refusal: True
+    server.replica.queues = SimpleNamespace(is_blocked=lambda _: True, unblock=lambda *_: True)
     server.registry.cut_off.sweep()
     connection, transport = server.connect()
     connection.data_received(b"BLPOP a 0\r\n")

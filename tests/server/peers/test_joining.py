@@ -127,7 +127,7 @@ class Joining:
     """What of a replica is looked at while it waits to be added."""
 
     def __init__(self) -> None:
-        self.node = type("Node", (), {"id": 4})()
+        self.view = type("View", (), {"id": 4})()
         self.configuration = Configuration(voters=(1, 2))
         self.removed = False
 

@@ -302,6 +302,6 @@ def test_sessions_stay_with_the_old_cluster(tmp_path):
     assert summary.info.keys == len(RECORDS)
     run(tmp_path / "file", tmp_path / "d")
     restored, store = machine(tmp_path / "d")
-    assert (len(restored.sessions), len(restored)) == (0, len(RECORDS))
+    assert (len(restored.state.sessions), len(restored)) == (0, len(RECORDS))
     assert restored.next_deadline_ms is None
     store.close()

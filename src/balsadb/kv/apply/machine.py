@@ -140,10 +140,15 @@ class StateMachine:
         self.store = CachedStore(MemoryBackend() if base is None else base, 0, cache_bytes_max, presence)
         self.users = Users()
         """The users against which clients authenticate. `roll_back` does not revert them."""
-        self._space = space = Keyspace(self.store, SharedState(self.users), run_inside)
+        self._history = ChangeFeed()
+        self._space = space = Keyspace(self.store, SharedState(self.users, history=self._history), run_inside)
         self._reader = reader = space.make_reader()
         self._execution = Execution(space, reader)
-        self._expiring_keys = ExpiringKeys(self.store, space)
+        self._expiring: tuple[active_expiry.Expiring, ...] = (
+            space.state.sessions,
+            ExpiringKeys(self.store, space),
+        )
+        """Sessions and keys, in the order in which active expiry processes them."""
         self.safeguards = Safeguards()
         self._parts = all_parts(self.safeguards)
         self.cold, self.awaited, self.statistics = ColdKeys(reader), AwaitedKeys(reader), Statistics(reader)
@@ -152,7 +157,6 @@ class StateMachine:
         """The generation, size and counts of each database. Callers must not change them."""
         self.observed = space.observed
         """What applying entries has produced for this node's clients, such as messages and changed keys."""
-        self._history = space.state.history
         self._replayed_index = 0
         """The applied index before the last `roll_back`. Until the log is replayed up to this index, commands
         use temporary copies of the users and the change feed, so that clients never see an older version of
@@ -201,6 +205,7 @@ class StateMachine:
         space.checksum_input.clear()
         space.recover()
         space.check_memory()
+        self._expiring = (space.state.sessions, *self._expiring[1:])
         self._pass_time()
         self._reader.recover()
         self._reader.catch_up(space)
@@ -403,7 +408,7 @@ class StateMachine:
     @property
     def next_deadline_ms(self) -> int | None:
         """A lower bound of the next expiry time, in log time; None if nothing expires (rule S6)."""
-        deadline_ms = active_expiry.next_deadline_ms((self._space.state.sessions, self._expiring_keys))
+        deadline_ms = active_expiry.next_deadline_ms(self._expiring)
         return None if deadline_ms is None else max(deadline_ms, self.safeguards.expiry_paused_ms)
 
     def apply_empty(
@@ -455,9 +460,7 @@ class StateMachine:
             if not expires:
                 self.safeguards.expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
             elif self.log_time_ms >= self.safeguards.expiry_paused_ms:
-                active_expiry.expire(
-                    (self._space.state.sessions, self._expiring_keys), index, self.log_time_ms
-                )
+                active_expiry.expire(self._expiring, index, self.log_time_ms)
                 if self._space.databases.counts_bytes:
                     self._space.check_memory()
         except Exception as error:
