@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from balsadb.kv.apply import active_expiry, cold_keys
+from balsadb.kv.apply import active_expiry, cold_keys, machine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.store import expiry_index

@@ -16,9 +16,9 @@ from balsadb.raft.ready import Fetch, Ready
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
 from balsadb.replica.applying.checkpoints import Checkpoints
 from balsadb.replica.applying.executor import Executor
-from balsadb.replica.applying.origin import Origin
 from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.prefetch import Prefetch, Prefetcher
+from balsadb.replica.applying.responder import Responder
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.batching.applying import ApplyBatching
 from balsadb.replica.batching.wait import Wait
@@ -34,8 +34,8 @@ from balsadb.replica.recovery.checksums import Checksums
 from balsadb.replica.recovery.gate import ApplyGate
 from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.recovery.reports import Reports
-from balsadb.replica.requests.admission import Admission
 from balsadb.replica.requests.deadlines import Deadlines
+from balsadb.replica.requests.intake import Intake
 from balsadb.replica.requests.interface import Ending
 from balsadb.replica.requests.queues import Queues
 from balsadb.replica.requests.refusals import (
@@ -120,15 +120,25 @@ class Replica:
         self.slices = turn.slices
         self._prefetcher = prefetcher = Prefetcher(machine, queues.proposals, options)
         long_reads = LongReads(machine, checkpoints, requests, options)
-        self._origin = origin = Origin(node.id, boot, machine, turn, queues, long_reads)
+        self._responder = responder = Responder(node.id, boot, machine, turn, queues, long_reads)
         self._executor = Executor(
-            node, machine, status, turn, options, checkpoints, prefetcher, origin, membership, gate, checksums
+            node,
+            machine,
+            status,
+            turn,
+            options,
+            checkpoints,
+            prefetcher,
+            responder,
+            membership,
+            gate,
+            checksums,
         )
         self._runner = ReadRunner(
             machine, status, turn, options, queues, prefetcher, long_reads, self._own_entries, repair
         )
         queues.all.append(self._runner)
-        self._admission = Admission(
+        self._intake = Intake(
             node, machine, status, options, self._deadlines, queues, membership, self.contact, repair, room
         )
         self._observed = machine.observed
@@ -241,7 +251,7 @@ class Replica:
         """
         if now_ms and now_ms > self._deadlines.now_ms:
             self._deadlines.now_ms = now_ms
-        self._admission.submit(request)
+        self._intake.submit(request)
 
     def stop(self) -> list[Request]:
         """Answer all pending requests because the node is stopping, and return the answered requests."""
@@ -381,9 +391,9 @@ class Replica:
         self._checkpoints.tick()
         self._applying.waits = False
         if node.removed and not self.removed:  # it gets no more entries (rule P5)
-            self._origin.missed = True
+            self._responder.missed = True
             queues.end(Ending(self.membership.leave(), UNKNOWN, removed=node.id))
-        self.contact.tick(self._admission.is_too_stale, is_excused)
+        self.contact.tick(self._intake.is_too_stale, is_excused)
         if self.contact.cut_off:
             queues.end(Ending(CUT_OFF, CUT_OFF_OPEN, lambda request: request.order.gapless))
         queues.tick(now_ms, deadlines.late_ms, node.leader != NO_NODE)
@@ -398,7 +408,7 @@ class Replica:
         """Do the periodic work that reads the state."""
         self._own_entries.tick()
         self._evictor.has_ticked = True
-        self._admission.disks_full = self.machine.state.settings.disks_full
+        self._intake.disks_full = self.machine.state.settings.disks_full
         if self.node.role is Role.LEADER:
             self._own_entries.say_full(self._room.is_exhausted())
         blocked = self.queues.blocked
@@ -546,7 +556,7 @@ class Replica:
         now_ms, requests, queues = self._deadlines.now_ms, self.requests, self.queues
         if requests.has_gaps:
             queues.close_gaps()
-        self._admission.move_backlogs()
+        self._intake.move_backlogs()
         if not queues.changes.is_idle():
             for request, reply in queues.changes.poll(self._deadlines.late_ms, self.configuration):
                 requests.finish(request, [reply])
@@ -558,7 +568,7 @@ class Replica:
             for request in queues.long.go():
                 queues.proposals.add(request)
         if queues.large.waiting and not self.removed:
-            queues.large.advance(self._deadlines.next_ms, self._admission.find_no_room)
+            queues.large.advance(self._deadlines.next_ms, self._intake.find_no_room)
         queues.proposals.flush(now_ms, disk_idle)
 
     def _take(self, ready: Ready, effects: Effects) -> None:
@@ -585,9 +595,9 @@ class Replica:
         """Add the output accumulated during the turn to `effects`, and say when the next turn must run."""
         executor, prefetcher = self._executor, self._prefetcher
         self.requests.finished = []
-        effects.touched, self._origin.touched = self._origin.touched, []
+        effects.touched, self._responder.touched = self._responder.touched, []
         effects.prefetch, prefetcher.wanted = prefetcher.wanted, None
-        effects.missed, self._origin.missed = self._origin.missed, False
+        effects.missed, self._responder.missed = self._responder.missed, False
         if executor.incidents or self._observed.failed_reads:
             effects.incidents += [*executor.incidents, *self._observed.failed_reads]
             executor.incidents, self._observed.failed_reads = [], []

@@ -57,7 +57,7 @@ FEED_BUGS = (
         "P1",
         10,
         (
-            "replica.requests.admission:Admission._queue_write",
+            "replica.requests.intake:Intake._queue_write",
             "    is_small = ",
             "    from balsadb.kv.protocol.reply import Publication\n"
             "    published = [argv for argv in request.commands if argv[0] == b'PUBLISH']\n"
@@ -81,7 +81,7 @@ FEED_BUGS = (
         "subscribers are not told that their node installed a snapshot",
         "C4",
         40,
-        ("replica.applying.origin:Origin.installed", "self.missed = True", "pass"),
+        ("replica.applying.responder:Responder.installed", "self.missed = True", "pass"),
         focus=FEEDS,
     ),
     mutant(
@@ -168,7 +168,7 @@ FEED_BUGS = (
         "S4",
         20,
         (
-            "replica.applying.origin:Origin.tell_changes",
+            "replica.applying.responder:Responder.tell_changes",
             "blocked.wake_following(self._machine.awaited.keep_changes())",
             "self._machine.awaited.keep_changes()",
         ),

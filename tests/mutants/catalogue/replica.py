@@ -58,7 +58,7 @@ REPLICA = (
         "a client gets the reply to a write of a cloned node",
         "P2",
         "replica/test_replica.py::test_rule_p2_no_client_is_answered_with_what_a_copy_of_the_node_wrote",
-        ("replica.applying.origin:Origin.answer", "if own is None:", "if outcome.boot > self.boot:"),
+        ("replica.applying.responder:Responder.answer", "if own is None:", "if outcome.boot > self.boot:"),
     ),
     mutant(
         "the boot counter is not incremented",
@@ -82,7 +82,7 @@ REPLICA = (
         "scenario 33",
         40,
         (
-            "replica.applying.origin:Origin.answer",
+            "replica.applying.responder:Responder.answer",
             "if not outcome.ran or outcome.node != self._node or outcome.boot < self._boot:\n"
             "        return False\n    if own is None:",
             "window = self.proposals._window\n"
@@ -143,7 +143,7 @@ REPLICA = (
         "P9",
         30,
         (
-            "replica.requests.admission:Admission._dispatch",
+            "replica.requests.intake:Intake._dispatch",
             "order.refused_from and order.is_refused(request)",
             "False",
         ),

@@ -114,7 +114,7 @@ SNAPSHOTS = (
         "P4",
         "replica/test_snapshots.py",
         (
-            "replica.applying.origin:Origin.installed",
+            "replica.applying.responder:Responder.installed",
             "self._requests.refuse(request, UNKNOWN)",
             "from balsadb.replica.requests.refusals import NOT_APPLIED; "
             "self._requests.refuse(request, NOT_APPLIED)",

@@ -21,7 +21,7 @@ from balsadb.kv.apply.expiring_keys import ExpiringKeys
 from balsadb.kv.apply.reads import read_failed, run_read, run_read_transaction
 from balsadb.kv.apply.runners import READS, name_of, run_inside, takes_long
 from balsadb.kv.apply.statistics import Statistics
-from balsadb.kv.apply.stored import Fields, Safeguards, Source, all_parts
+from balsadb.kv.apply.stored import Fields, Safeguards, StoredState, all_parts
 from balsadb.kv.protocol.batch import RUN_AS, SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
@@ -199,7 +199,7 @@ class StateMachine:
         self.origins = {node: Origin(boot, last) for node, boot, last in metadata.origins}
         space.index, space.position = metadata.index, _END_OF_ENTRY
         space.state.history.begin(metadata.index)
-        source = Source(base, metadata, sessions)
+        source = StoredState(base, metadata, sessions)
         for part in self._parts:
             part.load(space, source)
         space.checksum_input.clear()

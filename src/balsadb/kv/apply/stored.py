@@ -28,7 +28,7 @@ def load_sessions(base: Backend, metadata: StateMetadata) -> Sessions:
     return Sessions.load(base.sessions(), metadata.log_time_ms, metadata.term_time_ms, by_user)
 
 
-class Source:
+class StoredState:
     """A checkpoint or snapshot to load."""
 
     def __init__(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None) -> None:
@@ -38,10 +38,10 @@ class Source:
         """The sessions, if they are loaded already."""
 
 
-class Part:
+class StatePart:
     """A part of the replicated state."""
 
-    def load(self, space: Keyspace, source: Source) -> None:
+    def load(self, space: Keyspace, source: StoredState) -> None:
         """Replace this part with the stored one."""
         raise NotImplementedError
 
@@ -57,8 +57,8 @@ class Part:
         raise NotImplementedError
 
 
-class _Digests(Part):
-    def load(self, space: Keyspace, source: Source) -> None:
+class _Digests(StatePart):
+    def load(self, space: Keyspace, source: StoredState) -> None:
         space.state.digests.load(source.metadata.digests)
 
     def fields(self, space: Keyspace) -> Fields:
@@ -68,16 +68,16 @@ class _Digests(Part):
         return (list(space.state.digests.kept.items()),)
 
 
-class _RecordCount(Part):
-    def load(self, space: Keyspace, source: Source) -> None:
+class _RecordCount(StatePart):
+    def load(self, space: Keyspace, source: StoredState) -> None:
         space.store.restore(source.base, source.metadata.keys)
 
     def digest(self, space: Keyspace) -> tuple[object, ...]:
         return (len(space.store),)
 
 
-class _Sessions(Part):
-    def load(self, space: Keyspace, source: Source) -> None:
+class _Sessions(StatePart):
+    def load(self, space: Keyspace, source: StoredState) -> None:
         loaded = source.sessions
         space.change_state(sessions=load_sessions(source.base, source.metadata) if loaded is None else loaded)
 
@@ -91,8 +91,8 @@ class _Sessions(Part):
         return space.state.sessions.term_ms, len(space.state.sessions)
 
 
-class _Users(Part):
-    def load(self, space: Keyspace, source: Source) -> None:
+class _Users(StatePart):
+    def load(self, space: Keyspace, source: StoredState) -> None:
         space.state.users.load(source.metadata.users)
 
     def fields(self, space: Keyspace) -> Fields:
@@ -102,10 +102,10 @@ class _Users(Part):
         return (space.state.users.data,) if space.state.users.data else ()
 
 
-class _Databases(Part):
+class _Databases(StatePart):
     """The feature level, the databases, and the offset of log time: what level 3 has introduced."""
 
-    def load(self, space: Keyspace, source: Source) -> None:
+    def load(self, space: Keyspace, source: StoredState) -> None:
         metadata = source.metadata
         space.features.set_level(metadata.level)
         space.databases.load(metadata.databases, metadata.births, metadata.kinds)
@@ -123,10 +123,10 @@ class _Databases(Part):
         return (level, databases.plain(), databases.last_id, space.state.ahead_ms) if level else ()
 
 
-class _Programs(Part):
+class _Programs(StatePart):
     """Scripts and libraries."""
 
-    def load(self, space: Keyspace, source: Source) -> None:
+    def load(self, space: Keyspace, source: StoredState) -> None:
         space.state.scripts.load(source.metadata.scripts)
         space.change_state(libraries=Libraries(source.metadata.libraries))
 
@@ -137,7 +137,7 @@ class _Programs(Part):
         return (space.state.scripts.plain(), *space.state.libraries.kept) if space.features.level else ()
 
 
-class Safeguards(Part):
+class Safeguards(StatePart):
     """What protects a cluster from a command that raises (rule S9), and from divergence (rule S10)."""
 
     def __init__(self) -> None:
@@ -159,7 +159,7 @@ class Safeguards(Part):
         )
         self.checksum = checksum.extend(self.checksum, space.checksum_input, self._buffer)
 
-    def load(self, space: Keyspace, source: Source) -> None:
+    def load(self, space: Keyspace, source: StoredState) -> None:
         """Replace the checksum, the appliers and the pause."""
         metadata = source.metadata
         self.checksum, self.appliers = metadata.checksum, metadata.appliers
@@ -179,10 +179,10 @@ class Safeguards(Part):
         return (self.checksum, self.appliers, self.expiry_paused_ms) if is_used else ()
 
 
-class _Settings(Part):
+class _Settings(StatePart):
     """All that CONFIG SET changes for the cluster."""
 
-    def load(self, space: Keyspace, source: Source) -> None:
+    def load(self, space: Keyspace, source: StoredState) -> None:
         space.change_state(settings=ClusterSettings(source.metadata.settings))
         space.choose_events(source.metadata.events)
 
@@ -194,10 +194,10 @@ class _Settings(Part):
         return (state.classes, *state.settings.changed) if state.classes else state.settings.changed
 
 
-class _Usage(Part):
+class _Usage(StatePart):
     """The size of each database, and its number of keys with a TTL."""
 
-    def load(self, space: Keyspace, source: Source) -> None:
+    def load(self, space: Keyspace, source: StoredState) -> None:
         space.databases.load_usage(source.metadata.usage, space.state.settings.memory.limited())
 
     def fields(self, space: Keyspace) -> Fields:
@@ -210,8 +210,8 @@ class _Usage(Part):
         return (space.databases.usage(),)
 
 
-class _LargeRequests(Part):
-    def load(self, space: Keyspace, source: Source) -> None:
+class _LargeRequests(StatePart):
+    def load(self, space: Keyspace, source: StoredState) -> None:
         is_needed = not space.on_view or source.sessions is None  # on a read view, only for a digest
         space.change_state(parts=Parts(source.base.parts() if is_needed else ()))
 
@@ -223,7 +223,7 @@ class _LargeRequests(Part):
         return (counts,) if counts else ()
 
 
-def all_parts(safeguards: Safeguards) -> list[Part]:
+def all_parts(safeguards: Safeguards) -> list[StatePart]:
     """Return the parts in the order in which they are loaded. The digest's format depends on it."""
     return [
         _Digests(),

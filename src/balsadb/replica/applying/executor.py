@@ -24,9 +24,9 @@ from balsadb.raft.node import Node
 from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.applying.checkpoints import Checkpoints
 from balsadb.replica.applying.entries import apply_entry
-from balsadb.replica.applying.origin import Origin
 from balsadb.replica.applying.phase import MachineStatus, Phase
 from balsadb.replica.applying.prefetch import Prefetcher
+from balsadb.replica.applying.responder import Responder
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.limits import ReplicaOptions
@@ -53,7 +53,7 @@ class Executor:
         options: ReplicaOptions,
         checkpoints: Checkpoints,
         prefetcher: Prefetcher,
-        origin: Origin,
+        responder: Responder,
         membership: Membership,
         gate: ApplyGate,
         checksums: Checksums,
@@ -65,7 +65,7 @@ class Executor:
         self._options = options
         self._checkpoints = checkpoints
         self._prefetcher = prefetcher
-        self._origin = origin
+        self._responder = responder
         self._membership = membership
         self._gate = gate
         self._checksums = checksums
@@ -163,7 +163,7 @@ class Executor:
                 apply_entry(machine, entry, skips)
                 if entry.kind is EntryKind.MEMBERSHIP:
                     self._membership.take(decode_configuration(payload_of(entry)))
-            self._origin.tell_changes()  # an entry of any kind may have expired keys
+            self._responder.tell_changes()  # an entry of any kind may have expired keys
             if index <= self._status.loaded_index:
                 # The entry was committed before this process started, so don't deliver its Pub/Sub messages.
                 observed.messages.clear()
@@ -172,7 +172,7 @@ class Executor:
                     message.time_ms = machine.log_time_ms
             if skips:
                 self.incidents.append(Skipped(index, skips))
-            self._origin.proposals.discard_dead(entry.term)
+            self._responder.proposals.discard_dead(entry.term)
         self._checksums.own.values.append(machine.checksum)
 
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
@@ -224,7 +224,7 @@ class Executor:
     def _apply_commands(self, entry: Entry, skips: tuple[int, ...]) -> bool:
         """Apply a COMMANDS entry. If this process proposed it, answer its clients and return True."""
         payload, index, stopwatch = payload_of(entry), entry.index, self._turn.stopwatch
-        own = self._origin.proposals.find(payload)
+        own = self._responder.proposals.find(payload)
         # Take it in any case: an own payload was decoded too if an older one was in flight at the time.
         decoded = self._prefetcher.take_batch(index)
         slots, batch = ([], decoded) if own is None else (own.reads, own.batch)
@@ -240,7 +240,7 @@ class Executor:
         finally:
             if foreign is not None:
                 foreign.set_own(True)
-        return self._origin.answer(index, outcome, own)
+        return self._responder.answer(index, outcome, own)
 
     # ---------------------------------------------------------- checkpoints and snapshots
 
@@ -282,7 +282,7 @@ class Executor:
             configuration = decode_configuration(state.configuration)
         if not node.restore(state.index, state.term, state.log_time_ms, configuration):
             return False
-        self._origin.long_reads.give_back(True)
+        self._responder.long_reads.give_back(True)
         self._machine.restore(base, state, sessions)
         self._reset()
         if self._gate.diverged or self._gate.fault is not None:
@@ -291,5 +291,5 @@ class Executor:
         self._status.follow_log()
         self._checkpoints.durable_index = state.index
         self._membership.take(configuration)
-        self._origin.installed()
+        self._responder.installed()
         return True

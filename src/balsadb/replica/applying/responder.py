@@ -15,8 +15,8 @@ from balsadb.replica.requests.refusals import BEHIND_REFUSAL, UNKNOWN
 from balsadb.replica.writes.proposals import Payload
 
 
-class Origin:
-    """A node as the origin of its clients' writes, and as the home of blocked and tracking clients."""
+class Responder:
+    """Answers the writes that this node has proposed, and wakes blocked and tracking clients."""
 
     def __init__(
         self,

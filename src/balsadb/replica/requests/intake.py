@@ -38,7 +38,7 @@ _STALE_READ: Final = RequestKind.STALE_READ
 _NEEDED_MAX: Final = NEEDED_MAX
 
 
-class Admission:
+class Intake:
     """The way of a request from its connection's backlog into a queue."""
 
     def __init__(
