@@ -42,7 +42,7 @@ class Transport:
         """Stay open."""
         return False
 
-    def __getattr__(self, name: str):
+    def __getattr__(self, name: str) -> object:
         return lambda *_, **__: 0 if name == "get_write_buffer_size" else None
 
 
