@@ -556,7 +556,8 @@ class Replica:
         now_ms, requests, queues = self._deadlines.now_ms, self.requests, self.queues
         if requests.has_gaps:
             queues.close_gaps()
-        self._intake.move_backlogs()
+        if requests.ready_backlogs:
+            self._intake.move_backlogs()
         if not queues.changes.is_idle():
             for request, reply in queues.changes.poll(self._deadlines.late_ms, self.configuration):
                 requests.finish(request, [reply])

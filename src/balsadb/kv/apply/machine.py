@@ -152,6 +152,8 @@ class StateMachine:
         self.safeguards = Safeguards()
         self._parts = all_parts(self.safeguards)
         self.cold, self.awaited, self.statistics = ColdKeys(reader), AwaitedKeys(reader), Statistics(reader)
+        self.state = space.state
+        """Sessions, scripts, settings and all else besides the keys. Callers must not change it."""
         self.meter, self.features = space.meter, space.features
         self.databases = space.databases
         """The generation, size and counts of each database. Callers must not change them."""
@@ -185,7 +187,7 @@ class StateMachine:
         if self.applied_index >= self._replayed_index:
             self.users.load(self.state.users.data)
             self._use_own()
-            self._reader.catch_up(self._space)
+            self._publish()
 
     def _use_own(self) -> None:
         self._space.change_state(users=self.users, history=self._history)
@@ -208,7 +210,7 @@ class StateMachine:
         self._expiring = (space.state.sessions, *self._expiring[1:])
         self._pass_time()
         self._reader.recover()
-        self._reader.catch_up(space)
+        self._publish()
 
     def scale_limits(self, limits: Limits) -> None:
         """Override the newest feature level's command limits, for tests. All replicas need equal values."""
@@ -245,10 +247,10 @@ class StateMachine:
             **fields,
         )
 
-    @property
-    def state(self) -> SharedState:
-        """Sessions, scripts, settings and all else besides the keys. Callers must not change it."""
-        return self._space.state
+    def _publish(self) -> None:
+        """Let reads, and all other code outside of entries, see the current state."""
+        self.state = self._space.state
+        self._reader.catch_up(self._space)
 
     @property
     def checksum(self) -> int:
@@ -392,7 +394,7 @@ class StateMachine:
         except Exception as error:
             raise self._failed(error, ALL_COMMANDS, "the end of the entry") from error
         self.applied_index = space.index
-        self._reader.catch_up(space)
+        self._publish()
         if self._replayed_index:
             self._end_replay()
 

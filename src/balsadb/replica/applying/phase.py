@@ -41,14 +41,24 @@ class MachineStatus:
     state has diverged. That follows from the applied index and from `ApplyGate`, so it needs no transitions.
     """
 
-    __slots__ = ("_gate", "_machine", "_phase", "is_busy", "is_idle", "loaded_index", "loading")
+    __slots__ = (
+        "_gate",
+        "_machine",
+        "_phase",
+        "is_broken",
+        "is_busy",
+        "is_idle",
+        "is_installing",
+        "loaded_index",
+        "loading",
+    )
 
     def __init__(self, machine: StateMachine, gate: ApplyGate, loaded_index: Index) -> None:
         self._machine = machine
         self._gate = gate
         self._phase = Phase.IDLE
-        self.is_idle, self.is_busy = True, False
-        """Whether the phase is `IDLE`, and whether it is `SUSPENDED`. Fields, for speed."""
+        self.is_idle, self.is_busy, self.is_broken, self.is_installing = True, False, False, False
+        """One field for each phase, since a turn tests them often. Only `enter` sets them."""
         self.loaded_index = loaded_index
         """The commit index at startup."""
         self.loading = machine.applied_index < loaded_index
@@ -60,24 +70,15 @@ class MachineStatus:
         if phase not in LEGAL[self._phase]:
             raise InvariantError(f"a state machine that is {self._phase.value} can't become {phase.value}")
         self._phase, self.is_idle, self.is_busy = phase, phase is Phase.IDLE, phase is Phase.SUSPENDED
+        self.is_broken, self.is_installing = phase is Phase.BROKEN, phase is Phase.INSTALLING
 
     def follow_log(self) -> None:
         """Note that the applied index has changed."""
         self.loading = self._machine.applied_index < self.loaded_index
 
     @property
-    def is_broken(self) -> bool:
-        """Tell whether the phase is `BROKEN`."""
-        return not self.is_idle and self._phase is Phase.BROKEN
-
-    @property
-    def is_installing(self) -> bool:
-        """Tell whether the phase is `INSTALLING`."""
-        return not self.is_idle and self._phase is Phase.INSTALLING
-
-    @property
     def is_usable(self) -> bool:
         """Tell whether the state may be read now: it is whole, has not gone back, and has not diverged."""
-        if not self.is_idle and self._phase is not Phase.INSTALLING:
+        if self.is_busy or self.is_broken:
             return False
         return not (self._gate.replaying or self._gate.diverged)
