@@ -296,7 +296,7 @@ def test_sessions_stay_with_the_old_cluster(tmp_path):
     batch = store.batch()
     batch.put_session(b"n-7-0", Session(b"n-7-0", b"n", 5_000).encode())
     store.write(batch)
-    assert len(StateMachine((), store, store.metadata).sessions) == 1
+    assert len(StateMachine((), store, store.metadata).state.sessions) == 1
     summary = write_backup(str(tmp_path / "file"), store, 5)
     store.close()
     assert summary.info.keys == len(RECORDS)
