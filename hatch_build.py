@@ -115,6 +115,7 @@ COLD = {
     "kv/state": "libraries",
     "kv/store": "memory_backend merge",
     "raft": "handover invariants membership",
+    "replica": "messages",
 }
 """Modules in the HOT folders that don't show up in profiles and stay uncompiled."""
 
