@@ -34,6 +34,7 @@ def is_interrupted(call, number):
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.filterwarnings("ignore:Exception ignored.*generator")  # `TimeLimit` in one that is being closed
 @pytest.mark.parametrize("command", [("GET", "a"), ("INCR", "n")])
 def test_the_next_call_gets_its_own_reply(url, command):
     with Redis.from_url(url) as r:

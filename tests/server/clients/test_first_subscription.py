@@ -8,6 +8,7 @@ from balsadb.kv.protocol.reply import Publication
 from balsadb.replica.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import HELD_BYTES_MAX, Kind, Subscriptions
+from server.client_rig import Rig
 
 
 class Subscriber:
@@ -37,6 +38,17 @@ def test_they_wait_for_the_answer_and_only_the_old_ones_are_dropped(ahead_ms, ex
     subscriber.request.replies = [ahead_ms]
     subscriber.publish(5_101)
     assert subscriber.heard == expected
+
+
+def test_a_subscription_does_not_wait_for_the_writes_before_it():
+    """Or a message that the program publishes next, on another connection, could miss it."""
+    server = Rig()
+    connection, transport = server.connect(kernel_bytes=1 << 30)
+    connection.data_received(b"SET a 1\r\nSUBSCRIBE news\r\n")
+    assert server.registry.subscriptions.listeners(Kind.CHANNEL, b"news") == 1
+    assert [request.kind for request in server.requests] == [RequestKind.CLOCK, RequestKind.WRITE]
+    server.answer(7)
+    assert transport.sent == b":7\r\n*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n"
 
 
 def test_the_newest_stay_if_there_are_too_many():

@@ -57,19 +57,10 @@ class UserChange:
         self.argv = argv
 
 
-class FirstSubscription:
-    """A connection's first subscription, whose confirmation waits for the leader's log time."""
-
-    __slots__ = ("client",)
-
-    def __init__(self, client: ClientState) -> None:
-        self.client = client
-
-
 class LocalReplies:
     """The replies to those commands of a group that the node answers without the replica."""
 
-    __slots__ = ("_encoded_error", "_until_ns", "error", "literals", "retry")
+    __slots__ = ("_encoded_error", "_until_ns", "error", "literals", "retry", "subscribes")
 
     def __init__(self) -> None:
         self.literals: list[tuple[int, bytes]] = []
@@ -79,6 +70,8 @@ class LocalReplies:
         """The latest error reply."""
         self.retry = False
         """True if the group's last command was refused for now, so that the client will send it again."""
+        self.subscribes = False
+        """True if the group has the connection's first subscription."""
         self._encoded_error = b""
         """The encoding of `error`, cached because a flood of bad commands repeats the same error."""
         self._until_ns = 0
@@ -137,7 +130,7 @@ class CommandGroup:
         """Commands for the log, with transactions flattened as in `kv.protocol.batch`."""
         self.reads: list[tuple[int, list[bytes]]] = []
         """The reads, each preceded by its position: the number of `writes` before it."""
-        self.special: ReadTransaction | ClusterCommand | UserChange | Login | FirstSubscription | None = None
+        self.special: ReadTransaction | ClusterCommand | UserChange | Login | None = None
         """A command that needs special handling and is in neither `writes` nor `reads`. Except for a
         `ReadTransaction`, it is the only command of its group."""
         self.local: LocalReplies | None = None
@@ -229,12 +222,6 @@ class CommandGroup:
             return
         self.local_replies().add(self.answers, tagged(reply, state.tag) if state.tag else reply, state.resp3)
 
-    def confirm_after_clock(self, state: ClientState) -> None:
-        """Hold back the group's local replies until the replica has answered a CLOCK request."""
-        local = self.local_replies()
-        local.literals = [(1, literal) for _, literal in local.literals]
-        self.special, self.answers, self.silent = FirstSubscription(state), 1, True
-
     def stands_alone(self) -> bool:
         """End the group, and return whether the latest command is its only command.
 
@@ -289,11 +276,6 @@ class CommandGroup:
         if isinstance(special, ReadTransaction):
             kind = RequestKind.STALE_READ if readonly else _ASK
             return Request(order, kind, special.commands, (), 1, self.size, transaction=True)
-        if isinstance(special, FirstSubscription):
-            # With an order of its own, the request does not wait for the connection's writes.
-            request = Request(ConnectionOrder(order.owner), RequestKind.CLOCK, [], (), 1, 0)
-            special.client.subscribed_since = request
-            return request
         # `ClientConnection` builds the requests for a `Login` or `UserChange`.
         assert isinstance(special, ClusterCommand)
         kind = RequestKind.WAIT if self.waits else RequestKind.CHANGE

@@ -61,7 +61,6 @@ _MEMORY: Final = COMMANDS[b"MEMORY"]
 _OBJECT: Final = COMMANDS[b"OBJECT"]
 _ENDING: Final = frozenset({b"QUIT", b"RESET"})
 """Commands that run immediately even inside MULTI."""
-_SUBSCRIBE: Final = frozenset({b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"})
 _COPIES: Final = frozenset({b"WAIT", b"WAITAOF"})
 """Commands that block until more nodes have the connection's writes."""
 _TRACKING_OPTIONS: Final = frozenset({b"TRACKING", b"CACHING"})
@@ -258,6 +257,8 @@ class Dispatcher:
         about_keys = command.name == b"CLIENT" and word(argv[1]) in _TRACKING_OPTIONS
         if command.name in SUBSCRIBING or command.name == b"MONITOR" or about_keys:
             group.ended = True
+        if state.subscribed_since is None and any(state.subscribed.values()):
+            group.local_replies().subscribes = True
         group.count_time()
 
     def _answer(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
@@ -294,11 +295,6 @@ class Dispatcher:
             # makes a quorum confirm the leader.
             group.add_read([b"DBSIZE"])
             group.then, group.ended = partial(self._run_after_read, argv), True
-        elif command.name in _SUBSCRIBE and self._state.subscribed_since is None:
-            if group.stands_alone():
-                self._run_here(group, command, argv)
-                if any(self._state.subscribed.values()):
-                    group.confirm_after_clock(self._state)
         elif command.name == b"QUIT":
             group.say(self._state, self._counts, OK)
             group.closing = group.ended = True
@@ -322,18 +318,14 @@ class Dispatcher:
                 group.ended = True
                 self._log_out()
         else:
-            self._run_here(group, command, argv)
-
-    def _run_here(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Run and time a command that needs no replica."""
-        database, began = self._state.database, monotonic_ns()
-        group.say(self._state, self._counts, run(self._state, self._view, argv))
-        took, slow_log = monotonic_ns() - began, self._view.registry.slow_log
-        slow_log.stopwatch.add(command.name, took)
-        if took >= slow_log.limit_ns:
-            slow_log.add(self._state, argv, took)
-        if self._state.database != database:
-            self.transactions.change_database()
+            database, began = self._state.database, monotonic_ns()
+            group.say(self._state, self._counts, run(self._state, self._view, argv))
+            took, slow_log = monotonic_ns() - began, self._view.registry.slow_log
+            slow_log.stopwatch.add(command.name, took)
+            if took >= slow_log.limit_ns:
+                slow_log.add(self._state, argv, took)
+            if self._state.database != database:
+                self.transactions.change_database()
 
     def _run_after_read(self, argv: list[bytes], reply: Reply) -> Reply:
         """Run a local command once the read before it has completed; that read's reply is dropped."""

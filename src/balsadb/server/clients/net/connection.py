@@ -332,6 +332,8 @@ class ClientConnection(Client):
         registry, replies = self._registry, self._replies
         self.state.last_command_ms = registry.wall_ms
         local = group.local
+        if local is not None and local.subscribes:
+            self._ask_clock()
         if group.answers:
             request = group.request(self._order, group.readonly)
             request.tracker, request.leaving = group.tracker, self._input.eof
@@ -355,6 +357,15 @@ class ClientConnection(Client):
         else:
             # No reply to send, but `flush` also asks the scheduler to process the client's remaining input.
             self._flush_later()
+
+    def _ask_clock(self) -> None:
+        """Hold back the replies that follow until the leader has told its log time (`Subscriptions`)."""
+        # With an order of its own, the request does not wait for the connection's writes.
+        request = Request(ConnectionOrder(self), RequestKind.CLOCK, [], (), 1, 0)
+        self.state.subscribed_since = request
+        self._replies.items.append(request)
+        self._replies.unanswered += 1
+        self._registry.submit(request)
 
     # ------------------------------------------------------------------- users
 
