@@ -91,7 +91,13 @@ class Target:
         """Return the CPU seconds that the server takes for each operation of the commands."""
         before = cpu_seconds(self._pid)
         self.send(commands)
-        return (cpu_seconds(self._pid) - before) / operations
+        return self._used_since(before) / operations
+
+    def _used_since(self, before: float) -> float:
+        # The kernel updates the CPU clock of a running process only at each scheduler tick.
+        while (used := cpu_seconds(self._pid) - before) == 0:
+            time.sleep(0.001)
+        return used
 
     def expiry_cost(self, commands: list[bytes]) -> float:
         """Write keys with a TTL, and return the CPU seconds that the server takes to remove each."""
@@ -108,7 +114,7 @@ class Target:
             return self.send([pack_command("DBSIZE")]) == 0
 
         wait_for(removed, PATIENCE_SECONDS, "keys to expire")
-        return (cpu_seconds(self._pid) - before) / left
+        return self._used_since(before) / left
 
 
 @dataclass(frozen=True)
