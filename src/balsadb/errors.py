@@ -62,10 +62,6 @@ class DataError(LocalFault):
         super().__init__(f"{where}: {problem}. {remedy}")
 
 
-class ViewClosed(LocalFault):
-    """A read view was used after the node had closed it. The message says why it was closed."""
-
-
 class UnknownFormat(LocalFault):
     """The log holds a batch of commands in a newer format, so the node stops instead of diverging."""
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.errors import ViewClosed
 from balsadb.kv.commands.raft import DIGEST_ABORTED
-from balsadb.kv.protocol.errors import TOO_MUCH
+from balsadb.kv.protocol.errors import TOO_MUCH, ViewClosed
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
 from balsadb.replica.reads import long_reads, runner

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.errors import ViewClosed
+from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.protocol.reply import Streamed
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply

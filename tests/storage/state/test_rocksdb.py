@@ -17,9 +17,10 @@ from hypothesis.stateful import run_state_machine_as_test
 from memory_files import MemoryFiles, Stopped
 from rocksdict import WriteBatch
 
-from balsadb.errors import DataError, LocalFault, StorageError, ViewClosed
+from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.store import expiry_index, read_cache
 from balsadb.kv.store.key_encoding import key_prefix, page_name, quoted
 from balsadb.kv.store.memory_backend import MemoryBackend

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.errors import LocalFault
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
 from balsadb.kv.protocol.limits import (
     KEY_BYTES_MAX,
@@ -17,6 +18,10 @@ from balsadb.kv.protocol.limits import (
     USERS_MAX,
 )
 from balsadb.kv.protocol.reply import ErrorReply
+
+
+class ViewClosed(LocalFault):
+    """A read view was used after the node had closed it. The message says why it was closed."""
 
 
 class CommandFailed(Exception):

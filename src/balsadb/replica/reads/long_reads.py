@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.errors import ViewClosed
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.limits import DIGESTS_KEPT, READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply

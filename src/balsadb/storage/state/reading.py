@@ -8,7 +8,8 @@ from typing import TypeVar
 
 from rocksdict import RdictIter, Snapshot
 
-from balsadb.errors import LocalFault, ViewClosed
+from balsadb.errors import LocalFault
+from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, cast
 
-from balsadb.errors import ViewClosed
+from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import Attempt
