@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from itertools import combinations
 
-from balsadb.testing import FREE_PORTS, PORT_SHARES, _own_ports
+from balsadb import testing
+from balsadb.testing import FREE_PORTS, PORT_SHARES, LocalCluster, _own_ports
 
 
 def test_no_two_workers_draw_from_the_same_ports():
@@ -16,3 +18,14 @@ def test_no_two_workers_draw_from_the_same_ports():
 
 def test_a_run_without_workers_has_all_ports():
     assert _own_ports("") == _own_ports("master") == FREE_PORTS
+
+
+def test_a_joining_node_takes_no_port_of_one_that_may_come_back(monkeypatch):
+    monkeypatch.setattr(testing, "free_ports", lambda count, host: list(FREE_PORTS[:count]))
+    monkeypatch.setattr(LocalCluster, "_start", lambda cluster, node: None)
+    with closing(LocalCluster(nodes=2)) as cluster:
+        nodes = [*cluster.nodes.values()]
+        cluster.forget(2)
+        nodes.append(cluster.join(3, through=1))
+    addresses = {one for node in nodes for one in (node.client_address, node.peer_address, node.http_address)}
+    assert len(addresses) == 9

@@ -150,6 +150,8 @@ class LocalCluster:
         self.settings = dict(settings or {})
         self._password = password
         self.dial = {a: dict((dial or {}).get(a, {})) for a in range(1, nodes + 1)}
+        self._ports: set[int] = set()
+        """The ports of all nodes that this cluster has ever had."""
         self._joined: dict[int, str] = {}
         """For each node added by `join`, the client address of the member that it joins through."""
         self.advertise = dict(advertise or {})
@@ -215,8 +217,10 @@ class LocalCluster:
         if node_id in self.nodes:
             raise UsageError(f"there is a node {node_id} already")
         guide = self.nodes[through] if through is not None else self.running[0]
-        ports = _choose_ports(1, None, parse_address(guide.client_address)[0])[0]
-        self.nodes[node_id] = node = self._describe(node_id, parse_address(guide.client_address)[0], *ports)
+        host = parse_address(guide.client_address)[0]
+        # The ports of a stopped or forgotten node are free too, but it may come back.
+        ports = [port for port in free_ports(3 + len(self._ports), host) if port not in self._ports]
+        self.nodes[node_id] = node = self._describe(node_id, host, ports[0], ports[1], ports[2])
         self._joined[node_id] = guide.client_address
         self.dial[node_id] = {}
         self._start(node)
@@ -343,6 +347,7 @@ class LocalCluster:
 
     def _describe(self, node_id: int, host: str, client: int, peer: int, http: int) -> LocalNode:
         stem = self.directory / f"node-{node_id}"
+        self._ports |= {client, peer, http}
         return LocalNode(
             id=node_id,
             client_address=f"{host}:{client}",
