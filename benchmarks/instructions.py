@@ -17,6 +17,7 @@ import tempfile
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
+from typing import Any
 
 COMMANDS = {
     "SET": (b"*3\r\n$3\r\nSET\r\n$8\r\nkey%05d\r\n$256\r\n" + b"x" * 256 + b"\r\n", b"+OK\r\n"),
@@ -63,17 +64,18 @@ class Node:
         options = ReplicaOptions(collect_commands_min=1)
         self.replica = Replica(raft, StateMachine([1]), 1, options, store_id=b"store", client_address="c:1")
         self.now_ms = 0
-        clock = SimpleNamespace(monotonic_ms=lambda: self.now_ms, wall_ms=lambda: WALL_MS, wall_us=int)
-        self.registry = ClientRegistry(
-            SimpleNamespace(replica=self.replica, wake=int, wake_to_end=int), None, clock, 100
-        )
+        clock: Any = SimpleNamespace(monotonic_ms=lambda: self.now_ms, wall_ms=lambda: WALL_MS, wall_us=int)
+        driver: Any = SimpleNamespace(replica=self.replica, wake=int, wake_to_end=int)
+        view: Any = None
+        self.registry = ClientRegistry(driver, view, clock, 100)
         while not self.replica.machine.level:
             self.now_ms += 10
             self.replica.tick(self.now_ms, WALL_MS + self.now_ms)
             self.turn()
         self.clients = [ClientConnection(self.registry) for _ in range(64)]
-        for client in self.clients:
-            client.connection_made(Transport())
+        self.transports: list[Any] = [Transport() for _ in self.clients]
+        for client, transport in zip(self.clients, self.transports, strict=True):
+            client.connection_made(transport)
 
     def turn(self) -> None:
         """Do what the driver does, until nothing is left."""
@@ -89,13 +91,13 @@ class Node:
     def run(self, name: str, clients: int, depth: int) -> None:
         """Run a load, and check the size of its replies."""
         command, reply = COMMANDS[name]
-        due = sum(client.transport.received for client in self.clients) + COUNT * len(reply)
+        due = sum(one.received for one in self.transports) + COUNT * len(reply)
         for first in range(0, COUNT, clients * depth):
             for place, client in enumerate(self.clients[:clients]):
                 start = first + place * depth
                 client.data_received(b"".join([command % key for key in range(start, start + depth)]))
             self.turn()
-        assert sum(client.transport.received for client in self.clients) == due
+        assert sum(one.received for one in self.transports) == due
 
 
 def run_loads() -> None:
@@ -104,10 +106,10 @@ def run_loads() -> None:
     for load in LOADS:
         node.run(*load)
     gc.disable()
-    for load in [None, *LOADS]:
+    for measured in [None, *LOADS]:
         if not (child := os.fork()):
-            if load is not None:
-                node.run(*load)
+            if measured is not None:
+                node.run(*measured)
             os._exit(0)
         assert os.waitpid(child, 0)[1] == 0
         print(child, flush=True)
