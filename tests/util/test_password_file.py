@@ -5,7 +5,12 @@ import os
 import pytest
 
 from balsadb.errors import UsageError
-from balsadb.util.password_file import PASSWORD_BYTES_MAX, read_password, read_password_file
+from balsadb.util.password_file import (
+    PASSWORD_BYTES_MAX,
+    read_password,
+    read_password_file,
+    read_passwords_file,
+)
 
 
 def password_file(path, content, mode=0o600):
@@ -45,7 +50,7 @@ def test_a_world_readable_or_group_writable_file_is_refused_with_the_remedy(tmp_
 def test_a_file_that_its_group_may_read_is_taken_as_containers_have_it_mounted(tmp_path):
     said = []
     assert (
-        read_password_file(password_file(tmp_path / "p", b"hunter2", 0o440), caution=said.append)
+        read_passwords_file(password_file(tmp_path / "p", b"hunter2", 0o440), caution=said.append)[0]
         == b"hunter2"
     )
     assert ["can be read by its group" in sentence for sentence in said] == [True]
@@ -54,7 +59,8 @@ def test_a_file_that_its_group_may_read_is_taken_as_containers_have_it_mounted(t
 def test_blanks_that_may_not_be_meant_are_mentioned(tmp_path):
     said = []
     assert (
-        read_password_file(password_file(tmp_path / "p", b"hunter2 \n"), caution=said.append) == b"hunter2 "
+        read_passwords_file(password_file(tmp_path / "p", b"hunter2 \n"), caution=said.append)[0]
+        == b"hunter2 "
     )
     assert ["blanks" in sentence and "hunter" not in sentence for sentence in said] == [True]
 
@@ -68,7 +74,8 @@ def test_a_variable_may_have_the_mark_and_the_line_end_of_the_file_that_it_comes
     [
         (b"", "is empty"),
         (b"\n", "is empty"),
-        (b"hunter2\nhunter3\n", "one line"),
+        (b"hunter2\nhunter3\nhunter4\n", "has 3 lines"),
+        (b"# production\nhunter2\n", "no comment"),
         (b"hunter2\0", "one line"),
         ("hunter2\r\n".encode("utf-16-le"), "UTF-8"),
         (b"hunter2" * PASSWORD_BYTES_MAX, "at most 1024 bytes"),

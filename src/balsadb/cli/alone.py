@@ -96,12 +96,11 @@ def _next_id(given: Mapping[str, object]) -> int:
 def _known_ids(given: Mapping[str, object]) -> set[int]:
     """Ask the cluster for the ids that its members have or had."""
     # These modules are imported late, because only a joining node needs them.
-    from balsadb.client.config.credentials import make_credentials
+    from balsadb.cli.contact import find_credentials
     from balsadb.client.tools.ask import ask, pairs
-    from balsadb.util.password_file import read_password_file
 
     file = given.get("password_file")
-    login = None if file is None else make_credentials(None, read_password_file(str(file)))
+    login = find_credentials(None, None if file is None else str(file))
     address = parse_address(str(given["join"]), "--join")
     deadline = time.monotonic() + START_SECONDS
     while True:

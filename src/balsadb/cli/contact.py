@@ -11,7 +11,7 @@ import functools
 import inspect
 import os
 from collections.abc import Callable
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 
@@ -22,9 +22,7 @@ from balsadb.client.config.tls import CA_VARIABLE, from_environment
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
 from balsadb.util.certs_directory import CERTS_VARIABLE, find_files
-from balsadb.util.password_file import read_password, read_password_file
-
-PASSWORD_VARIABLE: Final = "BALSADB_PASSWORD"
+from balsadb.util.password_file import PASSWORD_VARIABLE, read_password, read_password_file
 
 User = Annotated[
     str | None,

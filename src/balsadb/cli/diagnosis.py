@@ -12,6 +12,7 @@ from enum import IntEnum
 from typing import Any, Final
 
 from balsadb.errors import BalsaError
+from balsadb.util.validity import EXPIRED, WARNING_SECONDS, Validity
 
 SYNC_SLOW_US: Final = 50_000
 """A disk is reported as slow if its 99th percentile of fsync latency reaches this."""
@@ -177,15 +178,16 @@ def _knowledge(answer: Answer) -> tuple[bool, int, int]:
     return facts.get("role") == "leader", facts.get("term", 0), facts.get("commit_index", 0)
 
 
-def diagnose(answers: Sequence[Answer]) -> list[Finding]:
-    """Return all findings, the most severe first."""
+def diagnose(answers: Sequence[Answer], own: Sequence[Validity] = (), now_s: float = 0.0) -> list[Finding]:
+    """Return all findings, the most severe first. `own` has the certificates with which we have asked."""
     cluster = Cluster(answers)
     if not cluster.nodes:
-        return [_no_server_answers(answers)]
+        return [_no_server_answers(answers), *_own_expiry(own, now_s)]
     ids = {str(a.facts["cluster_id"]) for a in answers if a.facts and a.facts.get("cluster_id")}
     if len(ids) > 1:
         return [_mixed(answers)]
     findings = [finding for rule in RULES for finding in rule(cluster)]
+    findings += _own_expiry(own, now_s)
     return sorted(findings, key=lambda finding: -finding.severity)
 
 
@@ -314,11 +316,39 @@ def _unready(cluster: Cluster) -> Iterator[Finding]:
     for node, facts in _facts(cluster):
         if not facts.get("ready", 1) and facts.get("leader") and not facts.get("waits_for"):
             reason = facts.get("unready") or "it does not say why"
+            if EXPIRED in reason:
+                continue
             yield Finding(
                 Severity.WARNING,
                 f"node {node} runs and can't serve: {reason}",
                 "It resumes automatically when it can; a node that was removed can be stopped for good.",
             )
+
+
+def _expiry(cluster: Cluster) -> Iterator[Finding]:
+    for node, facts in _facts(cluster):
+        if facts.get("certificate_expiry_ms"):
+            first = Validity(f"on node {node}, {facts['certificate']}", facts["certificate_expiry_ms"] / 1000)
+            yield from _own_expiry([first], facts["time_ms"] / 1000)
+
+
+def _own_expiry(validities: Sequence[Validity], now_s: float) -> Iterator[Finding]:
+    for one in validities:
+        if one.matters(now_s) and one.until_s - now_s <= WARNING_SECONDS:
+            remedy = (
+                "Replace the CA" if 'the CA "' in one.what else "Run balsadb certs renew, and copy the files"
+            )
+            remedy += "; no restart is needed. See docs/rotation.md."
+            yield Finding(Severity.WARNING, one.describe(now_s), remedy)
+
+
+def _rotations(cluster: Cluster) -> Iterator[Finding]:
+    if both := [node for node, facts in _facts(cluster) if facts.get("passwords", 0) > 1]:
+        remedy = "Remove the old one from the password file once all clients have the new one."
+        yield Finding(Severity.NOTE, f"two passwords are valid on {_nodes(both)}", remedy)
+    for (who,), nodes in _alike(cluster, "plaintext").items():
+        remedy = "Give all nodes and clients their certificates, and then drop --tls-optional."
+        yield Finding(Severity.NOTE, f"{who} may still connect to {_nodes(nodes)} without TLS", remedy)
 
 
 def _alarms(cluster: Cluster) -> Iterator[Finding]:
@@ -638,6 +668,8 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _absent,
     _silent,
     _unready,
+    _expiry,
+    _rotations,
     _backup_age,
     _backups,
     _disks,

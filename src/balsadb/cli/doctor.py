@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Sequence
 
 from balsadb.cli.diagnosis import Answer, Cluster, Finding, Severity, diagnose
 from balsadb.cli.output import print_json
+from balsadb.cli.own_certificates import own_certificates
 from balsadb.cli.survey import survey
 from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import AuthenticationError
@@ -20,10 +22,10 @@ _COLOURS = {Severity.NOTE: "2", Severity.WARNING: "33", Severity.BROKEN: "31"}
 def doctor(contact: Contact, seconds: float, as_json: bool) -> int:
     """Print the findings, and return the exit status."""
     answers = survey(contact, seconds)
-    for answer in answers:
+    for answer in () if any(answer.facts for answer in answers) else answers:
         if isinstance(answer.failure, AuthenticationError | MissingFlags):
             raise answer.failure  # the problem is with this command's flags, not with the cluster
-    findings = diagnose(answers)
+    findings = diagnose(answers, own_certificates(), time.time())
     worst = max((finding.severity for finding in findings), default=Severity.NOTE)
     if as_json:
         _print_json(answers, findings, worst)

@@ -341,10 +341,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         sockets = self._sockets
         if sockets is None:
             self._loop, self._thread = asyncio.get_running_loop(), get_ident()
-            tls = self._tls
-            sockets = self._sockets = AsyncSockets(
-                self._core, None if tls is None else lambda: tls, self._loop, _resolve
-            )
+            sockets = self._sockets = AsyncSockets(self._core, self._tls, self._loop, _resolve)
             sockets.receiver = self
             tell_when_forked(self)
         # Check the thread id instead of calling `get_running_loop`, which before Python 3.12 makes a system

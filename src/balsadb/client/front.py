@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypedDict, cast
 
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.config.servers import find_target
-from balsadb.client.config.tls import TlsSetting, client_context, from_environment
+from balsadb.client.config.tls import TlsSetting, client_contexts, from_environment
 from balsadb.client.core.call import Address, ClerkOptions
 from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.client.core.topology import Topology
@@ -77,7 +77,7 @@ class Front(Generic[Text]):
             target.username if username is None else username,
             target.password if password is None else password,
         )
-        self._tls_setting, self._tls = tls, client_context(tls)
+        self._tls_setting, self._tls = tls, client_contexts(tls)
         self._decodes = decode_responses
         self._database = target.database if db is None else db
         self._topology = Topology()

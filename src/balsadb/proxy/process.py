@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import signal
 
 from balsadb.proxy.server import SPARE_FILES, Proxy, ProxyConfig
 from balsadb.server.runtime import descriptors
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_addresses
+from balsadb.util.password_file import PASSWORD_VARIABLE
 
 
 async def _serve(config: ProxyConfig) -> None:
@@ -22,6 +24,8 @@ async def _serve(config: ProxyConfig) -> None:
         loop.add_signal_handler(number, lambda: task.cancelling() or task.cancel())
     with contextlib.suppress(asyncio.CancelledError):
         proxy = Proxy(config)
+        for name in filter(os.environ.get, (PASSWORD_VARIABLE, f"{PASSWORD_VARIABLE}_FILE")):
+            event_log.caution(f"{name} is not used: the proxy passes on the password of each client")
         loop.add_signal_handler(signal.SIGHUP, proxy.reload)
         async with proxy, contextlib.AsyncExitStack() as stack:
             if config.http_listen is not None:

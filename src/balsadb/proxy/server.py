@@ -235,8 +235,7 @@ class Proxy:
 def _watch_files(setting: TlsSetting) -> Reloaded[SSLContext] | None:
     """Return the context for connections to the cluster, which follows its files. Raises UsageError."""
     if isinstance(setting, Tls):
-        files = [name for name in (setting.ca, setting.cert, setting.key) if name is not None]
-        return Reloaded(files, partial(load_context, setting), lambda _: "the TLS files")
+        return Reloaded(setting.files, partial(load_context, setting), lambda _: "the TLS files")
     context = client_context(setting)
     return None if context is None else Reloaded((), lambda: context, lambda _: "the system's CAs")
 

@@ -15,6 +15,7 @@ from redis.backoff import NoBackoff
 from balsadb.redis.failover import FailOver, Packed
 from balsadb.redis.making import Client, Pool
 from balsadb.redis.sockets import READ_BYTES
+from balsadb.util.text_file import stamps
 
 __all__ = [
     "BlockingConnectionPool",
@@ -137,6 +138,16 @@ class Connection(AsyncFailOver, plain.Connection):
 
 class SSLConnection(AsyncFailOver, PlainSSLConnection):
     """A TLS connection that fails over between the servers of a cluster."""
+
+    _stamps: object = None
+
+    async def _dial(self, seconds: float) -> None:
+        # redis-py keeps the context of a connection's first use, even after its files were renewed.
+        now = stamps(filter(None, (self.ca_certs, self.certfile, self.keyfile)))
+        if self._stamps not in (None, now):
+            self.ssl_context.context = None
+        self._stamps = now
+        await super()._dial(seconds)
 
 
 class ConnectionPool(Pool, plain.ConnectionPool):

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from balsadb.errors import UsageError
 from balsadb.server.auth import protection
-from balsadb.server.auth.credentials import make_certificates, make_trust
+from balsadb.server.auth.credentials import Credentials
 from balsadb.server.config import ServeConfig, parse_members
 from balsadb.server.node import Node
 from balsadb.server.peers.discovery import Discovery
@@ -43,10 +43,10 @@ class Bootstrap:
         """Raise UsageError for wrong credentials, before the node asks for any membership change."""
         protection.check(config, warn=False)
         # No node has the id 0, so only a certificate for any id passes.
-        self._trust = make_trust(replace(config, id=0))
-        certificates = make_certificates(config)
+        credentials = Credentials(replace(config, id=0))
+        self._trust = credentials.trust
         self._config, self._files = config, OsFiles()
-        self._discovery = Discovery(config, None if certificates is None else certificates.calling)
+        self._discovery = Discovery(config, credentials.client_ports)
 
     async def identify(self) -> ServeConfig:
         """Return the settings with the id and the initial members under which the node starts."""

@@ -11,7 +11,6 @@ import contextlib
 import hashlib
 import secrets
 import shutil
-import ssl
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from types import TracebackType
@@ -23,7 +22,7 @@ from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
-from balsadb.server.auth.credentials import make_certificates, make_trust
+from balsadb.server.auth.credentials import Credentials, warn_of_unused
 from balsadb.server.auth.logins import Logins
 from balsadb.server.backup.schedule import BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Backups
@@ -41,8 +40,8 @@ from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
 from balsadb.server.peers.discovery import Discovery
+from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
-from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
@@ -55,10 +54,8 @@ from balsadb.server.status.readiness import why_unready
 from balsadb.server.status.report import make_report
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
-from balsadb.server.tls.certificates import Certificates
 from balsadb.storage.state.transfer import INCOMING, Incoming, Outgoing
 from balsadb.util.address import parse_address
-from balsadb.util.password_file import read_password_file
 from balsadb.version import __version__
 
 MEMBERS_EXPECTED = 8
@@ -87,8 +84,6 @@ class Node:
         """The membership reported by the `--join` address; set only at the first start of a joining node."""
         self._told_removed = False
         self._run_id = secrets.token_hex(20)
-        self.certificates: Certificates | None = None
-        self.trust = PeerTrust()
         self._book = AddressBook(config.id, config.dial)
         self._stack = contextlib.AsyncExitStack()
 
@@ -116,9 +111,9 @@ class Node:
         # allows established ones.
         others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + UNAUTHENTICATED_MAX + HTTP_CONNECTIONS_MAX)
         clients_max = descriptors.clients_max(others, config.max_clients)
-        self.certificates, self.trust = make_certificates(config), make_trust(config)
-        self._logins = await self._make_logins(stack)
+        self._load_credentials(stack)
         self._data = data = NodeData(config, stack)
+        turn_on_peer_tls(self.credentials.trust, data.directory, data.files)
         members = data.find_members() or await self._find_cluster()
         self.replica = data.make_replica(*members, self._clock.wall_ms())
         beginning = f"{config.cluster_text}\0{data.directory.meta.restored.hex()}"
@@ -135,7 +130,9 @@ class Node:
             config.client_idle_ms,
             self._logins,
         )
-        self._listener = Listener(self._registry, self.certificates)
+        self._listener = Listener(
+            self._registry, self.credentials.certificates, self.credentials.expiry.presented
+        )
         self._update_addresses()
         receiver = await self._make_peers(stack)
         self._guard_disk(stack, receiver)
@@ -200,12 +197,12 @@ class Node:
         )
         removing = receiver.remove_abandoned(f"{data.directory.group_path}/{INCOMING}")
         stack.push_async_callback(_end, loop.create_task(removing, name="abandoned-state"))
-        self._peers = Peers(self._driver, self._admission, self._book, receiver, self.trust)
+        self._peers = Peers(self._driver, self._admission, self._book, receiver, self.credentials.trust)
         outgoing = f"{data.directory.group_path}/outgoing"
         # Delete the outgoing snapshots that a killed process left behind: their hard links keep obsolete
         # RocksDB files on disk.
         await asyncio.to_thread(shutil.rmtree, outgoing, True)
-        self._calls = Calls(self._admission.hello, self._book.known, self.trust)
+        self._calls = Calls(self._admission.hello, self._book.known, self.credentials.trust)
         self._sender = SnapshotSender(
             self._driver,
             self._checkpoints,
@@ -235,20 +232,19 @@ class Node:
             except OSError as error:
                 raise UsageError(f"--unix-socket {config.unix_socket}: {error.strerror or error}") from None
         stack.push_async_callback(self._drain)
-        port = HttpPort(
-            config, self._introspection, self._logins, backups, self.unready, lambda: self._calling
-        )
+        port = HttpPort(config, self._introspection, self._logins, backups, self.unready)
         self.http_address = await port.open(stack)
         if config.backup_dir is not None:
             self._schedule_backups(stack, config.backup_dir, backups)
 
-    async def _make_logins(self, stack: contextlib.AsyncExitStack) -> Logins:
-        """Create the password checker, before any port is opened, so that a bad password file fails early."""
-        file = self.config.password_file
-        password = None if file is None else read_password_file(file, caution=event_log.caution)
-        logins = Logins(await asyncio.to_thread(Accounts, password))
-        stack.callback(logins.close)
-        return logins
+    def _load_credentials(self, stack: contextlib.AsyncExitStack) -> None:
+        """Read passwords and certificates, before any port is opened, so that a bad file fails early."""
+        credentials = self.credentials = Credentials(self.config)
+        warn_of_unused(self.config, credentials.passwords)
+        credentials.expiry.looking.start()
+        stack.callback(credentials.expiry.looking.stop)
+        self._logins = Logins(Accounts(credentials.passwords))
+        stack.callback(self._logins.close)
 
     def _tell_start(self) -> None:
         config, log = self.config, self.replica.node.log
@@ -288,6 +284,7 @@ class Node:
                 self.incidents,
                 self._disk_guard,
                 self.config.cache_bytes,
+                self.credentials,
             )
         )
         self._introspection.leadership.on_leader = self._tell_master
@@ -302,8 +299,9 @@ class Node:
         config = self.config
         if config.join is None and config.name is None:
             raise UsageError("this node does not know where its cluster is; start it with --join once more")
-        server = config.join or (await Discovery(config, self._calling).find()).server
-        self._found = await joining.find(server, config.id, config.password_file, self._calling)
+        ports = self.credentials.client_ports
+        server = config.join or (await Discovery(config, ports).find()).server
+        self._found = await joining.find(server, config.id, ports)
         return self._found.configuration, self._found.ever
 
     def _ask_in(self, stack: contextlib.AsyncExitStack) -> None:
@@ -318,22 +316,14 @@ class Node:
             config.peer_address,
             config.advertise,
             self._calls.introduce,
-            config.password_file,
-            self._calling,
+            self.credentials.client_ports,
         )
         task = asyncio.get_running_loop().create_task(asking, name="join")
         stack.callback(task.cancel)
 
-    @property
-    def _calling(self) -> ssl.SSLContext | None:
-        """The TLS context for connecting to the client ports of other nodes."""
-        return None if self.certificates is None else self.certificates.calling
-
     def reload(self) -> None:
-        """Reload certificates, keys and secrets from their files, whether or not they changed."""
-        self.trust.reload()
-        if self.certificates is not None:
-            self.certificates.reload()
+        """Reload certificates, secrets and passwords from their files, whether or not they changed."""
+        self.credentials.reload()
 
     def _update_addresses(self) -> None:
         replica = self.replica
@@ -379,8 +369,7 @@ class Node:
             if member.id != self.config.id and member.client_address
         ]
         questions = [
-            joining.ask(address, [b"RAFT", b"STATUS"], self.config.password_file, self._calling)
-            for address in members
+            joining.ask(address, [b"RAFT", b"STATUS"], self.credentials.client_ports) for address in members
         ]
         answers = await asyncio.gather(*questions, return_exceptions=True)
         return [report for answer in answers if (report := read_report(answer)) is not None]
@@ -537,7 +526,7 @@ class Node:
 
     def unready(self) -> str | None:
         """Say why this node can't serve now, or None when it can."""
-        return why_unready(self.replica, self._clock.monotonic_ms())
+        return self.credentials.expiry.expired or why_unready(self.replica, self._clock.monotonic_ms())
 
 
 async def _end(task: asyncio.Task[None]) -> None:

@@ -222,6 +222,13 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     tls_client_cert: Annotated[
         str | None, choice("yes|optional|no", "Must clients show one?  [default: yes with a CA, else no]")
     ] = None
+    tls_optional: Annotated[
+        bool,
+        Setting(
+            "", "Also accept connections without TLS, while you turn it on or off.", parse_truth, bool | None
+        ),
+    ] = False
+    """Certificates then authenticate nobody."""
     peer_tls_cert: Annotated[
         str | None,
         Setting("FILE", "Certificate of this node, which names it balsadb://node/ID, for other servers."),
@@ -234,7 +241,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         str | None, Setting("FILE", "A secret that all servers prove to know; the same on every node.")
     ] = None
     password_file: Annotated[
-        str | None, Setting("FILE", "File with the password that clients need, the same on every node.")
+        str | None, Setting("FILE", "File with the password that clients need; or set BALSADB_PASSWORD.")
     ] = None
     """It is the password of the user `default`."""
     insecure: Annotated[
@@ -287,6 +294,13 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = 0
     """0 for none."""
+    is_password_in_environment: bool = False
+    """Whether BALSADB_PASSWORD is set. It is no flag and no key of a file, where others could read it."""
+
+    @property
+    def has_password(self) -> bool:
+        """Whether the user `default` has a password."""
+        return self.password_file is not None or self.is_password_in_environment
 
     @property
     def record_cache_bytes(self) -> int:

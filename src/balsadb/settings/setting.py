@@ -46,6 +46,8 @@ def settings_of(config: type[msgspec.Struct]) -> dict[str, Setting]:
     """Return the settings that the fields of `config` declare, in their order, by their key in a file."""
     found = {}
     for field in msgspec.structs.fields(config):
+        if not get_args(field.type):
+            continue
         _, setting = get_args(field.type)
         name, help = setting.name or field.name, setting.help.format(field.default)
         found[name.replace("_", "-")] = setting._replace(name=name, help=help, field=field.name)

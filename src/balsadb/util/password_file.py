@@ -1,6 +1,7 @@
 """Reads passwords from files and environment variables, since any local user can see a command line.
 
-The server and the client commands read the same kind of file, so this is in `util`.
+The server and the client commands read the same kind of file, so this is in `util`. It holds one password per
+line: a server accepts each, and a client logs in with the first.
 """
 
 from __future__ import annotations
@@ -11,33 +12,57 @@ from typing import Final
 from balsadb.errors import UsageError
 from balsadb.util.text_file import plain, read_secret
 
+PASSWORD_VARIABLE: Final = "BALSADB_PASSWORD"
 PASSWORD_BYTES_MAX: Final = 1024
 """Maximum password length. A longer one suggests the wrong file, and would not fit an HTTP header."""
+PASSWORDS_MAX: Final = 2
+"""The old and the new one. More lines suggest the wrong file, some of whose lines anyone could guess."""
 
 
-def read_password_file(
+def read_passwords_file(
     path: str, what: str = "--password-file", caution: Callable[[str], object] = lambda _: None
-) -> bytes:
-    """Return the password that a file holds: its one line, without the line end.
+) -> tuple[bytes, ...]:
+    """Return the passwords in a file.
 
     Raises UsageError, without quoting the content, if the file is unreadable, is world-readable, or does not
-    look like a password. `caution` is called with warnings.
+    look like passwords. `caution` is called with warnings.
     """
-    password = read_password(read_secret(path, what, caution), f"{what} {path}")
-    if password != password.strip():
+    passwords = read_passwords(read_secret(path, what, caution), f"{what} {path}")
+    if any(password != password.strip() for password in passwords):
         caution(f"{what} {path}: the blanks before or behind the password are a part of it")
-    return password
+    return passwords
+
+
+def read_password_file(path: str, what: str = "--password-file") -> bytes:
+    """Return the password with which a client logs in. Raises UsageError."""
+    return read_passwords_file(path, what)[0]
+
+
+def read_passwords(text: bytes, what: str) -> tuple[bytes, ...]:
+    """Return the passwords in `text`; `what` names its source in errors. Raises UsageError."""
+    passwords = lines_of(plain(text))
+    if not passwords[0]:
+        raise UsageError(f"{what} is empty; a password has at least one character")
+    if max(map(len, passwords)) > PASSWORD_BYTES_MAX:
+        raise UsageError(f"{what}: a password has at most {PASSWORD_BYTES_MAX} bytes")
+    if any(b"\0" in password for password in passwords):
+        raise UsageError(f"{what}: a password is one line of text, in UTF-8")
+    if len(passwords) > PASSWORDS_MAX:
+        raise UsageError(f"{what} has {len(passwords)} lines; it holds one password, or an old and a new one")
+    if len(passwords) > 1 and any(password.lstrip().startswith(b"#") for password in passwords):
+        raise UsageError(
+            f"{what}: each line is a password, so there can be no comment; remove the line with #"
+        )
+    return passwords
 
 
 def read_password(text: bytes, what: str) -> bytes:
-    """Return the password in `text`; `what` names its source in errors. Raises UsageError."""
-    lines = [line.removesuffix(b"\r") for line in plain(text).split(b"\n")]
-    # Editors leave trailing blank lines. Spaces within the line may be part of the password.
-    password = b"\n".join(line for line in lines if line.strip()) or lines[0]
-    if not password:
-        raise UsageError(f"{what} is empty; a password has at least one character")
-    if len(password) > PASSWORD_BYTES_MAX:
-        raise UsageError(f"{what}: a password has at most {PASSWORD_BYTES_MAX} bytes")
-    if b"\n" in password or b"\0" in password:
-        raise UsageError(f"{what}: a password is one line of text, in UTF-8")
-    return password
+    """Return the password in `text` with which a client logs in. Raises UsageError."""
+    return read_passwords(text, what)[0]
+
+
+def lines_of(text: bytes) -> tuple[bytes, ...]:
+    """Split a password file into at least one line, without the line ends."""
+    lines = [line.removesuffix(b"\r") for line in text.split(b"\n")]
+    # Editors leave trailing blank lines. Spaces within a line may be part of the password.
+    return tuple(line for line in lines if line.strip()) or (lines[0],)

@@ -10,7 +10,7 @@ import codecs
 import contextlib
 import os
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from balsadb.errors import UsageError
@@ -76,6 +76,20 @@ def check_private(path: str, what: str, mode: int | None = None) -> str | None:
     if mode & stat.S_IRGRP:
         return f"{what} {path} can be read by its group; chmod 600 it unless that is meant"
     return None
+
+
+def stamps(paths: Iterable[str]) -> tuple[tuple[int, int, int] | None, ...]:
+    """Return values that change when the files do. That takes microseconds. A pipe never changes."""
+    return tuple(map(_stamp, paths))
+
+
+def _stamp(path: str) -> tuple[int, int, int] | None:
+    try:
+        found = os.stat(path)
+    except OSError:
+        return None
+    # The change time also tells of mended permissions.
+    return (found.st_ctime_ns, found.st_size, found.st_ino) if stat.S_ISREG(found.st_mode) else None
 
 
 @contextlib.contextmanager

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import socket
 import ssl
-from typing import Final, NoReturn
+from collections.abc import Mapping
+from typing import Any, Final, NoReturn
 
 from balsadb.errors import UsageError
 from balsadb.util.text_file import plain_file
@@ -21,7 +22,9 @@ SHUTDOWN_SECONDS_MAX: Final = 5.0
 SYSTEM: Final = "system"
 """The CA setting that selects the system's trust store instead of a file."""
 
-_NO_TLS: Final = frozenset(
+_FLIGHTS_MAX: Final = 8
+
+NO_TLS: Final = frozenset(
     {
         "WRONG_VERSION_NUMBER",
         "HTTP_REQUEST",
@@ -31,7 +34,7 @@ _NO_TLS: Final = frozenset(
     }
 )
 _WORDS: Final = {
-    **dict.fromkeys(_NO_TLS, "it does not speak TLS"),
+    **dict.fromkeys(NO_TLS, "it does not speak TLS"),
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it has shown no certificate",
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": "it asks for a certificate",
     "SSLV3_ALERT_HANDSHAKE_FAILURE": "it asks for a certificate, or there is no cipher that both know",
@@ -133,3 +136,28 @@ def show(context: ssl.SSLContext, cert: str, key: str, what: str, key_what: str)
         raise UsageError(f"{what} {cert} with {key_what} {key}: can't be read as PEM") from None
     except OSError as error:
         raise UsageError(f"{what} {cert} with {key_what} {key}: {error.strerror or error}") from None
+
+
+def trusting_itself(cert: str, what: str) -> ssl.SSLContext:
+    """Return a client context that trusts exactly the certificates in a file, whoever has signed them."""
+    context = calling_context(check_name=False)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    trust(context, cert, what)
+    return context
+
+
+def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str | None = None) -> Mapping[str, Any]:
+    """Run a handshake in memory; return the client's certificate, or else the server's. Raises SSLError."""
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    calling = client.wrap_bio(to_client, to_server, server_hostname=host)
+    answering = server.wrap_bio(to_server, to_client, server_side=True)
+    waiting = [calling, answering]
+    for _ in range(_FLIGHTS_MAX):
+        for end in list(waiting):
+            try:
+                end.do_handshake()
+            except ssl.SSLWantReadError:
+                continue
+            waiting.remove(end)
+    assert not waiting, "a handshake in memory takes three flights"
+    return answering.getpeercert() or calling.getpeercert() or {}

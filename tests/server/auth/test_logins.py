@@ -23,10 +23,13 @@ class Accounts:
 
     def __init__(self) -> None:
         self.users = Users()
-        self.kept = {b"default": (hash_password(b"secret"),), b"alice": (hash_password(b"wonder"),)}
+        self.kept = {b"shop": (hash_password(b"secret"),), b"alice": (hash_password(b"wonder"),)}
 
     def hashes(self, user):
         return self.kept.get(user, ())
+
+    def is_default(self, password):
+        return password == b"operator"
 
     def identify(self, user):
         return user, 0
@@ -76,7 +79,7 @@ async def until(condition):
         await asyncio.sleep(0.001)
 
 
-async def answer(gate, user=b"default", password=b"secret", address="1.2.3.4"):
+async def answer(gate, user=b"shop", password=b"secret", address="1.2.3.4"):
     found = await gate.check(address, user, password)
     return found.text if isinstance(found, ErrorReply) else None
 
@@ -86,9 +89,9 @@ def test_only_the_right_pair_is_let_in(threads):
         assert await answer(gate) is None
         assert await answer(gate, b"alice", b"wonder") is None
         assert await answer(gate, b"alice", b"secret") == WRONG
-        assert await answer(gate, b"default", b"wonder") == WRONG
+        assert await answer(gate, b"shop", b"wonder") == WRONG
         assert await answer(gate, b"bob", b"secret") == WRONG
-        assert await answer(gate, b"default", b"") == WRONG
+        assert await answer(gate, b"shop", b"") == WRONG
 
     play(test)
 
@@ -106,14 +109,37 @@ def test_the_loop_goes_on_while_a_password_is_checked(threads):
     play(test)
 
 
-def test_a_right_pair_is_checked_once_and_a_wrong_one_each_time(threads):
+def test_a_pair_is_checked_once_whether_it_is_right_or_wrong(threads):
     async def test(gate):
         for _ in range(5):
             assert await answer(gate) is None
         assert threads.checked == [b"secret"]
         for _ in range(3):
             assert await answer(gate, password=b"guess") == WRONG
-        assert threads.checked == [b"secret", b"guess", b"guess", b"guess"]
+        assert threads.checked == [b"secret", b"guess"]
+
+    play(test)
+
+
+def test_a_stale_password_gets_the_error_of_redis_and_keeps_no_neighbour_out(threads):
+    async def test(gate):
+        many = 3 * logins.FAILURES_PER_ADDRESS_MAX
+        assert set(await asyncio.gather(*(answer(gate, password=b"stale") for _ in range(many)))) == {WRONG}
+        for _ in range(many):
+            assert await answer(gate, password=b"stale") == WRONG
+        assert await answer(gate, b"alice", b"wonder") is None
+        gate.accounts.kept[b"shop"] = (hash_password(b"stale"),)
+        assert await answer(gate, password=b"stale") is None
+
+    play(test)
+
+
+def test_no_number_of_guesses_keeps_the_operator_out(threads):
+    async def test(gate):
+        for number in range(2 * logins.FAILURES_PER_ADDRESS_MAX):
+            assert await answer(gate, b"default", b"%d" % number) == WRONG
+            await answer(gate, password=b"%d" % number)
+        assert await answer(gate, b"default", b"operator") is None
 
     play(test)
 
@@ -130,7 +156,7 @@ def test_user_and_password_can_not_be_shifted_into_each_other(threads):
 def test_a_password_that_was_changed_is_not_known_any_more(threads):
     async def test(gate):
         assert await answer(gate) is None
-        gate.accounts.kept[b"default"] = (hash_password(b"new"),)
+        gate.accounts.kept[b"shop"] = (hash_password(b"new"),)
         assert await answer(gate) == WRONG
         assert await answer(gate, password=b"new") is None
 
@@ -142,7 +168,7 @@ def test_a_password_that_is_changed_while_it_is_checked_lets_no_client_in(thread
         threads.go.clear()
         waiting = asyncio.ensure_future(answer(gate))
         await until(lambda: threads.checked)
-        gate.accounts.kept[b"default"] = ()
+        gate.accounts.kept[b"shop"] = ()
         threads.go.set()
         assert await waiting == WRONG
 
@@ -228,6 +254,7 @@ def test_an_address_that_guesses_has_to_pause_and_known_passwords_still_get_in(t
             assert await answer(gate, password=b"%d" % number) == WRONG
         refused = b"TRYAGAIN too many wrong passwords came from this address; nothing was done"
         assert await answer(gate, password=b"more") == refused
+        assert await answer(gate, password=b"0") == WRONG
         assert await answer(gate, b"alice", b"wonder") == refused  # good, but not known yet
         assert b"more" not in threads.checked
         assert await answer(gate) is None
@@ -244,7 +271,7 @@ def test_failures_of_few_addresses_are_remembered(threads, monkeypatch):
 
     async def test(gate):
         for number in range(6):
-            assert await answer(gate, password=b"guess", address=f"1.1.1.{number}") == WRONG
+            assert await answer(gate, password=b"%d" % number, address=f"1.1.1.{number}") == WRONG
         assert list(gate._failures) == ["1.1.1.3", "1.1.1.4", "1.1.1.5"]
 
     play(test)
@@ -281,7 +308,7 @@ def test_the_password_of_a_client_that_has_gone_is_not_checked(threads):
         busy = [asyncio.ensure_future(answer(gate, password=b"%d" % n)) for n in range(logins.CHECKS_MAX)]
         await until(lambda: len(threads.checked) == logins.CHECKS_MAX)
         told = []
-        gate.log_in("9.9.9.9", b"default", b"gone", told.append).cancel()
+        gate.log_in("9.9.9.9", b"shop", b"gone", told.append).cancel()
         threads.go.set()
         await asyncio.gather(*busy)
         assert await answer(gate) is None
@@ -348,6 +375,6 @@ def test_a_user_is_looked_up_only_when_the_node_knows_what_the_cluster_knows(thr
         gate.log_in("1.2.3.4", b"alice", b"changed", told.append)
         asked.pop()(no_leader)
         assert told[1:] == [no_leader]
-        assert await answer(gate) is None, "the operator needs no leader"
+        assert await answer(gate, b"default", b"operator") is None, "the operator needs no leader"
 
     play(test)

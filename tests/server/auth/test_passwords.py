@@ -5,7 +5,6 @@ import time
 import pytest
 
 from balsadb.server.auth import passwords
-from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import digest_of, hash_digest, hash_password, matching, salt_of
 
 
@@ -27,13 +26,6 @@ def test_the_form_is_what_the_replicated_users_keep(quick):
     assert kind == b"scrypt"
     assert (len(salt), len(digest)) == (32, 64)
     assert bytes.fromhex((salt + digest).decode())
-
-
-def test_the_password_of_default_is_kept_nowhere(quick):
-    accounts = Accounts(b"secret")
-    assert "secret" not in repr(vars(accounts))
-    assert matching(b"secret", accounts.hashes(b"default"))
-    assert accounts.hashes(b"alice") == ()
 
 
 @pytest.mark.parametrize("password", [b"", b"\0\xff\r\n", b"x" * 16_000], ids=["empty", "binary", "huge"])

@@ -13,6 +13,7 @@ import pytest
 from balsadb.errors import UsageError
 from balsadb.server.auth import passwords
 from balsadb.server.auth.accounts import Accounts
+from balsadb.server.auth.default_user import Passwords
 from balsadb.server.auth.logins import Logins
 from balsadb.server.backup.taking import Unavailable
 from balsadb.server.http import server as http
@@ -67,7 +68,7 @@ def with_server(test: Callable[[int, Health], Awaitable[None]], copies: Copies |
 def users(monkeypatch) -> Iterator[Logins]:
     """Logins of a node that has an operator with a password, and a user alice."""
     monkeypatch.setattr(passwords, "SCRYPT_N", 16)
-    accounts = Accounts(b"secret")
+    accounts = Accounts(Passwords(lambda: (b"secret",)))
     assert accounts.users.change(b"alice", [b"on", b"nopass", b"+@all", b"~*"], b"salt", 7) is None
     logins = Logins(accounts)
     try:

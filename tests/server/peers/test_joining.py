@@ -12,6 +12,7 @@ from balsadb.raft.types import Configuration
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.server.peers import joining, names
+from balsadb.server.peers.client_ports import ClientPorts
 
 STATUS = {
     b"voters": [1, 2],
@@ -70,7 +71,7 @@ def run(server: FakeServer, action):
 
 
 def test_what_is_found_is_the_present_and_all_former_members():
-    found = run(FakeServer(), lambda address: joining.find(address, 4))
+    found = run(FakeServer(), lambda address: joining.find(address, 4, ClientPorts()))
     assert found.configuration.voters == (1, 2)
     assert found.configuration.cluster_id == bytes.fromhex("ab" * 16)
     assert [member.peer_address for member in found.configuration.members] == ["h:8001", "h:8002", "h:8003"]
@@ -81,7 +82,7 @@ def test_what_is_found_is_the_present_and_all_former_members():
 
 
 def test_a_node_that_is_a_member_already_is_not_part_of_what_it_acts_by():
-    found = run(FakeServer(), lambda address: joining.find(address, 2))
+    found = run(FakeServer(), lambda address: joining.find(address, 2, ClientPorts()))
     assert found.known
     assert found.configuration.voters == (1,)
     assert [member.id for member in found.configuration.members] == [1, 3]
@@ -89,7 +90,7 @@ def test_a_node_that_is_a_member_already_is_not_part_of_what_it_acts_by():
 
 def test_an_id_that_was_removed_is_refused_at_once():
     with pytest.raises(UsageError, match="node 9 was removed from this cluster, and an id never comes back"):
-        run(FakeServer(), lambda address: joining.find(address, 9))
+        run(FakeServer(), lambda address: joining.find(address, 9, ClientPorts()))
 
 
 @pytest.mark.parametrize(
@@ -103,7 +104,7 @@ def test_an_id_that_was_removed_is_refused_at_once():
 def test_where_no_cluster_is_found_the_start_ends_with_a_sentence(server, monkeypatch):
     monkeypatch.setattr(joining, "FIND_SECONDS_MAX", 0.0)
     with pytest.raises(UsageError, match=r"--join 127\.0\.0\.1:[0-9]+: no cluster is found there"):
-        run(server, lambda address: joining.find(address, 4))
+        run(server, lambda address: joining.find(address, 4, ClientPorts()))
 
 
 def test_the_name_of_the_cluster_may_be_known_a_little_later(monkeypatch):
@@ -118,7 +119,9 @@ def test_the_name_of_the_cluster_may_be_known_a_little_later(monkeypatch):
 
     monkeypatch.setattr(names, "find", find)
     monkeypatch.setattr(names, "START_PAUSE_SECONDS", 0.0)
-    found = run(FakeServer(), lambda address: joining.find(address.replace("127.0.0.1", "db.test"), 4))
+    found = run(
+        FakeServer(), lambda address: joining.find(address.replace("127.0.0.1", "db.test"), 4, ClientPorts())
+    )
     assert found.configuration.voters == (1, 2)
     assert not answers
 
@@ -145,7 +148,9 @@ def test_it_asks_until_it_finds_itself_among_the_members(monkeypatch, capsys):
             raise refusals.pop()
 
     async def ask_in(address: str) -> None:
-        task = asyncio.ensure_future(joining.ask_in(replica, [address], "h:8004", "h:7004", introduce))
+        task = asyncio.ensure_future(
+            joining.ask_in(replica, [address], "h:8004", "h:7004", introduce, ClientPorts())
+        )
         await asyncio.wait_for(server.asked_often.wait(), 5)
         replica.configuration = Configuration(voters=(1, 2), learners=(4,))
         await asyncio.wait_for(task, 5)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -123,5 +124,12 @@ def renew(
     \b
     balsadb certs renew certs
     """
-    for directory in _tree(root).renew(names or [], days):
-        say(f"{directory}: valid for {days} days")
+    tree = _tree(root)
+    end = tree.cas_end()
+    left = (end - datetime.now(UTC) + timedelta(hours=1)).days
+    if left < 1:
+        raise UsageError(
+            f"the CAs in {root} are valid only until {end:%Y-%m-%d}; replace them: docs/rotation.md"
+        )
+    for directory in tree.renew(names or [], days):
+        say(f"{directory}: valid for {min(days, left)} days" + ", when the CA expires" * (left < days))

@@ -6,6 +6,7 @@ import os
 import re
 import secrets
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
@@ -40,7 +41,7 @@ class Tree:
 
     def create(self, with_password: bool) -> None:
         """Make both CAs, and the cluster's password."""
-        files = {"password_file": secrets.token_hex(32).encode() + b"\n"} if with_password else {}
+        files = {"password_file": secrets.token_hex(32).encode()} if with_password else {}
         for prefix, title in zip(_PREFIXES, ("clients", "peers"), strict=True):
             ca = issue(f"balsadb {title} {secrets.token_hex(4)}", (), CA_DAYS, None)
             files |= {f"{prefix}tls_cert": ca.certificate_pem, f"{prefix}tls_key": ca.key_pem}
@@ -80,6 +81,10 @@ class Tree:
                     title, old.names, days, cas[prefix], old.key
                 ).certificate_pem
         return [self._write(directory, files) for directory, files in renewed.items()]
+
+    def cas_end(self) -> datetime:
+        """Return when the first of the CAs expires, and with it all certificates."""
+        return min(self._ca(prefix).certificate.not_valid_after_utc for prefix in _PREFIXES)
 
     def _ca(self, prefix: str) -> Identity:
         if not (self._root / AUTHORITY).is_dir():

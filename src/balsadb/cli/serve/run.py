@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from balsadb.cli.failing import WRONG_USAGE
 from balsadb.errors import BalsaError, UsageError
 from balsadb.testing import EXIT_WITH_STDIN
+from balsadb.util.password_file import PASSWORD_VARIABLE
 
 DRAIN_SECONDS = 10.0
 """How long a server may take to shut down gracefully after its parent process has died."""
@@ -24,6 +25,7 @@ def serve(settings: Mapping[str, object], config_file: str | None) -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # ignore SIGHUP until the server installs its reload handler
     from_file = read_config_file(config_file) if config_file else {}
     given = {name: value for name, value in settings.items() if value not in (None, [])}
+    given["is_password_in_environment"] = bool(os.environ.get(PASSWORD_VARIABLE))
     config = make_config(complete({**from_file, **given}))
 
     from balsadb.server.process import run

@@ -12,12 +12,14 @@ plaintext.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from balsadb.errors import UsageError
+from balsadb.util.text_file import stamps
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -39,6 +41,11 @@ class Tls:
     key: str | None = None
     """The private key of `cert`, if it is in a separate file."""
 
+    @property
+    def files(self) -> list[str]:
+        """The paths that are given."""
+        return [path for path in (self.ca, self.cert, self.key) if path is not None]
+
 
 TlsSetting: TypeAlias = "Tls | SSLContext | bool | None"
 """The `tls` argument of a Clerk.
@@ -56,10 +63,30 @@ def client_context(setting: TlsSetting = None) -> SSLContext | None:
     if setting is True:
         setting = Tls()
     if isinstance(setting, Tls):
-        return _cached(setting)
+        return _cached(setting, stamps(setting.files))
     if not hasattr(setting, "wrap_bio"):
         raise UsageError(f"tls: {setting!r} is neither Tls(ca=...) nor an SSLContext, True or False")
     return setting
+
+
+def client_contexts(setting: TlsSetting = None) -> Callable[[], SSLContext] | None:
+    """Return a function that gives the context for a new connection; None for plaintext. Raises UsageError.
+
+    It takes up renewed files. While they are unusable, it keeps the former context.
+    """
+    fixed = setting if setting is not None else from_environment() or False
+    first = client_context(fixed)
+    if first is None:
+        return None
+    context = first
+
+    def current() -> SSLContext:
+        nonlocal context
+        with suppress(UsageError):
+            context = client_context(fixed) or context
+        return context
+
+    return current
 
 
 def from_environment() -> Tls | None:
@@ -144,4 +171,6 @@ def load_context(setting: Tls) -> SSLContext:
     return context
 
 
-_cached: Final = lru_cache(maxsize=8)(load_context)
+@lru_cache(maxsize=8)
+def _cached(setting: Tls, _stamps: object) -> SSLContext:
+    return load_context(setting)

@@ -29,6 +29,7 @@ from balsadb.client.transport.fork import tell_when_forked
 from balsadb.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from ssl import SSLContext
 
 RECEIVE_BYTES = 256 * 1024
@@ -52,7 +53,7 @@ class _Connection:
 class Sockets:
     """Drives one `ClerkCore` with non-blocking sockets, on behalf of any number of threads."""
 
-    def __init__(self, core: ClerkCore, tls: SSLContext | None) -> None:
+    def __init__(self, core: ClerkCore, tls: Callable[[], SSLContext] | None) -> None:
         self.core = core
         self.process = os.getpid()
         """The pid of the owning process; 0 once this object is unusable."""
@@ -241,7 +242,7 @@ class Sockets:
             self._connect_failed(number, error)
             return
         targets = self._turns.order(address, found)
-        tls = None if self._tls is None else TlsClient(self._tls, address[0])
+        tls = None if self._tls is None else TlsClient(self._tls(), address[0])
         connection = self._connections[number] = _Connection(number, targets, tls)
         self._try_next(connection, OSError("no address"))
 

@@ -13,7 +13,8 @@ from balsadb.kv.apply.acl import Users
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.replica.replica import Replica
-from balsadb.server.auth.passwords import ANY, DEFAULT, hash_password
+from balsadb.server.auth.default_user import Passwords
+from balsadb.server.auth.passwords import ANY, DEFAULT
 from balsadb.server.peers.admission import Admission
 
 Identity: TypeAlias = tuple[bytes, int]
@@ -23,11 +24,10 @@ Identity: TypeAlias = tuple[bytes, int]
 class Accounts:
     """The users and their permissions. The methods are fast enough to call on the event loop."""
 
-    def __init__(self, password: bytes | None = None) -> None:
-        """Hash the password of `default`, which is slow. None means that `default` needs no password."""
-        # The password itself is not kept.
-        self._hashes = () if password is None else (hash_password(password),)
-        self.open = password is None
+    def __init__(self, passwords: Passwords | None = None) -> None:
+        """`passwords` are those of `default`; None means that it needs none."""
+        self._passwords = passwords
+        self.open = passwords is None
         """True if `default` needs no password, so that a new connection is logged in as `default`."""
         self.users = Users()
         """The replicated ACL users of the state machine; empty until `serve` is called."""
@@ -43,10 +43,16 @@ class Accounts:
         """A member whose release predates ACL users, or None. Such a member blocks all changes to users."""
         return None if self._admission is None else self._admission.older_member()
 
+    def is_default(self, password: bytes) -> bool:
+        """Tell whether `default` has this password."""
+        return self._passwords is not None and self._passwords.accepts(password)
+
+    def passwords(self, user: bytes) -> Sequence[bytes]:
+        """Return values that change whenever a user's passwords do."""
+        return self._passwords.valid if user == DEFAULT and self._passwords else self.hashes(user)
+
     def hashes(self, user: bytes) -> Sequence[bytes]:
-        """Return a user's stored password hashes; `ANY` if every password is accepted."""
-        if user == DEFAULT:
-            return self._hashes
+        """Return a replicated user's password hashes; `ANY` if every password is accepted."""
         account = self.users.get(user)
         if account is None or not account.user.on:
             return ()

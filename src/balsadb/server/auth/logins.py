@@ -1,18 +1,19 @@
 """Checks passwords without blocking the node: in threads, a few at a time, and rate-limited.
 
-    1. Credentials that were verified before are found in a cache by a fast keyed hash, in 3 us. So it is
-       cheap when hundreds of clients reconnect at once.
+    1. Credentials that were checked before are found in a cache by a fast keyed hash, in 3 us. So it is cheap
+       when hundreds of clients reconnect at once, and a stale password counts as one failure only.
     2. Credentials that are already being checked are not checked twice: all their clients share the result.
     3. Any other check is queued for a thread. The queue is short, shorter still per address, and an address
        with many failures must wait before it may try again. Clients beyond these limits get TRYAGAIN.
     4. The reply to a wrong password is delayed.
-    5. Before a user other than `default` is looked up, a read barrier brings this node up to date, so that a
-       password set or removed on another node takes effect here immediately. `default` needs no quorum.
+    5. Before a user is looked up, a read barrier brings this node up to date, so that a password set or
+       removed on another node takes effect here immediately.
 
-The cache of step 1 is safe. It holds only verified credentials, so it does not speed up wrong guesses. The
-key of its hash is random and lives only as long as the process, so the hashes are useless elsewhere; and a
-program that can read the process's memory sees the passwords anyway. An entry is valid only while the user
-still has the password hash that the entry was verified against.
+The user `default` needs neither a thread nor a quorum (`default_user.py`), so only step 4 applies to it.
+
+The cache of step 1 is safe. It does not speed up new guesses. The key of its hash is random and lives only as
+long as the process, so the hashes are useless elsewhere; and a program that can read the process's memory
+sees the passwords anyway. An entry is valid only while the user's password hashes still give that result.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.auth.accounts import Accounts, Identity
@@ -33,6 +34,9 @@ from balsadb.server.auth.passwords import ANY, DEFAULT, WRONG_PASSWORD, matching
 from balsadb.server.auth.user_changes import Loggable, has_secrets, make_loggable
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.event_log import event_log
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 CHECKS_MAX: Final = 2
 """Limit on concurrent password checks. Each takes a thread and 16 MiB of memory for scrypt."""
@@ -46,7 +50,7 @@ FAILURES_PER_CONNECTION_MAX: Final = 3
 """After this many wrong passwords a connection is closed."""
 FAILURES_PER_ADDRESS_MAX: Final = 10
 FAILURES_SECONDS: Final = 10.0
-"""Length of the window in which wrong passwords are counted per client address.
+"""Length of the window in which different wrong passwords are counted per client address.
 
 After `FAILURES_PER_ADDRESS_MAX` of them, the address can log in only with cached credentials until the window
 ends. The window is short because legitimate clients may share the address with an attacker.
@@ -54,7 +58,7 @@ ends. The window is short because legitimate clients may share the address with 
 ADDRESSES_MAX: Final = 4096
 """Limit on the client addresses whose failed logins are counted; beyond it the oldest is forgotten."""
 KNOWN_MAX: Final = 1024
-"""Size of the cache of verified credentials; beyond it the oldest entry is evicted."""
+"""Size of each cache of checked credentials; beyond it the oldest entry is evicted."""
 REPORT_SECONDS: Final = 60.0
 """Minimum interval between two event log lines that report wrong passwords."""
 ID_SECONDS: Final = 0.02
@@ -125,6 +129,8 @@ class Logins:
         self._known: dict[bytes, bytes] = {}
         """The cache of verified credentials. Maps the HMAC of a name and password to the stored password hash
         that they matched."""
+        self._wrong: dict[bytes, Sequence[bytes]] = {}
+        """The same for rejected credentials, with all the hashes that they did not match."""
         self._checks: dict[bytes, _Check] = {}
         self._waiting: deque[_Check] = deque()
         self._running = 0
@@ -151,26 +157,24 @@ class Logins:
     def log_in(self, address: str, user: bytes, password: bytes, done: Done) -> Attempt:
         """Start checking credentials from a client's `address`. `done` may be called before this returns."""
         attempt = Attempt(_party(address), done)
-        key = hmac.digest(self._key, b"%d:%b:%b" % (len(user), user, password), "sha256")
-        is_known = self._is_known(key, user)
-        if user == DEFAULT and is_known:
-            attempt.answer(None)
+        if user == DEFAULT:
+            if self.accounts.is_default(password):
+                attempt.answer(None)
+            else:
+                self._reject([attempt])
             return attempt
+        key = hmac.digest(self._key, b"%d:%b:%b" % (len(user), user, password), "sha256")
         check = self._checks.get(key)
         if check is None:
-            refusal = self._refuse(attempt.party, user, is_known)
+            refusal = self._refuse(attempt.party, self._is_known(key, user) or key in self._wrong)
             if refusal is not None:
                 attempt.answer(refusal)
                 return attempt
             check = self._checks[key] = _Check(key, attempt.party, user, password)
             self._parties[check.party] = self._parties.get(check.party, 0) + 1
             check.attempts.append(attempt)
-            if user == DEFAULT:
-                self._waiting.append(check)
-                self._check_next()
-            else:
-                self._asking += 1
-                self.confirm(partial(self._confirmed, check))
+            self._asking += 1
+            self.confirm(partial(self._confirmed, check))
         else:
             check.attempts.append(attempt)
         return attempt
@@ -183,7 +187,12 @@ class Logins:
     def _confirmed(self, check: _Check, refusal: ErrorReply | None) -> None:
         """Continue a password check after the read barrier has brought this node's ACL users up to date."""
         self._asking -= 1
+        if refusal is None and self._wrong.get(check.key) == self.accounts.hashes(check.user):
+            self._forget(check)
+            self._reject(check.attempts)
+            return
         if refusal is None and not self._is_known(check.key, check.user):
+            self._wrong.pop(check.key, None)
             self._waiting.append(check)
             self._check_next()
             return
@@ -227,12 +236,12 @@ class Logins:
         else:
             done(make_loggable(argv, self.accounts))
 
-    def _refuse(self, party: str, user: bytes, is_known: bool) -> ErrorReply | None:
+    def _refuse(self, party: str, is_cached: bool) -> ErrorReply | None:
         """Return the error if a rate limit forbids a password check for this address now, else None."""
         failures, until = self._failures.get(party, (0, 0.0))
-        if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until and not is_known:
+        if failures >= FAILURES_PER_ADDRESS_MAX and self._loop.time() < until and not is_cached:
             return _TOO_OFTEN
-        waiting = len(self._waiting) if user == DEFAULT else len(self._waiting) + self._asking
+        waiting = len(self._waiting) + self._asking
         if waiting >= WAITING_MAX or self._parties.get(party, 0) >= WAITING_PER_ADDRESS_MAX:
             return _TOO_MANY
         return None
@@ -271,26 +280,26 @@ class Logins:
             for attempt in check.attempts:
                 attempt.answer(_NOT_CHECKED)
         elif kept is not None and kept in self.accounts.hashes(check.user):
-            self._known[check.key] = kept
-            if len(self._known) > KNOWN_MAX:
-                del self._known[next(iter(self._known))]
+            _remember(self._known, check.key, kept, KNOWN_MAX)
             for attempt in check.attempts:
                 attempt.answer(None)
         else:
-            self._failed(check.attempts)
+            _remember(self._wrong, check.key, self.accounts.hashes(check.user), KNOWN_MAX)
+            self._count_failure(check.party)
+            self._reject(check.attempts)
         self._check_next()
 
     # ----------------------------------------------------------------- failures
 
-    def _failed(self, attempts: Sequence[Attempt]) -> None:
+    def _count_failure(self, party: str) -> None:
         now = self._loop.time()
+        failures, until = self._failures.get(party, (0, 0.0))
+        if now >= until:
+            failures, until = 0, now + FAILURES_SECONDS
+        _remember(self._failures, party, (failures + 1, until), ADDRESSES_MAX)
+
+    def _reject(self, attempts: Sequence[Attempt]) -> None:
         for attempt in attempts:
-            failures, until = self._failures.pop(attempt.party, (0, 0.0))
-            if now >= until:
-                failures, until = 0, now + FAILURES_SECONDS
-            self._failures[attempt.party] = failures + 1, until
-            if len(self._failures) > ADDRESSES_MAX:
-                del self._failures[next(iter(self._failures))]
             self._loop.call_later(FAILURE_SECONDS, attempt.answer, WRONG_PASSWORD)
             self._report(attempt.party)
 
@@ -306,6 +315,14 @@ class Logins:
             self._reported = 0
         else:
             self._reporting.stop()
+
+
+def _remember(table: dict[K, V], key: K, value: V, entries_max: int) -> None:
+    """Add an entry as the newest, and evict the oldest beyond the limit."""
+    table.pop(key, None)
+    table[key] = value
+    if len(table) > entries_max:
+        del table[next(iter(table))]
 
 
 def _result(ended: asyncio.Future[Loggable]) -> Loggable:

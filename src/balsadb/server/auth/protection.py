@@ -20,16 +20,14 @@ if TYPE_CHECKING:
 
 def knows_peers(config: ServeConfig) -> bool:
     """Tell whether other servers must authenticate."""
-    return config.peer_tls_cert is not None or config.peer_secret_file is not None
+    return (
+        config.peer_tls_cert is not None and not config.tls_optional
+    ) or config.peer_secret_file is not None
 
 
 def knows_clients(config: ServeConfig) -> bool:
     """Tell whether clients must authenticate, by certificate or by password."""
-    return config.client_certificates == "yes" or _has_passwords(config)
-
-
-def _has_passwords(config: ServeConfig) -> bool:
-    return config.password_file is not None
+    return (config.client_certificates == "yes" and not config.tls_optional) or config.has_password
 
 
 def check(config: ServeConfig, *, warn: bool = True) -> None:
@@ -44,7 +42,7 @@ def check(config: ServeConfig, *, warn: bool = True) -> None:
     for flag, address in ("--sentinel-listen", config.sentinel_listen), ("--listen", config.listen):
         if address is None or not is_exposed(address):
             continue
-        if config.tls_cert is None and not _has_passwords(config):
+        if (config.tls_cert is None or config.tls_optional) and not config.has_password:
             problems["a client"] = (
                 f"{flag} {address} is open to other machines, and any of them can read and "
                 "change everything; give --tls-cert, --tls-key and --tls-ca, or --password-file"
@@ -55,17 +53,19 @@ def check(config: ServeConfig, *, warn: bool = True) -> None:
                 "everything; with --tls-ca clients have to show a certificate"
             )
     is_for_all = config.unix_socket is not None and config.unix_socket_mode & stat.S_IWOTH
-    if is_for_all and config.client_certificates == "yes" and not _has_passwords(config):
+    if is_for_all and config.client_certificates == "yes" and not config.has_password:
         problems["a client"] = (
             f"--unix-socket-mode {config.unix_socket_mode:o} lets every user of this machine read and change "
             "everything without a certificate; give a stricter mode, or --password-file"
         )
+    if warn and config.tls_optional:
+        event_log.caution("--tls-optional: connections without TLS are accepted, and need no certificate")
     if not problems:
         return
     if not config.insecure:
-        raise UsageError(
-            "; ".join(problems.values()) + ". If only members and clients can reach this network: --insecure"
-        )
+        optional = " (with --tls-optional, certificates don't count)" * config.tls_optional
+        advice = "If only members and clients can reach this network: --insecure"
+        raise UsageError(f"{'; '.join(problems.values())}{optional}. {advice}")
     if warn:
         roles = " and as ".join(problems)
         event_log.caution(f"--insecure: any program that reaches this node is accepted as {roles}")

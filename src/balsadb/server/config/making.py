@@ -36,7 +36,7 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
         raise UsageError("--join is for a new node, and --cluster names the initial ones; give one of them")
     own_address = identity.cluster.get(identity.id)
     given = {"peer_listen": own_address, "http_listen": AUTO, "advertise": given["listen"]} | given
-    fields: dict[str, Any] = {}
+    fields: dict[str, Any] = {"is_password_in_environment": bool(given.get("is_password_in_environment"))}
     for name, setting in _BY_NAME.items():
         if name in given:
             fields[setting.field] = _parse(given, name)

@@ -101,7 +101,7 @@ class Console:
         self._reads_only = reads_only
         self._sessions = Sessions(
             asyncio.get_running_loop().time,
-            lambda user: () if access.logins is None else access.logins.accounts.hashes(user),
+            lambda user: () if access.logins is None else access.logins.accounts.passwords(user),
         )
         # Browsers send a host's cookies to all of its ports, so each node needs its own cookie name.
         self._cookie = f"balsadb-{secrets.token_hex(4)}"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from ssl import SSLContext
 from typing import Final
 
 from balsadb.errors import UsageError
@@ -33,8 +32,6 @@ class HttpPort:
     logins: Logins
     backups: Backups
     unready: Callable[[], str | None]
-    calling: Callable[[], SSLContext | None]
-    """Returns the TLS context for connecting to the client ports of other nodes."""
 
     async def open(self, stack: contextlib.AsyncExitStack) -> str | None:
         """Listen until `stack` is closed, and return the address; None if the node has no HTTP port."""
@@ -74,7 +71,7 @@ class HttpPort:
             names = {parse_address(one)[0] for one in (address, config.advertise)}
             reads_only = config.dashboard_commands == "read-only"
             console = Console(self.introspection.parts.registry, access, names, reads_only=reads_only)
-        survey = Survey(self.introspection, config.listen, config.password_file, self.calling)
+        survey = Survey(self.introspection, config.listen, self.introspection.parts.credentials.client_ports)
         app = http.create_app(self.unready, self.backups, self.introspection, access, console, survey)
         # With an explicit --http-listen, client certificates are not required, so that metrics can be scraped
         # without one. The default HTTP port has the same certificate requirement as the client port.

@@ -40,6 +40,7 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.server.tls.listener import TlsListener
 from balsadb.util.address import format_address
+from balsadb.util.validity import EXPIRED
 
 BODY_BYTES_MAX: Final = 1024
 """Maximum size of a request body. The console's endpoints apply their own limits."""
@@ -175,8 +176,12 @@ class _Site(web.BaseSite):
         if path == b"/livez":
             status, text = b"200 OK", b"ok"
         elif path == b"/readyz":
-            is_ready = self._ready() is None
-            status, text = (b"200 OK", b"ready") if is_ready else (b"503 Service Unavailable", b"not ready")
+            reason = self._ready()
+            status, text = (
+                (b"200 OK", b"ready") if reason is None else (b"503 Service Unavailable", b"not ready")
+            )
+            if reason is not None and EXPIRED in reason:  # then nobody may be able to ask with TLS
+                text = reason.encode()
         return b"HTTP/1.1 %b\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%b" % (status, len(text), text)
 
     def _accept(self) -> web.RequestHandler:

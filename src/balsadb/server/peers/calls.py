@@ -45,9 +45,10 @@ class Calls:
         host, port = self._addresses.get(node, ("", 0))
         if not host:
             raise ProtocolError("it is not a member any more")
-        tls = self._trust.calling()
-        reader, writer = await names.connect(
-            host, port, STEP_SECONDS_MAX, lambda address, port: asyncio.open_connection(address, port, **tls)
+        reader, writer = await self._trust.dial(
+            lambda tls: names.connect(
+                host, port, STEP_SECONDS_MAX, lambda to, at: asyncio.open_connection(to, at, **tls)
+            )
         )
         try:
             sockets.check_open(writer.transport)

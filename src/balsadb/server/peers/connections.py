@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import socket
 import ssl
+from functools import partial
 from typing import Final, cast
 
 from balsadb.errors import ProtocolError
@@ -190,7 +191,7 @@ class _Inbound(asyncio.Protocol):
         self.node = hello.node_id
         self._decoder.expect(source=hello.node_id, target=hello.target_id)
         self._peers.replace(self)
-        self._peers.called_by(hello)
+        self._peers.called_by(hello, has_tls=certificate_of(self.transport) is not None)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._timer is not None:
@@ -250,6 +251,7 @@ class Peers:
                 lambda: _Inbound(self),
                 lambda: UNAUTHENTICATED_MAX,
                 lambda why: self.trust.refuse("tls", why),
+                takes_plaintext=self.trust.takes_plaintext,
             )
             await self._server.start(host, port, BACKLOG)
         for listening in self._server.sockets:
@@ -270,8 +272,14 @@ class Peers:
             self._diallers[node] = loop.create_task(self._dial(node), name=f"dial-{node}")
         for node in gone:
             loop.call_later(FAREWELL_SECONDS, self._let_go, node)
+        self._note_tls()
 
-    def called_by(self, hello: Hello) -> None:
+    def _note_tls(self) -> None:
+        """Stop accepting peers without TLS once all members have it."""
+        if all(node in self._links and certificate_of(self._links[node]) for node in self._addresses):
+            self.trust.turned_on()
+
+    def called_by(self, hello: Hello, *, has_tls: bool = False) -> None:
         """Note an inbound hello, and dial that node back at once.
 
         The caller's address is taken from the `Hello` if it is unknown: this node's log may lag behind the
@@ -284,6 +292,8 @@ class Peers:
         link, attempt = self._links.get(node), self._attempts.get(node)
         if link is not None and not link.is_closing() and sockets.is_stalled(link.get_extra_info("socket")):
             link.abort()
+        elif link is not None and has_tls and certificate_of(link) is None:
+            link.abort()  # the peer got its certificate between our attempts with and without TLS
         elif attempt is not None and attempt.when() is None:
             attempt.reschedule(asyncio.get_running_loop().time() + REDIAL_SECONDS_MAX)
         # Wake the task that dials this peer. Create its wake-up event if that task has not started yet.
@@ -403,16 +413,16 @@ class Peers:
             return None  # the node has just been removed
         loop = asyncio.get_running_loop()
         host, port = self._addresses[node]
-        hello = self.admission.hello(node)
+        make = partial(_Outbound, self.admission.hello(node), self.trust)
         try:
             async with asyncio.timeout(None) as self._attempts[node]:
-                transport, protocol = await names.connect(
-                    host,
-                    port,
-                    CONNECT_SECONDS_MAX,
-                    lambda address, port: loop.create_connection(
-                        lambda: _Outbound(hello, self.trust), address, port, **self.trust.calling()
-                    ),
+                transport, protocol = await self.trust.dial(
+                    lambda tls: names.connect(
+                        host,
+                        port,
+                        CONNECT_SECONDS_MAX,
+                        lambda to, at: loop.create_connection(make, to, at, **tls),
+                    )
                 )
         finally:
             self._attempts.pop(node, None)
@@ -435,6 +445,7 @@ class Peers:
             return reason
         self._links[node] = transport
         self.connected = frozenset(self._links)
+        self._note_tls()
         self.driver.replica.peer_up(node)
         self.driver.wake()
         try:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from ssl import SSLContext, SSLError
+from ssl import SSLError
 from typing import Final
 
 import msgspec
@@ -20,6 +20,7 @@ from balsadb.raft.types import NodeId
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers import joining
 from balsadb.server.peers.calls import Calls
+from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_address, parse_address
@@ -52,8 +53,8 @@ class View(msgspec.Struct, frozen=True):
 class Discovery:
     """Asks the nodes in `--peers` about their cluster."""
 
-    def __init__(self, config: ServeConfig, tls: SSLContext | None) -> None:
-        self._config, self._tls = config, tls
+    def __init__(self, config: ServeConfig, ports: ClientPorts) -> None:
+        self._config, self._ports = config, ports
         port = parse_address(config.listen)[1]
         self._servers = [format_address(peer, port) for peer in config.peers if peer != config.name]
         self._said: set[str] = set()
@@ -167,4 +168,4 @@ class Discovery:
 
     async def _ask(self, server: str, *words: str) -> Reply:
         command = [b"RAFT", *(word.encode() for word in words)]
-        return await joining.ask(server, command, self._config.password_file, self._tls)
+        return await joining.ask(server, command, self._ports)

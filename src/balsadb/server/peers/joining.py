@@ -2,8 +2,7 @@
 
 The new server knows the client address of one member (`--join`). Acting as an ordinary client, it asks there
 for the members and, once its own peer port is open, sends RAFT ADD. Everything after that uses peer
-connections. If clients need a password, the new server logs in with its own `--password-file`, which is the
-same on all nodes. It reads the file again for each login, because a node keeps no password in memory.
+connections. If clients need a password, the new server logs in with its own, which is the same on all nodes.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
-from ssl import SSLContext, SSLError
+from ssl import SSLError
 from typing import Any
 
 import msgspec
@@ -23,17 +22,15 @@ from balsadb.replica.replica import Replica
 from balsadb.resp.decode import ReplyParser, encode_command
 from balsadb.server import sockets
 from balsadb.server.peers import names
+from balsadb.server.peers.client_ports import CONNECT_SECONDS_MAX, ClientPorts
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import parse_address
-from balsadb.util.password_file import read_password_file
 from balsadb.util.tls import describe, is_spoken_at
 
 FIND_SECONDS_MAX = 10.0
 """How long a starting node looks for its cluster before it gives up."""
 ASK_SECONDS_MAX = 8.0
 """Timeout of one request; longer than a server needs to learn the outcome of a membership change."""
-CONNECT_SECONDS_MAX = 2.0
-"""Connect timeout; it counts towards `ASK_SECONDS_MAX`."""
 PAUSE_SECONDS = 0.5
 REPLY_BYTES_MAX = 1024 * 1024
 
@@ -55,17 +52,15 @@ class Found(msgspec.Struct, frozen=True):
     """True when the new node is a member already."""
 
 
-async def find(
-    address: str, node: NodeId, password_file: str | None = None, tls: SSLContext | None = None
-) -> Found:
+async def find(address: str, node: NodeId, ports: ClientPorts) -> Found:
     """Ask the server at a client address for its cluster's members. Raises UsageError on a timeout."""
     await names.wait_for("--join", address)
     deadline = asyncio.get_running_loop().time() + FIND_SECONDS_MAX
     while True:
         try:
-            return await _find(address, node, password_file, tls)
+            return await _find(address, node, ports)
         except (OSError, ProtocolError, TimeoutError) as error:
-            if tls is None and isinstance(error, ProtocolError | ConnectionResetError):
+            if not ports.has_tls and isinstance(error, ProtocolError | ConnectionResetError):
                 await _check_plain(address)
             # TLS errors are permanent, so they are not retried.
             if isinstance(error, SSLError) or asyncio.get_running_loop().time() >= deadline:
@@ -81,9 +76,9 @@ async def _check_plain(address: str) -> None:
         )
 
 
-async def _find(address: str, node: NodeId, password_file: str | None, tls: SSLContext | None) -> Found:
-    status = fields(await ask(address, [b"RAFT", b"STATUS"], password_file, tls))
-    members = await ask(address, [b"RAFT", b"MEMBERS"], password_file, tls)
+async def _find(address: str, node: NodeId, ports: ClientPorts) -> Found:
+    status = fields(await ask(address, [b"RAFT", b"STATUS"], ports))
+    members = await ask(address, [b"RAFT", b"MEMBERS"], ports)
     cluster_id = bytes.fromhex(_text(status.get(b"cluster_id")))
     if not cluster_id:
         raise ProtocolError("its cluster has not begun yet")
@@ -116,8 +111,7 @@ async def ask_in(
     peer_address: str,
     client_address: str,
     introduce: Callable[[], Awaitable[None]],
-    password_file: str | None = None,
-    tls: SSLContext | None = None,
+    ports: ClientPorts,
 ) -> None:
     """Send RAFT ADD to one member after another, until this node is in the configuration.
 
@@ -135,7 +129,7 @@ async def ask_in(
                 problem = f"the other servers don't let this node in: {problem}"
             else:
                 introduced = True
-                reply = await ask(address, words, password_file, tls)
+                reply = await ask(address, words, ports)
                 problem = _text(reply.text) if isinstance(reply, ErrorReply) else ""
         except (OSError, ProtocolError, TimeoutError, UsageError) as error:
             problem = f"no answer from {address} ({why(error)})"
@@ -157,23 +151,16 @@ async def problem_of(introduce: Callable[[], Awaitable[None]]) -> str:
     return ""
 
 
-async def ask(
-    address: str, words: Sequence[bytes], password_file: str | None, tls: SSLContext | None
-) -> Reply:
+async def ask(address: str, words: Sequence[bytes], ports: ClientPorts) -> Reply:
     """Send one command to another node's client port, and return the reply.
 
     Raises OSError, ProtocolError, TimeoutError or UsageError.
     """
-    host, port = parse_address(address)
-    options: dict[str, Any] = {} if tls is None else {"ssl": tls, "server_hostname": host}
     async with asyncio.timeout(ASK_SECONDS_MAX):
-        reader, writer = await names.connect(
-            host, port, CONNECT_SECONDS_MAX, lambda to, port: asyncio.open_connection(to, port, **options)
-        )
+        reader, writer = await ports.connect(*parse_address(address))
         try:
-            if password_file is not None:
-                password = read_password_file(password_file)
-                refusal = await exchange(reader, writer, [b"AUTH", password])
+            if login := ports.login:
+                refusal = await exchange(reader, writer, login)
                 if isinstance(refusal, ErrorReply):
                     _check_login(address, refusal)
                     return refusal

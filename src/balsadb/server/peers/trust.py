@@ -6,6 +6,9 @@ There are two methods. Either is sufficient; if both are configured, a peer must
   alternative names must include the node's id as a URI, such as `balsadb://node/3`.
 * **A shared secret**, which both prove to know without revealing it (`wire/proof.py`).
 
+TLS is turned on node by node. So a node that gets its first certificate also talks to peers that only prove
+the secret, until it has reached every member with TLS. From then on it does so only with `--tls-optional`.
+
 `admission.py` then decides whether the authenticated node is a member. A removed node is refused even with
 valid credentials, and its id is never reused. So removing a node also revokes its certificate.
 """
@@ -16,20 +19,22 @@ import asyncio
 import secrets
 import ssl
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.raft.types import NodeId
 from balsadb.server.telemetry.event_log import event_log
-from balsadb.server.tls.certificates import Certificate, Certificates, names_in, names_node, node_uri
+from balsadb.server.tls.certificates import Certificates, names_in, names_node, node_uri
+from balsadb.server.tls.dialling import dial
 from balsadb.server.tls.reloading import Reloaded
 from balsadb.util import tls
 from balsadb.util.text_file import MARK, plain, read_secret
 from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX
+from balsadb.util.validity import Certificate
 from balsadb.wire.handshake import (
     SHARED_SECRET,
     Challenge,
@@ -39,6 +44,8 @@ from balsadb.wire.handshake import (
     Welcome,
 )
 from balsadb.wire.proof import NONCE_BYTES, SECRET_BYTES_MIN, answer_proof, caller_proof, equal
+
+T = TypeVar("T")
 
 SECRETS_MAX: Final = 8
 """Maximum number of secrets in the file. Rotation needs two."""
@@ -111,9 +118,27 @@ class PeerTrust:
         self.secrets = secrets
         self.refusals: Counter[str] = Counter()
         """Number of failed peer authentications, by cause: tls, identity or secret."""
+        self._on_turned_on: Callable[[], None] | None = None
 
-    def calling(self) -> dict[str, Any]:
-        """Return the TLS keyword arguments for `create_connection`; empty if peers don't use TLS."""
+    def turn_on(self, done: Callable[[], None]) -> None:
+        """Accept peers without TLS until `turned_on`, which calls `done`."""
+        self._on_turned_on = done
+
+    def turned_on(self) -> None:
+        """Note that every member has been reached with TLS."""
+        done, self._on_turned_on = self._on_turned_on, None
+        if done is not None:
+            done()
+
+    def takes_plaintext(self) -> bool:
+        """Tell whether a peer may do without TLS."""
+        return self.certificates is None or self.certificates.is_optional or self._on_turned_on is not None
+
+    async def dial(self, connect: Callable[[Mapping[str, Any]], Awaitable[T]]) -> T:
+        """Call `connect` with the TLS keyword arguments for `create_connection`, if the peer needs any."""
+        return await dial(connect, self._calling(), or_plaintext=self.takes_plaintext())
+
+    def _calling(self) -> dict[str, Any]:
         if self.certificates is None:
             return {}
         return {
@@ -134,8 +159,12 @@ class PeerTrust:
         event_log.say("peer-closed", "warning", message=sentence)
 
     def objection(self, node: NodeId, certificate: Certificate | None) -> str | None:
-        """Return why the certificate does not identify `node`; None if it does or if peers don't use TLS."""
-        if self.certificates is None or names_node(certificate, node):
+        """Return why the certificate does not identify `node`; None if it does or none is needed."""
+        if (
+            (certificate is None and self.takes_plaintext())
+            or self.certificates is None
+            or names_node(certificate, node)
+        ):
             return None
         return f"the certificate names {names_in(certificate)}, and not {node_uri(node)}"
 

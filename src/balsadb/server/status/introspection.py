@@ -38,7 +38,8 @@ from balsadb.storage.wal.log import Wal
 from balsadb.version import __version__, is_compiled
 
 if TYPE_CHECKING:
-    from balsadb.server.backup.schedule import BackupSchedule
+    from balsadb.server.auth.credentials import Credentials
+from balsadb.server.backup.schedule import BackupSchedule
 
 RECENT_CHANGES_MS: Final = 600_000
 """The period that the status field `recent_leader_changes` covers."""
@@ -72,6 +73,7 @@ class Parts(NamedTuple):
     incidents: Incidents
     disk: DiskGuard
     cache_bytes: int
+    credentials: Credentials
 
 
 class Introspection:
@@ -175,6 +177,7 @@ class Introspection:
             "disk_state": parts.disk.budget.state,
             "writes_refused": int(settings.disks_full),
             **self._backups(),
+            **parts.credentials.facts(),
             **fault_facts(parts.replica, parts.incidents),
         }
 

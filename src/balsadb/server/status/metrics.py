@@ -325,6 +325,18 @@ class NodeCollector(Collector):
             if certificates is not None:
                 expiry.add_metric([port], certificates.expires_s)
         yield expiry
+        watched = self._introspection.parts.credentials.expiry
+        expiry = _family("ca_expiry_seconds", "When the first CA of a port expires, in Unix time.", "port")
+        for port, until_s in watched.authorities().items():
+            expiry.add_metric([port], until_s)
+        yield expiry
+        expiry = GaugeMetricFamily(
+            "balsadb_client_certificate_expiry_seconds",
+            "When the first client certificate of the last day expires, if within 28 days, in Unix time.",
+        )
+        if (of_clients := watched.of_clients) is not None:
+            expiry.add_metric([], of_clients)
+        yield expiry
 
 
 class Metrics:

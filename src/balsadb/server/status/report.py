@@ -36,6 +36,8 @@ class Figures(msgspec.Struct, frozen=True):
     disk_state: str = "ok"
     version: str = ""
     http_address: str = ""
+    certificate: str = ""
+    certificate_expiry_ms: int = 0
 
 
 class Report(msgspec.Struct, frozen=True):

@@ -12,25 +12,25 @@ import asyncio
 import contextlib
 import ipaddress
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from itertools import count
-from ssl import SSLContext, SSLError
-from typing import Any, Final
+from ssl import SSLError
+from typing import Final
 
 import msgspec
 from msgspec.structs import asdict, replace
 
-from balsadb.errors import ProtocolError, UsageError
+from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import Member, NodeId
 from balsadb.server.clients.commands.facts import Facts
-from balsadb.server.peers import joining, names
+from balsadb.server.peers import joining
+from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.status.history import HOUR_MAX, SAMPLES_MAX, STEP, Sample, Samples, export
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.report import Figures, Report
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_address, is_loopback, parse_address
-from balsadb.util.password_file import read_password_file
 from balsadb.util.tls import describe
 from balsadb.version import release_of
 
@@ -121,18 +121,11 @@ class _Connection:
 class Survey:
     """The figures and samples of the other members."""
 
-    def __init__(
-        self,
-        introspection: Introspection,
-        listen: str,
-        password_file: str | None,
-        tls: Callable[[], SSLContext | None],
-    ) -> None:
-        """`listen` is this node's client port, and `tls` returns the context for calling another."""
+    def __init__(self, introspection: Introspection, listen: str, ports: ClientPorts) -> None:
+        """`listen` is this node's client port."""
         self._parts = introspection.parts
         self._port = parse_address(listen)[1]
-        self._password_file = password_file
-        self._tls = tls
+        self._ports = ports
         self._records: dict[NodeId, _Record] = {}
         self._tasks: dict[Member, asyncio.Task[None]] = {}
         self.histories = 0
@@ -190,8 +183,6 @@ class Survey:
                 except SSLError as error:
                     pause = REFUSED_SECONDS
                     problems.insert(0, f"TLS with {where} fails ({describe(error)})")
-                except UsageError:
-                    problems.append("this node can't read its password file")
                 except (ProtocolError, msgspec.MsgspecError):
                     problems.append(f"{where} does not answer as this member")
                 except OSError:  # includes TimeoutError
@@ -204,15 +195,12 @@ class Survey:
 
     async def _ask(self, member: Member, record: _Record, host: str, port: int) -> None:
         """Connect to a member and ask it again and again, until that raises."""
-        tls = self._tls()
-        options: dict[str, Any] = {} if tls is None else {"ssl": tls, "server_hostname": host}
-        reader, writer = await names.connect(
-            host, port, joining.CONNECT_SECONDS_MAX, lambda to, at: asyncio.open_connection(to, at, **options)
-        )
+        reader, writer = await self._ports.connect(host, port)
+        tls = writer.get_extra_info("ssl_object")
         try:
             connection = _Connection(reader, writer)
-            if self._password_file is not None:
-                await connection.ask(b"AUTH", read_password_file(self._password_file))
+            if login := self._ports.login:
+                await connection.ask(*login)
             await connection.ask(b"CLIENT", b"SETNAME", b"dashboard-of-node-%d" % self._parts.replica.view.id)
             for turn in count():
                 report = await connection.report(whole=not turn)

@@ -6,11 +6,10 @@ in-memory handshake, which also yields its expiry time and names.
 
 from __future__ import annotations
 
-import datetime
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Final
 
 from balsadb.errors import UsageError
 from balsadb.raft.types import NodeId
@@ -19,9 +18,7 @@ from balsadb.server.tls.reloading import Reloaded
 from balsadb.util import tls
 from balsadb.util.printable import printable
 from balsadb.util.text_file import check_private
-
-Certificate: TypeAlias = Mapping[str, Any]
-"""A verified certificate as `ssl.getpeercert` returns it; empty if there is none."""
+from balsadb.util.validity import Certificate, Validity, date_of, validities
 
 CLIENT_CERTIFICATES: Final = {
     "yes": ssl.CERT_REQUIRED,
@@ -29,8 +26,6 @@ CLIENT_CERTIFICATES: Final = {
     "no": ssl.CERT_NONE,
 }
 """Maps each value of `--tls-client-cert` to its `ssl` verify mode."""
-
-_FLIGHTS_MAX: Final = 8
 
 
 @dataclass(frozen=True)
@@ -51,6 +46,10 @@ class Files:
         """Load the certificate and its key into a context."""
         tls.show(context, self.cert, self.key, f"{self.prefix}-cert", f"{self.prefix}-key")
 
+    def trusting_itself(self) -> ssl.SSLContext:
+        """Return a client context that trusts this certificate, whichever CA has signed it."""
+        return tls.trusting_itself(self.cert, f"{self.prefix}-cert")
+
     def check_private(self) -> None:
         """Refuse a world-readable key file, and warn about a group-readable one."""
         if warning := check_private(self.key, f"{self.prefix}-key"):
@@ -61,30 +60,30 @@ class Files:
 class _Contexts:
     accepting: ssl.SSLContext
     calling: ssl.SSLContext
-    expires_s: float
-    """Expiry time of the certificate, in Unix seconds."""
+    validities: list[Validity]
+    """Of the certificate, and then of the CAs."""
 
 
 class Certificates:
     """The TLS contexts of a port, kept up to date with their files."""
 
-    def __init__(self, files: Files, make: Any) -> None:
+    def __init__(self, files: Files, make: Callable[[], _Contexts], is_optional: bool) -> None:
         self.files = files
+        self.is_optional = is_optional
+        """True with `--tls-optional`: the port also accepts plaintext."""
         self._contexts: Reloaded[_Contexts] = Reloaded(files.paths, make, self._describe)
 
     @classmethod
-    def of_clients(cls, files: Files, client_certificates: str, host: str) -> Certificates:
+    def of_clients(
+        cls, files: Files, client_certificates: str, host: str, is_optional: bool = False
+    ) -> Certificates:
         """Load the client port's certificates; `host` is the advertised host. Raises UsageError."""
-
-        def make() -> _Contexts:
-            return _make_for_clients(files, client_certificates, host)
-
-        return cls(files, make)
+        return cls(files, lambda: _make_for_clients(files, client_certificates, host), is_optional)
 
     @classmethod
-    def of_peers(cls, files: Files, node: NodeId) -> Certificates:
+    def of_peers(cls, files: Files, node: NodeId, is_optional: bool = False) -> Certificates:
         """Load the peer port's certificates, for mutual TLS. Raises UsageError."""
-        return cls(files, lambda: _make_for_peers(files, node))
+        return cls(files, lambda: _make_for_peers(files, node), is_optional)
 
     @property
     def accepting(self) -> ssl.SSLContext:
@@ -99,15 +98,20 @@ class Certificates:
     @property
     def expires_s(self) -> float:
         """Expiry time of the certificate, in Unix seconds."""
-        return self._contexts.now.expires_s
+        return self.validities[0].until_s
+
+    @property
+    def validities(self) -> list[Validity]:
+        """When the certificate expires, and then when its CAs and the trusted ones do."""
+        return self._contexts.now.validities
 
     def reload(self) -> None:
         """Reload the port's certificate, key and CA files."""
         self._contexts.reload()
 
     def _describe(self, contexts: _Contexts) -> str:
-        end = datetime.datetime.fromtimestamp(contexts.expires_s, datetime.UTC)
-        return f"{self.files.prefix}-cert {self.files.cert}, valid until {end:%Y-%m-%d %H:%M} UTC"
+        end = date_of(contexts.validities[0].until_s)
+        return f"{self.files.prefix}-cert {self.files.cert}, valid until {end}"
 
 
 ANY_NODE = "balsadb://node/any"
@@ -135,14 +139,17 @@ def _make_for_clients(files: Files, client_certificates: str, host: str) -> _Con
     files.check_private()
     accepting, calling = tls.listening_context(), tls.calling_context()
     files.show(accepting)
-    tried = _try(accepting, _trusting_itself(files), f"{files.prefix}-cert {files.cert}")
+    itself = files.trusting_itself()
+    tried = _try(accepting, itself, f"{files.prefix}-cert {files.cert}")
     accepting.verify_mode = CLIENT_CERTIFICATES[client_certificates]
     if files.ca is not None:
         tls.trust(accepting, files.ca, f"{files.prefix}-ca")
     tls.trust(calling, files.ca or tls.SYSTEM, f"{files.prefix}-ca")
     files.show(calling)
     _warn_of_name(files, host)
-    return _Contexts(accepting, calling, _end_of(tried))
+    chain, cas = itself.get_ca_certs(), accepting.get_ca_certs()
+    ends = validities(tried, chain, cas, "the client port", verifies=client_certificates == "yes")
+    return _Contexts(accepting, calling, ends)
 
 
 def _make_for_peers(files: Files, node: NodeId) -> _Contexts:
@@ -165,24 +172,17 @@ def _make_for_peers(files: Files, node: NodeId) -> _Contexts:
             f"{what} is not that of node {node}: it names {names_in(tried)}, and not {node_uri(node)} "
             "as a URI among its subject's alternative names"
         )
-    return _Contexts(accepting, calling, _end_of(tried))
-
-
-def _trusting_itself(files: Files) -> ssl.SSLContext:
-    """Return a client TLS context that trusts exactly this certificate, whichever CA has signed it."""
-    context = tls.calling_context(check_name=False)
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    tls.trust(context, files.cert, f"{files.prefix}-cert")
-    return context
+    chain = files.trusting_itself().get_ca_certs()
+    return _Contexts(accepting, calling, validities(tried, chain, accepting.get_ca_certs(), "the peer port"))
 
 
 def _warn_of_name(files: Files, host: str) -> None:
     """Warn if the certificate does not cover the advertised host, since clients would reject it."""
-    server, client = tls.listening_context(), _trusting_itself(files)
+    server, client = tls.listening_context(), files.trusting_itself()
     files.show(server)
     client.check_hostname = True
     try:
-        _shake_hands(server, client, host)
+        tls.shake_hands(server, client, host)
     except ssl.SSLError as error:
         why = tls.describe(error).partition(": ")[2]
         event_log.caution(
@@ -193,28 +193,8 @@ def _warn_of_name(files: Files, host: str) -> None:
 def _try(server: ssl.SSLContext, client: ssl.SSLContext, what: str) -> Certificate:
     """Run a test handshake, and return the certificate that the client saw. Raises UsageError."""
     try:
-        return _shake_hands(server, client)
+        return tls.shake_hands(server, client)
     except ssl.SSLCertVerificationError as error:
         raise UsageError(f"{what} is of no use: {error.verify_message}") from None
     except ssl.SSLError as error:
         raise UsageError(f"{what} is of no use: {tls.describe(error)}") from None
-
-
-def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str | None = None) -> Certificate:
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
-    calling = client.wrap_bio(to_client, to_server, server_hostname=host)
-    answering = server.wrap_bio(to_server, to_client, server_side=True)
-    waiting = [calling, answering]
-    for _ in range(_FLIGHTS_MAX):
-        for end in list(waiting):
-            try:
-                end.do_handshake()
-            except ssl.SSLWantReadError:
-                continue
-            waiting.remove(end)
-    assert not waiting, "a handshake in memory takes three flights"
-    return calling.getpeercert() or {}
-
-
-def _end_of(certificate: Certificate) -> float:
-    return float(ssl.cert_time_to_seconds(certificate["notAfter"]))

@@ -17,24 +17,29 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.util.address import format_address
 from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX, describe
+from balsadb.util.validity import Certificate
 
 ACCEPT_PAUSE_SECONDS = 0.5
 """Pause after `accept` has failed, as when the process is out of file descriptors."""
 PLAIN_BYTES_MAX = 8_192
 """How much is read from a caller that does not speak TLS."""
-_HANDSHAKE_RECORD = b"\x16"
+_HANDSHAKE_RECORD = b"\x16\x03"
 
 
 async def _is_plain(connection: socket.socket) -> bool:
-    """Wait for a connection's first byte, and tell whether it is not that of a TLS handshake."""
+    """Wait for a connection's first bytes, and tell whether they are not those of a TLS handshake."""
     loop, readable, number = asyncio.get_running_loop(), asyncio.Event(), connection.fileno()
     loop.add_reader(number, readable.set)
     try:
         async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
             await readable.wait()
+    except TimeoutError:
+        return True  # with TLS, a caller speaks at once
     finally:
         loop.remove_reader(number)
-    return connection.recv(1, socket.MSG_PEEK) not in (_HANDSHAKE_RECORD, b"")
+    first = connection.recv(4, socket.MSG_PEEK)
+    # A peer's hello begins with its length, whose first two bytes may be the same. The next two are zero.
+    return not _HANDSHAKE_RECORD.startswith(first[:2]) or first[2:] == b"\0\0"
 
 
 class TlsListener:
@@ -47,12 +52,20 @@ class TlsListener:
         room: Callable[[], int],
         refused: Callable[[str], None],
         answer_plain: Callable[[bytes], bytes] | None = None,
+        *,
+        takes_plaintext: Callable[[], bool] | None = None,
+        presented: Callable[[Certificate], None] = lambda _: None,
     ) -> None:
         """`make` creates the protocol of an established connection.
 
         `room` returns the limit on concurrent handshakes; `refused` is called with the reason for each failed
-        one. With `answer_plain`, a caller that does not speak TLS gets one response to its first bytes.
+        one, and `presented` with each caller's certificate.
+
+        A caller that does not speak TLS is served if `takes_plaintext` says so, by default with
+        `--tls-optional`. Otherwise `answer_plain` may give it one response to its first bytes.
         """
+        self._takes_plaintext = takes_plaintext or (lambda: certificates.is_optional)
+        self._presented = presented
         self._answer_plain = answer_plain
         self.sockets: list[socket.socket] = []
         """The listening sockets."""
@@ -124,20 +137,29 @@ class TlsListener:
         where = "a client that has left"
         try:
             where = format_address(*connection.getpeername()[:2])
-            if self._answer_plain is not None and await _is_plain(connection):
-                await self._serve_plain(connection, self._answer_plain)
+            if (self._answer_plain is not None or self._takes_plaintext()) and await _is_plain(connection):
+                await self._let_in_plain(connection)
                 return
             context = self._certificates.accepting
             self._ours.discard(connection)
-            await asyncio.get_running_loop().connect_accepted_socket(
+            transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
                 self._make,
                 connection,
                 ssl=context,
                 ssl_handshake_timeout=HANDSHAKE_SECONDS_MAX,
                 ssl_shutdown_timeout=SHUTDOWN_SECONDS_MAX,
             )
+            if certificate := transport.get_extra_info("peercert"):
+                self._presented(certificate)
         except OSError as error:
             self._refused(f"{where}: {describe(error)}")
+
+    async def _let_in_plain(self, connection: socket.socket) -> None:
+        if self._takes_plaintext():
+            self._ours.discard(connection)
+            await asyncio.get_running_loop().connect_accepted_socket(self._make, connection)
+        elif self._answer_plain is not None:
+            await self._serve_plain(connection, self._answer_plain)
 
     async def _serve_plain(self, connection: socket.socket, answer: Callable[[bytes], bytes]) -> None:
         loop, request = asyncio.get_running_loop(), b""

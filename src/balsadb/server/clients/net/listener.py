@@ -15,6 +15,7 @@ from balsadb.server.clients.net.unix_socket import UnixSocket
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.server.tls.listener import TlsListener
+from balsadb.util.validity import Certificate
 
 BACKLOG: Final = 1024
 """The listen backlog. asyncio's default overflows when many clients connect at once, and each dropped attempt
@@ -28,8 +29,14 @@ KERNEL_UNSENT_BYTES: Final = 128 * 1024
 class Listener:
     """Accepts the clients of a node."""
 
-    def __init__(self, registry: ClientRegistry, certificates: Certificates | None) -> None:
-        """With `certificates` the port speaks TLS."""
+    def __init__(
+        self,
+        registry: ClientRegistry,
+        certificates: Certificates | None,
+        presented: Callable[[Certificate], None] = lambda _: None,
+    ) -> None:
+        """With `certificates` the port speaks TLS, and `presented` is called with those of the clients."""
+        self._presented = presented
         self._registry = registry
         registry.begin_again = self._begin_again
         self.certificates = certificates
@@ -58,6 +65,7 @@ class Listener:
                 # moment.
                 lambda: min(HANDSHAKES_MAX, self._registry.room),
                 self._handshake_failed,
+                presented=self._presented,
             )
             await server.start(host, port, BACKLOG)
         self._servers.append(server)

@@ -4,6 +4,7 @@ import {charts, colourOf, millis, rateOf, record} from "./charts.js";
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
 
 const SILENT_MS = 2000, STALE_MS = 3000, FRESH_MS = 3000, RECONNECT_MS = 10000, WINDOW_MIN = 100, RECENT_MS = 600000;
+const EXPIRY_WARNING_MS = 28 * 86400000;
 /** The `unready` of a removed node, whose own list of members may still include it. */
 const REMOVED = "this node was removed from the cluster";
 const shown = {};
@@ -92,6 +93,16 @@ function disks(status) {
   return found;
 }
 
+/** Return the notice about the certificate that expires first on any node, as [level, sentence]. */
+function certificates(status) {
+  const nodes = [status, ...status.members.map(({id}) => figuresOf(status, id))].filter((one) => one?.certificate_expiry_ms);
+  const first = nodes.sort((one, other) => one.certificate_expiry_ms - other.certificate_expiry_ms)[0];
+  const left = first ? first.certificate_expiry_ms - status.time_ms : Infinity;
+  if (left > EXPIRY_WARNING_MS) return [];
+  const date = new Date(first.certificate_expiry_ms).toISOString().slice(0, 10);
+  return [[left > 0 ? "warn" : "bad", `On node ${first.id}, ${first.certificate} ${left > 0 ? "expires" : "expired"} on ${date}. Renew it.`]];
+}
+
 /** Return the notices about the other nodes, as [level, sentence]. Their own pages have the details. */
 function others(status) {
   return status.members.flatMap(({id}) => {
@@ -108,7 +119,7 @@ function headline(status) {
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = [...faults(status), ...disks(status), ...others(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...disks(status), ...certificates(status), ...others(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   // The members don't talk to a node outside the cluster, so their silence says nothing about them.
