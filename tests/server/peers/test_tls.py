@@ -31,17 +31,17 @@ def with_certificate(directory, name: str, ca: str = "peer-ca", node: int | None
     )
     if node is not None:
         return PeerTrust(Certificates.of_peers(files, node))
-    from balsadb.server.tls import certificates
+    from balsadb.util import tls
 
-    untried = certificates._shake_hands
-    certificates._shake_hands = lambda *_: {
+    untried = tls.shake_hands
+    tls.shake_hands = lambda *_: {
         "subjectAltName": (("URI", "balsadb://node/2"),),
         "notAfter": "Jan  1 00:00:00 2040 GMT",
     }
     try:
         return PeerTrust(Certificates.of_peers(files, 2))
     finally:
-        certificates._shake_hands = untried
+        tls.shake_hands = untried
 
 
 class Node:
