@@ -108,9 +108,10 @@ def programs(site: Site, tls: Tls | None):
         clients = {
             "proxy": redis.Redis(port=proxy.port, password=password, **patient),
             "balsadb.redis": balsadb.redis.Redis(**settings),
-            "Clerk": BlockingClerk(servers, password=password, tls=tls or False, timeout=120),
         }
         running = [Program(name, stack.enter_context(client).incr) for name, client in clients.items()]
+        clerk = stack.enter_context(BlockingClerk(servers, password=password, tls=tls or False, timeout=120))
+        running.append(Program("Clerk", clerk.increment))
         running.append(Program("asyncio", lambda key: loop.run_until_complete(awaited.incr(key))))
 
         def go_on() -> None:
