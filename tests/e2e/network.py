@@ -45,8 +45,8 @@ class Namespace:
 class Network:
     """Machines by name."""
 
-    def __init__(self, names: Sequence[str], directory: Path) -> None:
-        """`directory` takes the tables of hosts."""
+    def __init__(self, names: Sequence[str], directory: Path, *, like_debian: bool = False) -> None:
+        """`directory` takes the tables of hosts. On Debian, a machine's own name is 127.0.1.1 there."""
         require("ip")
         if os.geteuid() != 0:
             lacks("root")
@@ -56,14 +56,17 @@ class Network:
         hosts = "127.0.0.1 localhost\n"
         hosts += "".join(f"{NET}.{number} {name}\n" for number, name in enumerate(names, 1))
         (directory / "hosts").write_text(hosts)
-        for number, machine in enumerate(self.machines.values(), 1):
+        for number, (name, machine) in enumerate(self.machines.items(), 1):
+            table = directory / (f"hosts-of-{name}" if like_debian else "hosts")
+            if like_debian:
+                table.write_text(hosts.replace(f"{NET}.{number} ", "127.0.1.1 "))
             self._switch.run(
                 f"ip link add port{number} type veth peer name eth0 netns {machine.pid}"
                 f" && ip link set port{number} master switch up"
             )
             machine.run(
                 f"ip address add {NET}.{number}/24 dev eth0 && ip link set eth0 up"
-                f" && mount --bind '{directory}/hosts' /etc/hosts"
+                f" && mount --bind '{table}' /etc/hosts"
             )
 
     def __enter__(self) -> Self:

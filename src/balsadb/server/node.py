@@ -35,6 +35,7 @@ from balsadb.server.clients.net.listener import Listener
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.config import ServeConfig
 from balsadb.server.http.port import HTTP_CONNECTIONS_MAX, HttpPort
+from balsadb.server.listen_host import listen_host
 from balsadb.server.peers import joining
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
@@ -220,15 +221,16 @@ class Node:
     async def _serve(self, stack: contextlib.AsyncExitStack) -> None:
         """Start the driver, and open the ports."""
         config, backups = self.config, self._backups
+        knows_peers, knows_clients = protection.knows_peers(config), protection.knows_clients(config)
         self._driver.start()
         stack.push_async_callback(self._driver.stop)
-        await _listening(self._peers.start, config.peer_listen, "--peer-listen")
+        await _listening(self._peers.start, config.peer_listen, "--peer-listen", knows_peers)
         stack.push_async_callback(self._peers.stop)
         stack.push_async_callback(self._sender.stop)
-        await _listening(self._listener.start, config.listen, "--listen")
+        await _listening(self._listener.start, config.listen, "--listen", knows_clients)
         stack.callback(self._listener.close)
         if config.sentinel_listen is not None:
-            await _listening(self._listener.start, config.sentinel_listen, "--sentinel-listen")
+            await _listening(self._listener.start, config.sentinel_listen, "--sentinel-listen", knows_clients)
         if config.unix_socket is not None:
             try:
                 await self._listener.start_unix(config.unix_socket, config.unix_socket_mode)
@@ -546,8 +548,8 @@ async def _end(task: asyncio.Task[None]) -> None:
         await task
 
 
-async def _listening(start: object, address: str, flag: str) -> None:
-    host, port = parse_address(address)
+async def _listening(start: object, address: str, flag: str, authenticates: bool) -> None:
+    host, port = await listen_host(flag, address, authenticates=authenticates), parse_address(address)[1]
     try:
         await start(host, port)  # type: ignore[operator]
     except OSError as error:

@@ -64,7 +64,7 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
     try:
         for flag in ("--listen", "--peer-listen", "--http-listen"):
             if (address := getattr(config, flag[2:].replace("-", "_"))) not in (None, AUTO):
-                await names.wait_for_own(flag, address)
+                await names.wait_for(flag, address)
         if config.name is None:
             await run_node(config, None)
         else:

@@ -15,6 +15,7 @@ from balsadb.server.auth.logins import Logins
 from balsadb.server.backup.taking import Backups
 from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.http import default_address
+from balsadb.server.listen_host import listen_host
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log
@@ -62,7 +63,8 @@ class HttpPort:
         from balsadb.server.http.console import Console
 
         config = self.config
-        host, port = parse_address(address)
+        host = await listen_host("--http-listen", address, authenticates=protection.knows_clients(config))
+        port = parse_address(address)[1]
         exposed = protection.is_exposed(address)
         access = Access(
             self.logins,

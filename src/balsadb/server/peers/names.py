@@ -19,7 +19,7 @@ from typing import TypeVar
 
 from balsadb.errors import UsageError
 from balsadb.server.telemetry.event_log import event_log
-from balsadb.util.address import is_ip_address, is_loopback, parse_address
+from balsadb.util.address import is_ip_address, parse_address
 
 LOOKUP_SECONDS_MAX = 2.0
 """How long a connection attempt waits for a DNS lookup. After a timeout the lookup continues, and the next
@@ -78,15 +78,6 @@ async def wait_for(flag: str, address: str) -> list[str]:
             event_log.say("name-unknown", "warning", message=f"{flag} {address}: waiting for its address")
             said = True
         await asyncio.sleep(START_PAUSE_SECONDS)
-
-
-async def wait_for_own(flag: str, address: str) -> None:
-    """Wait until this node's listen address resolves, and warn if it resolves only to loopback."""
-    found = [(one, 0) for one in await wait_for(flag, address)]
-    if not is_loopback([parse_address(address)]) and is_loopback(found):
-        event_log.caution(
-            f"{flag} {address} is {found[0][0]} on this machine (see /etc/hosts), and others can't reach that"
-        )
 
 
 async def find(host: str) -> list[str]:
