@@ -26,7 +26,7 @@ def balsadb(*words):
 @pytest.fixture(scope="module")
 def root(tmp_path_factory):
     root = tmp_path_factory.mktemp("certs") / "certs"
-    assert balsadb("certs", "init", root, "db1,10.0.0.1", "db2").returncode == 0
+    assert balsadb("certs", "init", root, "--fixed-ids", "db1,10.0.0.1", "db2").returncode == 0
     return root
 
 
@@ -50,12 +50,12 @@ def test_a_node_gets_its_names_and_its_id_and_no_key_of_a_ca(root):
 
 
 @pytest.mark.extra
-def test_a_named_node_needs_a_certificate_for_any_id(root, tmp_path):
+def test_a_named_node_needs_a_certificate_for_any_id_which_is_the_default(root, tmp_path):
     done = balsadb(
         "serve", "--name", "db1", "--peers", "db1", "--data-dir", tmp_path, "--certs", root / "db1"
     )
-    assert (done.returncode, "--any-id" in done.stdout + done.stderr) == (2, True)
-    assert balsadb("certs", "init", tmp_path / "certs", "--any-id", "db1").returncode == 0
+    assert (done.returncode, "--fixed-ids" in done.stdout + done.stderr) == (2, True)
+    assert balsadb("certs", "init", tmp_path / "certs", "db1").returncode == 0
     assert balsadb("certs", "add", tmp_path / "certs", "db2").returncode == 0
     assert names(tmp_path / "certs/db2/peer-cert.pem") == ["balsadb://node/any"]
 

@@ -35,7 +35,7 @@ def _tree(root: Path) -> Tree:
 
 
 def _say_node(directory: Path, node: str) -> None:
-    say(f"{directory}: for node {node}" if node.isdecimal() else f"{directory}: for a node with --name")
+    say(f"{directory}: for node {node}" if node.isdecimal() else f"{directory}: for a node")
 
 
 @app.command()
@@ -48,14 +48,18 @@ def init(
     ] = True,
     any_id: Annotated[
         bool,
-        typer.Option("--any-id", envvar="BALSADB_ANY_ID", help="For nodes that are started with --name."),
-    ] = False,
+        typer.Option(
+            "--any-id/--fixed-ids",
+            envvar="BALSADB_ANY_ID",
+            help="Valid for any node id, as --name needs; or only for the ids 1, 2, 3 in this order.",
+        ),
+    ] = True,
     days: Days = DAYS,
 ) -> None:
     """Make a CA, a password, and a directory for each node and for a client.
 
-    Give each node all host names and addresses by which clients reach it. The nodes get the ids 1, 2, 3 in
-    this order. Copy each directory to its machine, and name it there with --certs.
+    Give each node all host names and addresses by which clients reach it, with its --name first. Copy each
+    directory to its machine, and name it there with --certs.
 
     \b
     balsadb certs init certs db1 db2 db3
@@ -80,7 +84,12 @@ def add(
     node: Annotated[str, typer.Argument(metavar="HOST[,HOST]", show_default=False)],
     id: Annotated[
         int | None,
-        typer.Option(metavar="ID", envvar="BALSADB_ID", min=1, help="Its id.  [default: the next one]"),
+        typer.Option(
+            metavar="ID",
+            envvar="BALSADB_ID",
+            min=1,
+            help="Make it valid only for this id.  [default: any id; the next one after init --fixed-ids]",
+        ),
     ] = None,
     days: Days = DAYS,
 ) -> None:

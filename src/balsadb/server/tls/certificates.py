@@ -158,7 +158,7 @@ def _make_for_peers(files: Files, node: NodeId) -> _Contexts:
     if not node and not names_node(tried, node):
         raise UsageError(
             f"{what} names {names_in(tried)}, but the id of a node with --name may change; it needs the URI "
-            f"{ANY_NODE}: balsadb certs init --any-id"
+            f"{ANY_NODE}: balsadb certs init, without --fixed-ids"
         )
     if not names_node(tried, node):
         raise UsageError(
