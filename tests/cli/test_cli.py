@@ -15,6 +15,7 @@ from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.errors import UsageError
 from balsadb.kv.commands.table import lookup
+from balsadb.settings.serve import SETTINGS
 from balsadb.version import __version__, is_compiled
 
 NO_SERVER = "127.0.0.1:1"  # a port at which nothing listens
@@ -58,6 +59,19 @@ def test_every_command_has_help_with_an_example(run, command):
     assert f"\n  balsadb {command}" in out
 
 
+def test_the_help_of_serve_begins_with_a_dozen_flags_and_has_each_flag_in_one_group(run):
+    _, out, _ = run("serve", "--help")
+    sections = re.findall(r"^(\w[\w ]*):\n((?:  .*\n)+)", out, re.MULTILINE)
+    groups = {title: re.findall(r"^  (?:-h, )?--([a-z-]+)", rows, re.MULTILINE) for title, rows in sections}
+    assert next(iter(groups)) == "Common options"
+    assert {"name", "peers", "data-dir", "certs"} <= set(groups["Common options"])
+    assert max(map(len, groups.values())) <= 12
+    assert {"id", "cluster", "join"} <= set(groups["Clusters with fixed ids"])
+    assert sorted(flag for flags in groups.values() for flag in flags) == sorted(
+        [*SETTINGS, "config", "help"]
+    )
+
+
 NEVER_BY_ACCIDENT = {"recover": {"--confirm", "--force"}}
 
 
@@ -66,7 +80,7 @@ def test_every_flag_is_also_a_variable_but_for_those_that_must_be_typed(run, com
     _, out, _ = run(*command.split(), "--help")
     words = " ".join(out.split())
     for flag in set(re.findall(r"(?<= )--[a-z][a-z-]*", words)) - {"--help"}:
-        if "Options:" in words and flag in words.split("Options:")[1]:
+        if flag in re.split("Options:|Common options:", words, maxsplit=1)[1]:
             typed = flag in NEVER_BY_ACCIDENT.get(command, ())
             assert (f"BALSADB_{flag[2:].upper().replace('-', '_')}" in words) is not typed, flag
 

@@ -21,6 +21,7 @@ from balsadb.cli.migration import export, import_
 from balsadb.cli.proxy import proxy
 from balsadb.cli.recover.command import recover
 from balsadb.cli.serve.command import serve
+from balsadb.cli.serve.grouped_help import GroupedHelp
 from balsadb.cli.streams import open_standard_streams
 from balsadb.client.tools.contact import Contact
 from balsadb.version import __version__, is_compiled
@@ -114,7 +115,7 @@ def demo(
     run(nodes, directory, base_port)
 
 
-app.command()(serve)
+app.command(cls=GroupedHelp)(serve)
 app.command()(proxy)
 
 
@@ -374,13 +375,11 @@ def restore(
     covers, and leaves that directory unchanged. The time of the restored data is printed.
 
     \b
-    balsadb restore monday.balsa --id 1 --data-dir /var/lib/balsadb \\
-                    --cluster 1=db1:8001,2=db2:8001,3=db3:8001
-    balsadb restore monday.balsa --config node-1.toml
+    balsadb restore monday.balsa --config balsadb.toml
     balsadb restore /mnt/backups --list
-    balsadb restore /mnt/backups --at 2026-12-21T16:05 --config node-1.toml
-    balsadb restore /var/lib/balsadb.before --at 2026-12-21T16:05:30 --config node-1.toml
-    balsadb restore s3://backups/db --config node-1.toml
+    balsadb restore /mnt/backups --at 2026-12-21T16:05 --config balsadb.toml
+    balsadb restore /var/lib/balsadb.before --at 2026-12-21T16:05:30 --config balsadb.toml
+    balsadb restore s3://backups/db --config balsadb.toml
     """
     from balsadb.cli.backup import restore as commands
 

@@ -38,22 +38,20 @@ NUMBER_MAX = 2**62
 
 
 class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """All settings of `balsadb serve`, in the order of its help. Addresses are validated `HOST:PORT`."""
+    """All settings of `balsadb serve`; `groups.py` orders its help. Addresses are validated `HOST:PORT`."""
 
     id: Annotated[int, number("ID", "This node's id, 1 or greater.", 1, NODE_ID_MAX, example="N")]
     """With `name`, `server.bootstrap` sets it and `cluster` before the start."""
     name: Annotated[
         str | None,
-        Setting(
-            "HOST", "This node's host name. It gets its id from the cluster; instead of --id.", parse_host
-        ),
+        Setting("HOST", "The host name at which peers and clients reach this node.", parse_host),
     ] = None
-    """Peers and clients reach the node at this name."""
+    """The node gets its id from the cluster."""
     peers: Annotated[
         tuple[str, ...],
         Setting(
             "HOST,HOST,...",
-            "With --name: the names of all nodes; instead of --cluster and --join.",
+            "The names of all nodes, in the same order on every node.",
             parse_hosts,
             example="HOST,HOST,HOST",
         ),
@@ -73,13 +71,19 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     data_dir: Annotated[str, Setting("DIR", "Where its data is.")]
     """It is created if it does not exist."""
     listen: Annotated[
-        str, Setting("HOST:PORT", "Where clients connect.", parse_host_port, example="HOST:7001")
+        str,
+        Setting(
+            "HOST:PORT",
+            "Where clients connect.  [default: 0.0.0.0:7001 with --name, 127.0.0.1:7001 for a single node]",
+            parse_host_port,
+            example="HOST:7001",
+        ),
     ]
     peer_listen: Annotated[
         str,
         Setting(
             "HOST:PORT",
-            "Where other servers connect.  [default: as in --cluster]",
+            "Where other servers connect.  [default: 0.0.0.0:8001 with --name, or as in --cluster]",
             parse_host_port,
             example="HOST:8001",
         ),
@@ -123,7 +127,9 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     advertise: Annotated[
         str,
         Setting(
-            "HOST:PORT", "What clients are told as this node's address.  [default: --listen]", parse_host_port
+            "HOST:PORT",
+            "What clients are told as this node's address.  [default: --name, or --listen]",
+            parse_host_port,
         ),
     ]
     election_timeout_ms: Annotated[
@@ -274,7 +280,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         int,
         number(
             "INDEX",
-            "Skip a log entry that stops every node; give it to all of them. See docs/operations.md.",
+            "Skip a log entry that stops every node; give it to all of them. See docs/troubleshooting.md.",
             0,
             NUMBER_MAX,
         ),

@@ -25,21 +25,18 @@ def serve(config: str | None, **settings: object) -> None:
     """Run one server.
 
     Without flags, this runs a single-node database at 127.0.0.1:7001, with its data in
-    ~/.local/state/balsadb, or /var/lib/balsadb for root. The first line of output shows the address and the
-    directory. More nodes can join later; on the same machine they only need --join and their own --data-dir.
-
-    The exit status is 0 after SIGTERM, 2 if the settings are invalid or an address is taken, and 3 if the
-    node can't trust its data or its disk. After status 3 it should not be restarted automatically.
+    ~/.local/state/balsadb, or /var/lib/balsadb for root. For a cluster, start a node on each machine with its
+    own --name and the same --peers. It needs --certs, or --password-file and --peer-secret-file: see
+    docs/operations.md.
 
     \b
     balsadb serve
-    balsadb serve --join 127.0.0.1:7001 --data-dir two
-    balsadb serve --id 1 --data-dir /var/lib/balsadb --listen db1:7001 \\
-                  --cluster 1=db1:8001,2=db2:8001,3=db3:8001
-    balsadb serve --id 4 --data-dir /var/lib/balsadb --listen db4:7001 --peer-listen db4:8001 --join db1:7001
-    balsadb serve --config node-1.toml
+    balsadb serve --name db1 --peers db1,db2,db3 --data-dir /var/lib/balsadb --certs certs
+    balsadb serve --config balsadb.toml
+    balsadb serve --join 127.0.0.1:7001 --data-dir two      one more node on this machine
 
-    A node that other machines can reach needs authentication settings: see docs/security.md.
+    The exit status is 0 after SIGTERM, 2 if the settings are invalid or an address is taken, and 3 if the
+    node can't trust its data or its disk. After status 3 it should not be restarted automatically.
     """
     from balsadb.cli.serve.run import serve as run
 
@@ -47,9 +44,8 @@ def serve(config: str | None, **settings: object) -> None:
 
 
 def _flags() -> Iterator[inspect.Parameter]:
+    yield optional("config", ConfigFile)
     for setting in SETTINGS.values():
-        if setting.name == "certs":  # the two flags that stand for several others are shown together
-            yield optional("config", ConfigFile)
         yield optional(setting.name, Annotated[setting.kind, option(setting)])
 
 

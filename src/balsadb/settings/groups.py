@@ -1,0 +1,35 @@
+"""The groups in which `balsadb serve --help` and docs/settings.md show the settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+from typing import Final
+
+COMMON: Final = "Common options"
+OTHER: Final = "Other options"
+_GROUPS: Final = {
+    COMMON: "config name peers data-dir certs password-file peer-secret-file listen http-listen backup-dir "
+    "maxmemory cache-bytes",
+    "Addresses": "peer-listen advertise unix-socket*",
+    "Security": "tls-* peer-tls-* *password* dashboard-commands insecure",
+    "Clients": "max-clients* client-* request-timeout-ms master-names sentinel-listen cluster-enabled",
+    "Backups and storage": "backup-* maxmemory-* snapshot-*",
+    "Timing": "election-* heartbeat-* watchdog-* rejoin-after",
+    "Clusters with fixed ids": "id cluster join dial",
+    "Repair": "skip-entry trust-node",
+    OTHER: "*",
+}
+"""Shell patterns for the keys of each group. The first match counts."""
+
+
+def grouped(keys: Iterable[str]) -> dict[str, list[str]]:
+    """Return the keys of settings by the title of their group, in the order in which they are shown."""
+    left = list(keys)
+    groups: dict[str, list[str]] = {}
+    for title, patterns in _GROUPS.items():
+        for pattern in patterns.split():
+            for key in [key for key in left if fnmatchcase(key, pattern)]:
+                left.remove(key)
+                groups.setdefault(title, []).append(key)
+    return groups
