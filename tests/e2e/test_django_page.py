@@ -1,4 +1,4 @@
-"""Every line of docs/django.md, on three machines that have networks of their own."""
+"""Every line of docs/django.md, on three machines that have networks of their own and Debian's /etc/hosts."""
 
 import contextlib
 import os
@@ -46,7 +46,8 @@ def test_the_page_leads_from_nothing_to_a_project_that_survives_a_machine(tmp_pa
     clean = {name: value for name, value in os.environ.items() if not name.startswith("BALSADB_")}
     clean |= {"PATH": f"{tmp_path / 'bin'}:{clean['PATH']}", "no_proxy": "*"}
     exported, jobs = {}, {}
-    with Network(["desk", "db1", "db2", "db3"], tmp_path) as network, contextlib.ExitStack() as stack:
+    network = Network(["desk", "db1", "db2", "db3"], tmp_path, like_debian=True)
+    with network, contextlib.ExitStack() as stack:
         for step in steps(TEXT):
             name = step.machine or "desk"
             if step.command.startswith("export "):

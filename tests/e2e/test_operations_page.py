@@ -155,7 +155,7 @@ class Operator:
 @pytest.fixture
 def operator(tmp_path):
     require("curl")
-    with Network([DESK, "db1", "db2", "db3", "db4", "db5"], tmp_path) as network:
+    with Network([DESK, "db1", "db2", "db3", "db4", "db5"], tmp_path, like_debian=True) as network:
         operator = Operator(tmp_path, network)
         yield operator
         operator.close()

@@ -203,11 +203,11 @@ def test_three_lines_lead_to_the_first_get_and_two_more_to_a_cluster(tmp_path, m
 
 def test_three_machines_serve_a_client_that_logs_in_and_can_be_backed_up_and_watched(tmp_path, installed):
     require("openssl")
-    with Network(["db1", "db2", "db3", "client"], tmp_path) as network, contextlib.ExitStack() as stack:
+    network = Network(["db1", "db2", "db3", "client"], tmp_path, like_debian=True)
+    with network, contextlib.ExitStack() as stack:
         terminals = {}
-        for number, (name, place) in enumerate(network.machines.items(), 1):
+        for name, place in network.machines.items():
             (tmp_path / name / "lib").mkdir(parents=True)
-            place.run(f"ip address add 10.0.0.{number}/24 dev eth0")
             place.run(f"mount --bind {shlex.quote(str(tmp_path / name / 'lib'))} /var/lib")
             terminals[name] = Terminals(place, tmp_path / name, installed)
             stack.callback(terminals[name].close)
@@ -215,11 +215,9 @@ def test_three_machines_serve_a_client_that_logs_in_and_can_be_backed_up_and_wat
         client.type(SECRETS.command)
 
         nodes = []
-        for number, (name, server) in enumerate(terminals.items(), 1):
+        for name, server in terminals.items():
             client.type(f"cp -p peer-secret password ../{name}")
-            line = NODE.command.replace(
-                "--id 1 --listen 10.0.0.1:", f"--id {number} --listen 10.0.0.{number}:"
-            )
+            line = NODE.command.replace("--name db1", f"--name {name}")
             nodes.append((server, server.start(line)))
         for server, node in nodes:
             server.wait_for(node, "voters=1,2,3 cluster_id")
@@ -231,10 +229,12 @@ def test_three_machines_serve_a_client_that_logs_in_and_can_be_backed_up_and_wat
         assert as_shown(put.command) == put.shown
         as_shown(backup.command)
         as_shown(backup.command.replace("backup", "backup --verify"))
-        assert "<title>BalsaDB" in client.fetch("http://10.0.0.1:9001/")
-        assert "balsadb_" in client.fetch(*(f"http://10.0.0.{number}:9001/metrics" for number in (1, 2, 3)))
-        assert len([line for line in as_shown("balsadb status") if "10.0.0." in line]) == len(nodes)
+        assert "<title>BalsaDB" in client.fetch("http://db1:9001/")
+        assert "balsadb_" in client.fetch(*(f"http://db{number}:9001/metrics" for number in (1, 2, 3)))
+        assert len([line for line in as_shown("balsadb status") if re.search(r"db\d:7001", line)]) == len(
+            nodes
+        )
         with pytest.raises(AssertionError, match="NOAUTH"):
-            client.type("balsadb backup other.balsa --from 10.0.0.1:9001")
+            client.type("balsadb backup other.balsa --from db1:9001")
         require("redis-cli")
         assert as_shown(of_redis.command) == of_redis.shown
