@@ -25,6 +25,7 @@ from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.credentials import make_certificates, make_trust
 from balsadb.server.auth.logins import Logins
+from balsadb.server.auth.protection import knows_clients, knows_peers
 from balsadb.server.backup.schedule import BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Backups
 from balsadb.server.clients.commands.sentinel import MasterWatch
@@ -35,13 +36,13 @@ from balsadb.server.clients.net.listener import Listener
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.config import ServeConfig
 from balsadb.server.http.port import HTTP_CONNECTIONS_MAX, HttpPort
-from balsadb.server.listen_host import listen_host
 from balsadb.server.peers import joining
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
 from balsadb.server.peers.discovery import Discovery
+from balsadb.server.peers.listen_host import listen_host
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.runtime import descriptors
@@ -221,16 +222,15 @@ class Node:
     async def _serve(self, stack: contextlib.AsyncExitStack) -> None:
         """Start the driver, and open the ports."""
         config, backups = self.config, self._backups
-        knows_peers, knows_clients = protection.knows_peers(config), protection.knows_clients(config)
         self._driver.start()
         stack.push_async_callback(self._driver.stop)
-        await _listening(self._peers.start, config.peer_listen, "--peer-listen", knows_peers)
+        await _listening(self._peers.start, config.peer_listen, "--peer-listen", knows_peers(config))
         stack.push_async_callback(self._peers.stop)
         stack.push_async_callback(self._sender.stop)
-        await _listening(self._listener.start, config.listen, "--listen", knows_clients)
+        await _listening(self._listener.start, config.listen, "--listen", knows_clients(config))
         stack.callback(self._listener.close)
-        if config.sentinel_listen is not None:
-            await _listening(self._listener.start, config.sentinel_listen, "--sentinel-listen", knows_clients)
+        if (sentinel := config.sentinel_listen) is not None:
+            await _listening(self._listener.start, sentinel, "--sentinel-listen", knows_clients(config))
         if config.unix_socket is not None:
             try:
                 await self._listener.start_unix(config.unix_socket, config.unix_socket_mode)

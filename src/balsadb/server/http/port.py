@@ -15,7 +15,7 @@ from balsadb.server.auth.logins import Logins
 from balsadb.server.backup.taking import Backups
 from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.http import default_address
-from balsadb.server.listen_host import listen_host
+from balsadb.server.peers.listen_host import listen_host
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from balsadb.server.listen_host import listen_host
 from balsadb.server.peers import names
+from balsadb.server.peers.listen_host import listen_host
 from balsadb.server.telemetry.event_log import event_log
 
 
