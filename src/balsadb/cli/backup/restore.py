@@ -85,7 +85,7 @@ def _show(path: str, info: BackupInfo, identity: Identity, of_node: bool) -> Non
         same = "moment of this directory, or of a copy of it," if of_node else "file"
         say(
             f"Restore the same {same} for node{'s' * (len(others) > 1)} {', '.join(others)}, then start all "
-            "of them with the same --cluster; the first start needs all of them."
+            "of them with the same --peers or --cluster; the first start needs all of them."
         )
 
 

@@ -34,8 +34,9 @@ def list_(contact: Contact, timeout: Seconds = 5.0, as_json: Json = False) -> No
 def add(nodes: NewNodes, contact: Contact, timeout: Seconds = 120.0, as_json: Json = False) -> None:
     """Add new nodes as voters, and wait until they can vote.
 
-    Start each new node with `balsadb serve --join`, before or after this command. A new node is a learner
-    until it has caught up. A node started with --join also asks to be added by itself.
+    A node with --name needs no such command: it joins when it starts. With fixed ids, start each new node
+    with `balsadb serve --join`, before or after this command. It is a learner until it has caught up, and
+    also asks to be added by itself.
 
     \b
     balsadb member add 4=db4:8001,db4:7001
@@ -97,8 +98,9 @@ def replace(
 ) -> None:
     """Replace a node, dead or alive, with a new one in one membership change, and wait until it is done.
 
-    Use this to repair a node that has lost its log or its data directory. Before or after this command, start
-    the new node with `balsadb serve --join`, on an empty directory and with a new id.
+    Use this when a node with a fixed id has lost its log or its data directory. Before or after this command,
+    start the new node with `balsadb serve --join`, on an empty directory and with a new id. A node with
+    --name replaces itself when it starts on an empty directory.
 
     \b
     balsadb member replace 3 4=db4:8001,db4:7001

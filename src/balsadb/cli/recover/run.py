@@ -64,7 +64,7 @@ def from_directories(directories: Sequence[str], confirm: str | None, force: boo
     say(f"The cluster has the id {new.cluster_id.hex()} now, and was {chosen.cluster_id.hex()}.")
     say(
         f"Start node {chosen.node} with the command line that it always had, and let new nodes join it: on "
-        "empty directories and under new ids (balsadb serve --join)."
+        "empty directories, with their --name as before, or else under new ids (balsadb serve --join)."
     )
     if new.removed:
         say(f"Never start {_nodes(new.removed)} again; the data of these ids counts no more.")

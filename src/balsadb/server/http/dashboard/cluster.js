@@ -42,9 +42,9 @@ function show() {
   card.before(
     make("section", "card", make("h2", "", "Members"), make("table", "rows", make("thead", "", make("tr", "", ...["Node", "Role", "Client address", "Peer address"].map((head) => make("th", "", head)))), make("tbody", "", ...rows))));
   card.after(
-    make("section", "card", make("h2", "", "Add a node"), make("p", "", "Start it on its own machine, with the cluster's secrets, and wait until it has the data:"),
+    make("section", "card", make("h2", "", "Add a node"), make("p", "", "Add its name to --peers on all machines, and start it with the cluster's settings and its own --name. If the cluster has fixed ids instead, start it with the cluster's secrets, and wait until it has the data:"),
       command(`balsadb serve --id ${free} --data-dir /var/lib/balsadb --listen HOST:${clients} --peer-listen HOST:${peers} --join ${own.client_address}`), change(`member add ${newcomer}`)),
-    make("section", "card", make("h2", "", "Replace or remove a node"), make("p", "", "Start the new node as above. One command puts it in the place of another, for example node " + lost.id + ":"),
+    make("section", "card", make("h2", "", "Replace or remove a node"), make("p", "", "A node with --name replaces its lost disk by starting on an empty directory. With fixed ids, start the new node as above. One command puts it in the place of another, for example node " + lost.id + ":"),
       change(`member replace ${lost.id} ${newcomer}`), make("p", "", "Without a new one:"), change(`member remove ${lost.id}`)),
     make("section", "card", make("h2", "", "Backup"), make("p", "", "The whole database as of now, in one file for balsadb restore. The download begins when the file is made."), backup, make("p", "", "The same without a browser:"), change("backup FILE")));
 }
