@@ -154,9 +154,10 @@ check: $(CHECK)
 tidy: $(READY)
 	$(BIN)/python .ci/tidy.py --update
 
-# Regenerates the documentation's command tables from the source.
+# Regenerates the documentation's tables of commands and settings from the source.
 docs: $(TEST)
 	$(BIN)/python tests/command_tables.py
+	$(BIN)/python tests/settings_tables.py
 
 # Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy.
 sim: $(READY)

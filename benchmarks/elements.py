@@ -65,7 +65,7 @@ CACHE_MIB = 256
 WHOLE_CACHE_MIB = 65_536
 """A cache size that holds all elements."""
 BESIDE_CACHE_MIB = 768
-"""The memory that a node may use in addition to `cache-bytes` (docs/operations.md)."""
+"""The memory that a node may use in addition to `cache-bytes` (docs/sizing.md)."""
 STORED_FACTOR = 10
 """The data set's size as a multiple of the cache size."""
 LARGE_BYTES = 1_000

@@ -29,6 +29,8 @@ FENCED = re.compile(r"(^```.*?^```$)", re.DOTALL | re.MULTILINE)
 def place_of(path: Path) -> Path | None:
     """Return where a file of the project stands in the site; None: nowhere."""
     name = str(path.relative_to(ROOT)) if path.is_relative_to(ROOT) else ""
+    if name == "docs/README.md":
+        return Path("contents.md")  # as README.md it would be a second index.md
     if name in OF_THE_ROOT:
         return Path(OF_THE_ROOT[name] or name)
     return Path(name).relative_to("docs") if name.startswith("docs/") and path.is_file() else None

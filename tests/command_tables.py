@@ -1,6 +1,7 @@
 """The tables of docs/commands.md and of the clients, made from the command table; `make docs` writes them.
 
 A table of the page stands between `<!-- commands: GROUP ... -->` and `<!-- end -->`, for those groups.
+After `<!-- syntax: GROUP ... -->` it is a list, which describes only the commands that Redis 7.4 lacks.
 """
 
 from __future__ import annotations
@@ -10,30 +11,47 @@ from pathlib import Path
 
 from balsadb.kv.apply.runners import INSIDE
 from balsadb.kv.commands.table import COMMANDS, Kind
+from balsadb.kv.protocol.features import NEWEST, TYPES
 
 DOCUMENTATION = Path(__file__).parents[1] / "docs" / "commands.md"
 OF_CLIENTS = Path(__file__).parents[1] / "src/balsadb/client/protocol/command_table.py"
-TABLE = re.compile(r"(<!-- commands: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
+TABLE = re.compile(r"(<!-- (commands|syntax): ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 
 
-def table(groups: str) -> str:
-    """Return the rows of all commands of some groups."""
-    rows = ["", "| command | what it does |", "|---|---|"]
-    for command in COMMANDS.values():
-        if b"." in command.name or command.group.decode() not in groups.split():
-            continue
-        usage = " ".join(part.decode() for part in (command.name, command.syntax) if part)
-        rows.append(f"| `{usage.replace('|', chr(92) + '|')}` | {command.summary.decode()} |")
-        rows += [
-            f"| `{command.name.decode()} {sub.name.decode()}` | {sub.summary.decode()} |"
-            for sub in command.subcommands
-        ]
-    return "\n".join([*rows, "", ""])
+def commands_of(groups: str) -> list:
+    """Return the commands of some groups, without the internal ones."""
+    return [one for one in COMMANDS.values() if b"." not in one.name and one.group.decode() in groups.split()]
+
+
+def usages(command) -> list[tuple[str, str]]:
+    """Return the syntax and summary of a command, or of each of its subcommands but HELP."""
+    parts = [(sub.name, sub.summary) for sub in command.subcommands if sub.name != b"HELP"]
+    return [
+        ((command.name + b" " + rest).decode().strip(), summary.decode())
+        for rest, summary in parts or [(command.syntax, command.summary)]
+    ]
+
+
+def table(groups: str) -> list[str]:
+    """Return a table of the commands of some groups, with their summaries."""
+    rows = [row for command in commands_of(groups) for row in usages(command)]
+    lines = [f"| `{usage.replace('|', chr(92) + '|')}` | {summary} |" for usage, summary in rows]
+    return ["| command | what it does |", "|---|---|", *lines]
+
+
+def syntax(groups: str) -> list[str]:
+    """Return a list of the commands of some groups."""
+    return [
+        f"* `{usage}`" + f": {summary}" * (TYPES < command.level <= NEWEST)
+        for command in commands_of(groups)
+        for usage, summary in usages(command)
+    ]
 
 
 def written(text: str) -> str:
     """Return the page with its tables made anew."""
-    return TABLE.sub(lambda found: found[1] + table(found[2]) + found[3], text)
+    forms = {"commands": table, "syntax": syntax}
+    return TABLE.sub(lambda found: "\n".join([found[1], *forms[found[2]](found[3]), "", found[4]]), text)
 
 
 def place(spec) -> str:

@@ -22,6 +22,18 @@ HOLE = "…"
 _RAW = re.compile(rb"-([A-Z]+ [^\r\n]+)\r\n")
 
 
+def documented_errors() -> dict[str, str]:
+    """Return the class of each error in docs/errors.md and in redis_errors.txt."""
+    tests = Path(__file__).parent
+    lines = (tests / "redis_errors.txt").read_text().splitlines()[1:]
+    found = {text: kind for kind, _, text in (line.partition(" | ") for line in lines)}
+    page = (tests.parent / "docs/errors.md").read_text()
+    for section in page.partition("\n## All errors\n")[2].split("\n### ")[1:]:
+        for text in re.findall(r"^\| `(.+?)` \|", section, re.MULTILINE):
+            found[text.replace("\\|", "|")] = section.partition("\n")[0].lower()
+    return found
+
+
 @cache
 def sent_errors(marked: bool = False) -> dict[str, set[str]]:
     """Return the text of every error, or of those `marked` as a node's own, with the files that make it."""

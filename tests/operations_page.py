@@ -1,4 +1,4 @@
-"""Reads docs/operations.md: which commands it has, where each is typed, and what it shows as their output."""
+"""Reads guides: which commands they have, where each is typed, and what they show as their output."""
 
 from __future__ import annotations
 
@@ -7,7 +7,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-PAGE = Path(__file__).parents[1] / "docs/operations.md"
+DOCS = Path(__file__).parents[1] / "docs"
+GUIDES = {
+    name: (DOCS / f"{name}.md").read_text()
+    for name in ("operations", "upgrading", "members", "tools", "backup", "bootstrap", "restore", "recovery")
+}
+"""The pages for operators, in the order in which a test runs their commands on one cluster."""
 PROMPT = re.compile(r"(?:(?P<machine>db\d)#|\$) (?P<command>.*)")
 HIDDEN = re.compile(r"<!-- test: (.*) -->")
 SETTINGS = re.compile(r"# /etc/balsadb/balsadb\.toml on (db\d)")

@@ -1,4 +1,4 @@
-"""docs/errors.md has every error that a node can send, and tells what the Clerk really does with it."""
+"""Every error that a node can send is listed, and docs/errors.md tells what the Clerk really does with it."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 
 from balsadb.client.protocol.error_classes import ErrorClass, judge
 from client.core.test_session import SessionPlay
-from error_texts import HOLE, sent_errors, texts_of
+from error_texts import HOLE, documented_errors, sent_errors, texts_of
 
 PAGE = (Path(__file__).parent.parent / "docs" / "errors.md").read_text()
 
@@ -25,7 +25,7 @@ def tables(heading):
     return lines[2:]
 
 
-ERRORS = {row[0].strip("`"): row[1] for row in tables("All errors")}
+ERRORS = documented_errors()
 CLASSES = {row[0]: row[2:] for row in tables("Classes")}
 
 
@@ -45,17 +45,17 @@ def is_local(text):
 
 
 def row(text):
-    """Return the beginning of a row for the table."""
+    """Return an error's class, and the beginning of its row."""
     error_class = judge(text.encode())
     if is_local(text) and error_class is ErrorClass.ANSWERED:
         error_class = ErrorClass.REFUSED
-    return f"| `{text.replace('|', chr(92) + '|')}` | {error_class.value} | |"
+    return f"{error_class.value}: | `{text.replace('|', chr(92) + '|')}` | |"
 
 
 @pytest.mark.slow
 def test_every_error_that_the_source_can_send_is_in_the_table():
     missing = [row(text) for text in sent_errors() if text not in ERRORS]
-    assert missing == [], "add to docs/errors.md:\n" + "\n".join(missing)
+    assert missing == [], "add to docs/errors.md or tests/redis_errors.txt:\n" + "\n".join(missing)
 
 
 def test_the_table_has_no_error_that_the_code_never_sends():

@@ -43,3 +43,18 @@ def test_modules_that_are_named_exist(page):
 
 def test_a_heading_is_found_by_its_anchor():
     assert {"add-a-command", "planted-bugs"} <= anchors(ROOT / "CONTRIBUTING.md")
+
+
+def test_the_index_has_every_page_of_the_manual():
+    linked = {name for name, _ in LINK.findall((ROOT / "docs/README.md").read_text())}
+    assert {page.name for page in (ROOT / "docs").glob("*.md")} - linked == {"README.md"}
+
+
+def test_pages_that_the_source_and_the_deployment_files_name_exist():
+    files = [*(ROOT / "src").rglob("*.py"), *(ROOT / "deploy").rglob("*.*")]
+    named = {
+        found for file in files for found in re.findall(r"(docs/[\w/-]+\.md)#?([\w-]*)", file.read_text())
+    }
+    assert named
+    for name, anchor in named:
+        assert {anchor} - {""} <= anchors(ROOT / name), name

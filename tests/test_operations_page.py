@@ -1,4 +1,4 @@
-"""docs/operations.md has commands that run, and docs/monitoring.md all findings and events that there are."""
+"""The guides for operators have commands that run, and docs/monitoring.md has all findings and events."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import pytest
 
 import balsadb
 from balsadb.cli import diagnosis
-from operations_page import PAGE, Block, read, settings, steps
+from operations_page import DOCS, GUIDES, Block, read, settings, steps
 
-TEXT = PAGE.read_text()
-MONITORING = (PAGE.parent / "monitoring.md").read_text()
+TEXT = "\n".join(GUIDES.values())
+MONITORING = (DOCS / "monitoring.md").read_text()
 SOURCE = Path(balsadb.__file__).parent
 
 
@@ -26,6 +26,18 @@ def test_every_command_stands_where_the_test_of_the_page_runs_it():
                 assert not re.match(r"(\$ |db\d# |balsadb |systemctl )", line), f"line {part.line}: {line}"
     assert len(steps(TEXT)) > 50
     assert set(settings(TEXT)) == {"db1", "db5"}
+
+
+def test_no_page_with_commands_for_a_server_is_left_out_of_the_guides_that_are_run():
+    pages = {page.stem for page in DOCS.glob("*.md") if re.search(r"^db\d# ", page.read_text(), re.MULTILINE)}
+    assert pages - {"django"} <= set(GUIDES)
+
+
+def test_only_the_reference_forms_a_cluster_with_fixed_ids():
+    pages = [*DOCS.glob("*.md"), DOCS.parent / "README.md"]
+    assert [page.name for page in pages if re.search(r"cluster[ =\"]+1=\w+[.\d]", page.read_text())] == [
+        "bootstrap.md"
+    ]
 
 
 def test_a_page_is_read_as_it_is_meant():

@@ -1,4 +1,4 @@
-"""A cluster of each release is upgraded node by node while clients write and read (docs/operations.md).
+"""A cluster of each release is upgraded node by node while clients write and read (docs/upgrading.md).
 
 With BALSADB_UPGRADE_SECONDS they do so for that much longer before and after each node's turn.
 """

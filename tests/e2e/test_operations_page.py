@@ -1,4 +1,4 @@
-"""Every command of docs/operations.md, run in the order of the page on servers of this version.
+"""Every command of the guides for operators, run in their order on servers of this version.
 
 The machines of the page have their names, addresses and ports, each in a network of its own. Their files are
 in directories here, and instead of `systemctl` this test starts and stops the servers.
@@ -18,11 +18,11 @@ import pytest
 from balsadb.testing import EXIT_WITH_STDIN
 from e2e.network import Namespace, Network
 from installed import require
-from operations_page import PAGE, Step, settings, steps
+from operations_page import GUIDES, Step, settings, steps
 
 pytestmark = pytest.mark.long
 
-TEXT = PAGE.read_text()
+TEXT = "\n".join(GUIDES.values())
 DESK = "desk"
 """Where commands are typed that name no machine."""
 WORD = re.compile(r"--confirm (node-\S+)")
@@ -120,7 +120,7 @@ class Operator:
             self._run(step)
 
     def _systemctl(self, action: str, machine: Machine) -> None:
-        if action in ("stop", "restart"):
+        if action in ("stop", "restart") and machine.process is not None:
             machine.stop(signal.SIGTERM)
         if action == "kill":
             machine.stop(signal.SIGKILL)
@@ -162,5 +162,7 @@ def operator(tmp_path):
 
 
 def test_every_command_of_the_page_does_what_it_says(operator):
-    for step in steps(TEXT):
-        operator.do(step)
+    for name, text in GUIDES.items():
+        print(f"docs/{name}.md")  # the page of a failure's line number
+        for step in steps(text):
+            operator.do(step)

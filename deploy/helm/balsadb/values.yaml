@@ -18,7 +18,7 @@ storage:
   size: 20Gi
   className: ""
 
-# As in docs/operations.md#sizing. Raise the memory together with `cache-bytes`, and for large commands.
+# As in docs/sizing.md. Raise the memory together with `cache-bytes`, and for large commands.
 resources:
   requests: {cpu: 2, memory: 1Gi}
   limits: {memory: 2Gi}

@@ -32,7 +32,7 @@ LOG_BYTES_MAX: Final = 1 << 30
 RECENT_MS: Final = 600_000
 """A failed command or a repair by snapshot is reported as a warning for this long, and then as a note."""
 _LOST = "If its data is lost, start it empty (with --name), or run balsadb member replace."
-MANUAL: Final = 'docs/operations.md, "A command fails, or a node diverges"'
+MANUAL: Final = 'docs/troubleshooting.md, "A command fails, or a node diverges"'
 
 
 _ACCESS: Final = (

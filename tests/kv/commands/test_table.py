@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from balsadb.client.protocol.command_table import places_of_keys
@@ -100,6 +102,6 @@ def test_the_documentation_lists_every_command_with_its_help():
     missing = [
         command.name.decode()
         for command in COMMANDS.values()
-        if b"." not in command.name and f"| `{command.name.decode()}" not in text
+        if b"." not in command.name and not re.search(rf"^[|*] `{command.name.decode()}[ `]", text, re.M)
     ]
     assert not missing, "docs/commands.md has no table for their groups"

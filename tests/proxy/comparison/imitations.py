@@ -1,13 +1,10 @@
 """Texts and replies of a user's making that look like a node's own."""
 
 import re
-from pathlib import Path
 
-_ROWS = re.findall(
-    r"^\| `([A-Z]+ [^`]+)` \| ([a-z, ]+) \|",
-    (Path(__file__).parents[3] / "docs/errors.md").read_text(),
-    re.MULTILINE,
-)
+from error_texts import documented_errors
+
+_ROWS = [(text, kind) for text, kind in documented_errors().items() if re.fullmatch(r"[A-Z]+ [^`]+", text)]
 _STEERING = [text for text, kind in _ROWS if not kind.endswith("refused")]
 _ERRORS = [text for text, _ in _ROWS]
 _OTHERS = (

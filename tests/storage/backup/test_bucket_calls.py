@@ -41,7 +41,7 @@ def state(tmp_path):
 
 
 def test_the_documented_permissions_are_those_of_the_calls_that_are_made(bucket, state):
-    page = (Path(__file__).parents[3] / "docs" / "operations.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "backup.md").read_text()
     policy = json.loads(re.search(r'```json\n(\{\s*"Version".*?)```', page, re.DOTALL)[1])
     bucket.objects[OLD] = b""
     bucket.uploads = {"1": (OLD, {}), "2": ("monday.balsa", {})}

@@ -1,7 +1,7 @@
 """S3-compatible storage as a backup destination: `s3://BUCKET/PREFIX` instead of a directory.
 
 A backup is streamed as a multipart upload, so it is never held in memory or on the local disk as a whole. The
-object appears when the upload completes. docs/operations.md lists the required S3 permissions.
+object appears when the upload completes. docs/backup.md lists the required S3 permissions.
 """
 
 from __future__ import annotations
