@@ -44,7 +44,7 @@ class Site:
 
     def __init__(self, root: Path) -> None:
         self.root, self.client = root, root / "certs/client"
-        self.run("balsadb certs init certs --any-id db1 db2 db3; umask 077; openssl rand -hex 32 > secret")
+        self.run("balsadb certs init certs db1 db2 db3; umask 077; openssl rand -hex 32 > secret")
         self.password = (self.client / "password").read_text()
         self.tls = Tls(*(str(self.client / name) for name in ("ca.pem", "cert.pem", "key.pem")))
         self.cluster = LocalCluster(

@@ -24,6 +24,7 @@ from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.credentials import Credentials, warn_of_unused
 from balsadb.server.auth.logins import Logins
+from balsadb.server.auth.protection import knows_clients, knows_peers
 from balsadb.server.backup.schedule import BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Backups
 from balsadb.server.clients.commands.sentinel import MasterWatch
@@ -40,6 +41,7 @@ from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
 from balsadb.server.peers.discovery import Discovery
+from balsadb.server.peers.listen_host import listen_host
 from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.runtime import descriptors
@@ -219,13 +221,13 @@ class Node:
         config, backups = self.config, self._backups
         self._driver.start()
         stack.push_async_callback(self._driver.stop)
-        await _listening(self._peers.start, config.peer_listen, "--peer-listen")
+        await _listening(self._peers.start, config.peer_listen, "--peer-listen", knows_peers(config))
         stack.push_async_callback(self._peers.stop)
         stack.push_async_callback(self._sender.stop)
-        await _listening(self._listener.start, config.listen, "--listen")
+        await _listening(self._listener.start, config.listen, "--listen", knows_clients(config))
         stack.callback(self._listener.close)
-        if config.sentinel_listen is not None:
-            await _listening(self._listener.start, config.sentinel_listen, "--sentinel-listen")
+        if (sentinel := config.sentinel_listen) is not None:
+            await _listening(self._listener.start, sentinel, "--sentinel-listen", knows_clients(config))
         if config.unix_socket is not None:
             try:
                 await self._listener.start_unix(config.unix_socket, config.unix_socket_mode)
@@ -535,8 +537,8 @@ async def _end(task: asyncio.Task[None]) -> None:
         await task
 
 
-async def _listening(start: object, address: str, flag: str) -> None:
-    host, port = parse_address(address)
+async def _listening(start: object, address: str, flag: str, authenticates: bool) -> None:
+    host, port = await listen_host(flag, address, authenticates=authenticates), parse_address(address)[1]
     try:
         await start(host, port)  # type: ignore[operator]
     except OSError as error:
