@@ -113,7 +113,7 @@ LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1
 LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
 LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT
 # The internal commands added above are not in the command table, so no client can send them,
-# even in a transaction or a ONCE.
+# even in a transaction or a ONCE. A node may end a transaction with CONFIG.SET (`kv.apply.transactions`).
 
 
 def call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:

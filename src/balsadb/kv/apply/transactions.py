@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from balsadb.kv.apply.eviction import configure_and_measure
 from balsadb.kv.apply.runners import (
     HEADERS,
     charged_size,
     run_inside,
 )
+from balsadb.kv.commands.config import CONFIG_SET, EVENTS
 from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.protocol.errors import (
     BAD_TRANSACTION,
@@ -17,6 +19,7 @@ from balsadb.kv.protocol.errors import (
     reply_too_long,
     transaction_too_large,
 )
+from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Blocked, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -51,10 +54,28 @@ def run_transaction(
     watched = commands[position][HEADERS[commands[position][0]] :]
     if any(space.version(key) != version for key, version in zip(watched[::2], watched[1::2], strict=True)):
         return NullArray()
+    last = commands[position + count]
+    configures = len(last) > 0 and last[0] == CONFIG_SET and space.features.settings_in_transactions
+    stop = position + count if configures else position + count + 1
     try:
-        return _run_queued(space, space.begin(), commands, position + 1, position + 1 + count)
+        reply = _run_queued(space, space.begin(), commands, position + 1, stop)
     finally:
         space.end()
+    if configures and isinstance(reply, list):
+        space.position = stop
+        reply.append(_configure(space, last))
+    return reply
+
+
+def _configure(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run the CONFIG.SET that ends a transaction. It can't be rolled back, so it follows the commit."""
+    if space.caller is not None and (denied := space.caller.refuse(argv, space.features.level)) is not None:
+        return denied
+    if space.state.classes & FOLLOWED:
+        # The change feed stays on. The client's node can't see to that, because a retry must have the same
+        # words as the first attempt (rule S2).
+        argv = [word + b"d" if at and argv[at - 1] == EVENTS else word for at, word in enumerate(argv)]
+    return configure_and_measure(space, argv)
 
 
 def _run_queued(

@@ -119,6 +119,8 @@ class Features:
         """The setting `script-max-memory` limits a script's memory."""
         self.abandoned_parts = level >= TRANSPARENT
         """The leader deletes the parts of a large request whose origin has stopped."""
+        self.settings_in_transactions = level >= TRANSPARENT
+        """A transaction may end with a change of the cluster's settings."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

@@ -100,7 +100,8 @@ def _replicated(view: NodeView) -> frozenset[bytes]:
     return frozenset(name for name in _REPLICATED if SETTING_LEVELS.get(name, 0) <= view.level)
 
 
-def _parameters(view: NodeView) -> dict[bytes, bytes]:
+def parameters_of(view: NodeView) -> dict[bytes, bytes]:
+    """Return all settings by name, as CONFIG GET shows them."""
     status = view.status()
     host, port = split_address(status.client_address)
     path, mode = status.unix_socket
@@ -121,7 +122,7 @@ def _parameters(view: NodeView) -> dict[bytes, bytes]:
 
 
 def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    parameters = _parameters(view)
+    parameters = parameters_of(view)
     wanted: set[bytes] = set()
     globs = 0
     for argument in argv[2:]:
@@ -140,10 +141,11 @@ def _get(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return MapReply([(name, parameters[name]) for name in sorted(parameters) if name in wanted])
 
 
-def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+def _parse(view: NodeView, argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply:
+    """Validate a CONFIG SET, and return the values of the settings that can change."""
     if len(argv) % 2:
         return SYNTAX_ERROR
-    parameters = _parameters(view)
+    parameters = parameters_of(view)
     values: dict[bytes, bytes] = {}
     for written, value in zip(argv[2::2], argv[3::2], strict=True):
         name = written.lower() if len(written) <= WORD_BYTES_MAX else b""
@@ -166,11 +168,18 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             except BadSettingError as error:
                 return _failed(written, error.args[0])
         elif name == EVENTS:
-            if parse_classes(value) is None:
+            if (classes := parse_classes(value)) is None:
                 return _failed(written, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
-            values[name] = value
+            values[name] = show_classes(classes)
         elif value.lower() != parameters[name]:
             return _failed(written, b"can't set immutable config")
+    return values
+
+
+def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    values = _parse(view, argv)
+    if isinstance(values, ErrorReply):
+        return values
     for name in {LIMIT, *_replicated(view)}:
         values.pop(name, None)  # the dispatcher sends cluster-wide settings through the log
     for name in _LIVE.keys() & values:
@@ -196,6 +205,16 @@ def logged_form(view: NodeView, argv: list[bytes]) -> list[bytes] | None:
         # CONFIG.SET, it also works below feature level 4.
         return [b"CONFIG.EVENTS", values[EVENTS]]
     return [CONFIG_SET, *(word for pair in values.items() for word in pair)] if values else None
+
+
+def replicated_values(view: NodeView, argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply:
+    """Return the cluster-wide settings that a CONFIG command sets, or the error if they can't be set."""
+    if logged_form(view, argv) is None:
+        return {}
+    values, replicated = _parse(view, argv), _replicated(view)
+    if isinstance(values, ErrorReply):
+        return values
+    return {name: value for name, value in values.items() if name in replicated}
 
 
 def _failed(name: bytes, reason: bytes) -> ErrorReply:

@@ -21,6 +21,7 @@ from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word
 from balsadb.server.clients.dispatch.command_group import CommandGroup, ReadTransaction
+from balsadb.server.clients.dispatch.queued_config import QueuedConfig
 from balsadb.server.telemetry.counters import CommandCounts
 
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
@@ -71,7 +72,7 @@ _MULTI_FULL: Final = ErrorReply(
 class Transaction:
     """Commands between MULTI and EXEC."""
 
-    __slots__ = ("arguments", "commands", "failed", "local", "select", "size", "writes")
+    __slots__ = ("arguments", "commands", "config", "failed", "local", "select", "size", "writes")
 
     def __init__(self) -> None:
         self.commands: list[list[bytes]] = []
@@ -79,6 +80,8 @@ class Transaction:
         self.local: list[tuple[int, Callable[[], Reply]]] = []
         """The locally answered commands. Each is its position (the number of `commands` before it) and a
         function that returns its reply."""
+        self.config: QueuedConfig | None = None
+        """None until a CONFIG is queued."""
         self.size = self.arguments = 0
         self.writes = False
         """True when at least one of the commands changes something."""
@@ -91,10 +94,20 @@ class Transaction:
         """Return how many commands are queued."""
         return len(self.commands) + len(self.local)
 
+    def close(self) -> None:
+        """Add the command that changes the cluster's settings, if any are set."""
+        config = self.config
+        if config is not None and config.values:
+            self.commands.append(config.write())
+            self.writes = True
+
     def complete(self, reply: Reply) -> Reply:
         """Merge the local commands' replies into the replica's reply to EXEC, if the transaction ran."""
         if not isinstance(reply, list):
             return reply
+        config = self.config
+        if config is not None and config.values:
+            reply, config.outcome = reply[:-1], reply[-1]
         replies: list[Reply] = []
         done = 0
         for place, answer in self.local:
@@ -175,6 +188,10 @@ class Transactions:
             # SELECT makes the transaction a write, because only log entries can switch databases midway.
             transaction.writes = True
             transaction.select = argv
+        elif command.name == b"CONFIG" and features_at(self._view.level).settings_in_transactions:
+            config = transaction.config or QueuedConfig(self._state, self._view)
+            transaction.config, answer = config, config.queue(argv)
+            group.count_time()
         elif self._is_local(command, argv):
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
@@ -253,6 +270,7 @@ class Transactions:
         if transaction.failed:
             group.say(self._state, self._counts, _ABORTED)
             return
+        transaction.close()
         # Even an empty transaction goes through the log, so that the session stores its reply. So does a
         # transaction whose WATCH has failed: it may be a retry, which must get the reply of the first
         # attempt.
@@ -278,6 +296,7 @@ class Transactions:
             return
         conditions, changed = self._conditions(), self._changed
         self.end()
+        transaction.close()
         if transaction.failed:
             group.say(self._state, self._counts, _ABORTED)
         elif changed:
