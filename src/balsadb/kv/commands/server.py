@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.protocol.features import PLAIN, UNSHARED
+from balsadb.kv.protocol.features import PLAIN, TRANSPARENT, UNSHARED
 
 _server = Family("server", level=PLAIN)
 
@@ -58,11 +58,20 @@ _server.command(
 )
 _server.command("CONFIG", -2, "2.0.0", "", summary="Read and change settings of the node", subcommands=CONFIG)
 _server.command(
+    "BGREWRITEAOF",
+    1,
+    "1.0.0",
+    "admin noscript loading stale",
+    summary="Succeed without effect: a node compacts its log by itself",
+    categories="admin dangerous",
+    level=TRANSPARENT,
+)
+_server.command(
     "BGSAVE",
     -1,
     "1.0.0",
-    "admin noscript loading stale no_multi",
-    summary="Return an error: writes are already durable; use `balsadb backup` for a copy",
+    "admin noscript loading stale",
+    summary="Like SAVE",
     categories="admin dangerous",
 )
 _server.command(
@@ -70,7 +79,7 @@ _server.command(
     -1,
     "1.0.0",
     "admin noscript loading stale no_multi",
-    summary="Return an error: writes are already durable; use `balsadb backup` for a copy",
+    summary="Succeed without writing a file: writes are already durable; use `balsadb backup` for a copy",
     categories="admin dangerous",
 )
 _server.command(
@@ -78,7 +87,7 @@ _server.command(
     1,
     "1.0.0",
     "loading stale fast",
-    summary="Return the Unix time of the newest scheduled backup, or else of this node's start",
+    summary="Return the Unix time of the newest scheduled backup or SAVE, or else of this node's start",
     categories="admin dangerous",
     level=UNSHARED,
 )

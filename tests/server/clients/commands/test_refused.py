@@ -4,6 +4,4 @@ from __future__ import annotations
 
 
 def test_the_way_is_named(ask):
-    assert "balsadb backup" in ask("BGSAVE", "SCHEDULE")
-    assert ask("SAVE") == ask("BGSAVE")
     assert "SIGTERM" in ask("SHUTDOWN", "NOSAVE")

@@ -18,14 +18,14 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import unknown_command
 from balsadb.kv.protocol.reply import Reply
-from balsadb.server.clients.commands import connection, refused
+from balsadb.server.clients.commands import connection, refused, saving
 from balsadb.server.clients.commands.acl import ACL
 from balsadb.server.clients.commands.clerk import CLERK
 from balsadb.server.clients.commands.client import CLIENT, monitor
 from balsadb.server.clients.commands.cluster import cluster
 from balsadb.server.clients.commands.command import COMMAND
 from balsadb.server.clients.commands.config import CONFIG
-from balsadb.server.clients.commands.info import info, last_save, role
+from balsadb.server.clients.commands.info import info, role
 from balsadb.server.clients.commands.memory import MEMORY
 from balsadb.server.clients.commands.pubsub import PUBSUB, SUBSCRIBING
 from balsadb.server.clients.commands.raft import RAFT
@@ -57,13 +57,14 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
     b"COMMAND": COMMAND.run,
     b"CONFIG": CONFIG.run,
     b"INFO": info,
-    b"LASTSAVE": last_save,
+    b"LASTSAVE": saving.last_save,
     b"LATENCY": LATENCY.run,
     b"MEMORY": MEMORY.run,
     b"MONITOR": monitor,
     b"SLOWLOG": SLOWLOG.run,
-    b"BGSAVE": refused.save,
-    b"SAVE": refused.save,
+    b"BGREWRITEAOF": saving.rewrite_log,
+    b"BGSAVE": saving.save_in_background,
+    b"SAVE": saving.save,
     b"SHUTDOWN": refused.shutdown,
     b"RAFT": RAFT.run,
     b"ROLE": role,

@@ -48,12 +48,7 @@ def info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return Verbatim("\r\n".join(parts).encode("utf-8", "surrogateescape"))
 
 
-def last_save(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """LASTSAVE."""
-    return _last_save_s(view.status(), view) if len(argv) == 1 else wrong_arity(b"lastsave")
-
-
-def _last_save_s(status: NodeStatus, view: NodeView) -> int:
+def last_backup_s(status: NodeStatus, view: NodeView) -> int:
     """Return the Unix time of the newest scheduled backup. Without one it is the start, as in Redis."""
     figures = view.figures()
     ages_ms = [int(figures.get(name, -1)) for name in ("backup_age_ms", "cluster_backup_age_ms")]
@@ -221,7 +216,7 @@ def _backups(status: NodeStatus, view: NodeView) -> Fields:
     figures = view.figures()
     return [
         ("rdb_bgsave_in_progress", int(figures.get("backups") == "working")),
-        ("rdb_last_save_time", _last_save_s(status, view)),
+        ("rdb_last_save_time", last_backup_s(status, view)),
         *_tallied(view, "rdb_saves", "rdb_last_bgsave_time_sec"),
         ("rdb_last_bgsave_status", "err" if figures.get("backup_problem") else "ok"),
     ]

@@ -8,15 +8,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
-_NO_FILE: Final = ErrorReply(
-    b"ERR every answered write is on the disks of a majority; to get a copy in a file use balsadb backup"
-)
 _NO_SHUTDOWN: Final = ErrorReply(b"ERR a node is stopped by SIGTERM to its process")
-
-
-def save(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """SAVE and BGSAVE fail, so that a script does not go on to copy a dump.rdb that does not exist."""
-    return _NO_FILE
 
 
 def shutdown(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

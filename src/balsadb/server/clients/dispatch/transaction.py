@@ -37,7 +37,8 @@ QUEUED_COMMAND_BYTES: Final = 100
 _ARGUMENT_BYTES: Final = 8
 """Minimum memory overhead of a queued argument."""
 _LOCAL_IN_MULTI: Final = frozenset(
-    b"CLUSTER COMMAND ECHO INFO LASTSAVE LATENCY PING PUBSUB ROLE SLOWLOG TIME WAIT WAITAOF".split()
+    b"BGREWRITEAOF BGSAVE CLUSTER COMMAND ECHO INFO LASTSAVE LATENCY PING PUBSUB ROLE SLOWLOG TIME WAIT "
+    b"WAITAOF".split()
 )
 """Locally answered commands that are allowed inside MULTI. They run after the replica has run the
 transaction's other commands."""
