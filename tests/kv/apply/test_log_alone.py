@@ -88,7 +88,34 @@ def test_a_function_that_its_library_does_not_register_again_is_not_found():
 
 
 @pytest.mark.parametrize("command", ["SCRIPT LOAD return", "FUNCTION FLUSH"])
-def test_scripts_and_libraries_are_out_of_the_reach_of_scripts_from_level_4_on(command):
+def test_scripts_and_libraries_are_out_of_the_reach_of_scripts_only_at_level_4(command):
     argv = [b"EVAL", b"redis.call(unpack(ARGV)) return 1", b"0", *command.encode().split()]
     assert Fed(TYPES).do(argv) == 1
-    assert "not allowed from script" in Fed().do(argv)
+    assert "not allowed from script" in Fed(ROBUST).do(argv)
+    assert Fed().do(argv) == 1
+
+
+@pytest.mark.parametrize(
+    ("call", "calls"),
+    [
+        ("'SCRIPT', 'LOAD', 'return ' .. string.rep(' ', 10000)", 25),
+        ("'FUNCTION', 'LOAD', 'REPLACE', ARGV[1]", 25),
+        ("'FUNCTION', 'RESTORE', ARGV[2], 'REPLACE'", 25),
+    ],
+)
+def test_a_script_pays_for_the_code_that_it_loads_whether_or_not_that_was_compiled_before(call, calls):
+    fed, library = Fed(), b"#!lua name=one\nredis.register_function('one', function() return 1 end)"
+    fed.do([b"FUNCTION", b"LOAD", library])
+    source = f"for i = 1, tonumber(ARGV[3]) do pcall(redis.call, {call}) end return 1".encode()
+    argv = [b"EVAL", source, b"0", library, fed.do("FUNCTION DUMP")]
+    assert "looked at more than" in fed.do([*argv, b"%d" % calls])
+    assert fed.do([*argv, b"%d" % (calls - 1)]) == 1
+
+
+def test_the_library_of_a_script_that_fails_is_not_loaded(fed):
+    library = b"#!lua name=one\nredis.register_function('one', function() return 1 end)"
+    load = b"redis.call('FUNCTION', 'LOAD', ARGV[1]) "
+    assert fed.do([b"EVAL", load + b"error('no')", b"0", library]).startswith("-ERR")
+    assert fed.do("FCALL one 0") == "-ERR Function not found"
+    fed.do([b"EVAL", load, b"0", library])
+    assert fed.do("FCALL one 0") == 1

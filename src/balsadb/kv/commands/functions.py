@@ -6,7 +6,7 @@ import gc
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.commands.scripting import NOT_BUSY, Compiling, outside_of_scripts
+from balsadb.kv.commands.scripting import NOT_BUSY, COMPILING_STEPS, Compiling, charge_caller, check_caller
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown
@@ -18,6 +18,7 @@ from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries, libraries_full
 from balsadb.lua import Kept, Library, LuaSyntaxError
+from balsadb.lua.runtime.limits import STEPS_MAX
 
 _functions = Family("scripting")
 
@@ -41,11 +42,17 @@ def _load(space: Keyspace, argv: list[bytes]) -> Reply:
     for word in argv[2:-1]:
         if word.upper() != b"REPLACE":
             return ErrorReply(b"ERR Unknown option given: " + shown(word))
+    _charge_loading(space, argv[-1])
     name, libraries = space.state.libraries.load(
         argv[-1], len(argv) > 3, Compiling(space), space.limits.libraries_bytes
     )
     space.change_state(libraries=libraries)
     return name
+
+
+def _charge_loading(space: Keyspace, source: bytes) -> None:
+    """Charge a calling script for compiling a library, and for the longest run of its top-level code."""
+    charge_caller(space, COMPILING_STEPS * len(source) + STEPS_MAX)
 
 
 def _list(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -132,6 +139,7 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
         except BadPayloadError:
             return _UNREADABLE
         size += len(source)
+        _charge_loading(space, source)
         if size > most:
             return libraries_full(most)
         found.append(Library(source, Compiling(space)))
@@ -142,7 +150,9 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def function(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `FUNCTION LOAD | DELETE | LIST | FLUSH | STATS | KILL | DUMP | RESTORE | HELP`."""
-    name = outside_of_scripts(space, subcommand_of(argv, FUNCTION))
+    name = check_caller(space, subcommand_of(argv, FUNCTION))
+    if space.scripting:  # most subcommands go through all libraries
+        charge_caller(space, space.state.libraries.size + sum([len(word) for word in argv]))
     if name != b"LOAD" and name != b"RESTORE":
         return _answer(space, name, argv)
     collects = gc.isenabled()

@@ -44,7 +44,7 @@ from balsadb.kv.store.work_meter import COMMAND_UNITS
 from balsadb.lua.execution import Program, ScriptError
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.host import Forms, Host
-from balsadb.lua.runtime.limits import STEPS_MAX, UNLIMITED_MEMORY
+from balsadb.lua.runtime.limits import ITEM_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
 
 _scripting = Family("scripting")
 
@@ -365,20 +365,32 @@ for _name, _handler, _first, _since, _what in (
     )
 
 
-def outside_of_scripts(space: Keyspace, subcommand: bytes) -> bytes:
-    """Return `subcommand`, or raise CommandFailed if a script called SCRIPT or FUNCTION, as Redis does.
+COMPILING_STEPS: Final = 2 * SOURCE_STEPS
+"""What compiling costs a script for each byte of source: as for `loadstring`, with its generated lines."""
 
-    Compiling a script can take seconds, and the calling script's step limit would not account for that time.
-    """
-    if space.scripting and space.features.current_lua and subcommand != b"HELP":
+
+def check_caller(space: Keyspace, subcommand: bytes) -> bytes:
+    """Return `subcommand`, or raise CommandFailed if a script calls SCRIPT or FUNCTION at feature level 4."""
+    features = space.features
+    if space.scripting and features.current_lua and not features.loading_in_scripts and subcommand != b"HELP":
         raise CommandFailed(NOT_IN_SCRIPT)
     return subcommand
 
 
+def charge_caller(space: Keyspace, steps: int) -> None:
+    """Count the work of SCRIPT or FUNCTION towards the calling script's limit on elements, if there is one.
+
+    `steps` must not depend on what this node has compiled before (rule S4).
+    """
+    if space.scripting and space.features.loading_in_scripts:
+        space.looked += steps // ITEM_STEPS
+
+
 def script(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `SCRIPT LOAD script | EXISTS sha1 [sha1 ...] | FLUSH [ASYNC | SYNC] | KILL | DEBUG mode | HELP`."""
-    match outside_of_scripts(space, subcommand_of(argv, SCRIPT)):
+    match check_caller(space, subcommand_of(argv, SCRIPT)):
         case b"LOAD":
+            charge_caller(space, COMPILING_STEPS * len(argv[2]))
             try:
                 return space.state.scripts.add(argv[2], True, Compiling(space)).sha
             except LuaSyntaxError as error:

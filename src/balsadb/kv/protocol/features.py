@@ -121,6 +121,8 @@ class Features:
         """The leader deletes the parts of a large request whose origin has stopped."""
         self.settings_in_transactions = level >= TRANSPARENT
         """A transaction may end with a change of the cluster's settings."""
+        self.loading_in_scripts = level >= TRANSPARENT
+        """Scripts can call SCRIPT and FUNCTION again, and pay for the code that these handle."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

@@ -40,6 +40,11 @@ class Libraries:
         """Tell whether a library with this name exists."""
         return any(one.name == name for one in self.kept)
 
+    @property
+    def size(self) -> int:
+        """What all libraries count towards `Limits.libraries_bytes`."""
+        return sum([_size(one) for one in self.kept])
+
     def longest(self, function: bytes) -> int:
         """Return the most Lua steps that a function has taken in one run on this node. Compiles nothing.
 
