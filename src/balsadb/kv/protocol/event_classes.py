@@ -23,6 +23,8 @@ FOLLOWED: Final = 1 << 11
 NEW: Final = 1 << 12
 MISS: Final = 1 << 13
 """The `keymiss` event. Only the node that serves the read publishes it, to that node's subscribers."""
+KNOWN_CLASSES: Final = (1 << 14) - 1
+"""All of the bits above."""
 
 _IN_ALL: Final = {
     b"g": GENERIC,

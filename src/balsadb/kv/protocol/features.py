@@ -123,6 +123,8 @@ class Features:
         """A transaction may end with a change of the cluster's settings."""
         self.loading_in_scripts = level >= TRANSPARENT
         """Scripts can call SCRIPT and FUNCTION again, and pay for the code that these handle."""
+        self.settings_in_backups = level >= TRANSPARENT
+        """A backup has the cluster's settings. An older release would restore another state from it."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

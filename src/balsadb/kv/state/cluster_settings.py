@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
-from balsadb.kv.protocol.setting_types import Number, Setting, default_of
+from balsadb.kv.protocol.setting_types import BadSettingError, Number, Setting, default_of
 from balsadb.kv.state.memory_limits import MEMORY_SETTINGS, MemoryLimits
 from balsadb.lua.runtime.limits import (
     SCRIPT_MEMORY,
@@ -65,6 +65,16 @@ class ClusterSettings:
     def updated(self, values: Mapping[bytes, bytes]) -> ClusterSettings:
         """Return a copy with new values, which their settings' `parse` has validated."""
         return ClusterSettings(tuple(sorted({**dict(self.changed), **values}.items())))
+
+
+def are_valid(changed: tuple[tuple[bytes, bytes], ...]) -> bool:
+    """Tell whether CONFIG SET could have made these values of `ClusterSettings.changed`."""
+    try:
+        return changed == tuple(
+            [(name, CLUSTER_SETTINGS[name].parse(value)) for name, value in sorted(dict(changed).items())]
+        )
+    except (KeyError, BadSettingError):
+        return False
 
 
 DEFAULT_SETTINGS: Final = ClusterSettings()

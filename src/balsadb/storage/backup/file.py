@@ -25,8 +25,10 @@ import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
+from balsadb.kv.protocol.event_classes import KNOWN_CLASSES
+from balsadb.kv.protocol.features import ROBUST, TRANSPARENT, features_at
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.state.cluster_settings import ClusterSettings, are_valid
 from balsadb.kv.store.records import (
     RECORDS_VERSION,
     RECORDS_VERSION_WITHOUT_ROBUST,
@@ -94,11 +96,14 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     users: bytes = b""
     """The users with their permissions and the hashes of their passwords (`kv.apply.acl`)."""
     level: int = 0
-    """The feature level. It and the next four fields are copied from `StateMetadata`."""
+    """The feature level. It and the following fields are copied from `StateMetadata`."""
     databases: tuple[tuple[int, int, int], ...] = ()
     births: int = 0
     libraries: tuple[Kept, ...] = ()
     kinds: tuple[tuple[int, ...], ...] = ()
+    settings: tuple[tuple[bytes, bytes], ...] = ()
+    """Without the entry that says that the disks are full. It and `events` are empty below level 5."""
+    events: int = 0
 
 
 _INFO_DECODER: Final = Decoder(BackupInfo)
@@ -170,6 +175,7 @@ def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
     if metadata is None:
         raise StorageError(f"{store.path}: there is no state to be backed up yet")
     configuration = metadata.configuration
+    has_settings = features_at(metadata.level).settings_in_backups
     return BackupInfo(
         state_version=_records_version(metadata.level),
         cluster_id=decode_configuration(configuration).cluster_id if configuration else b"",
@@ -184,6 +190,8 @@ def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
         births=metadata.births,
         libraries=metadata.libraries,
         kinds=metadata.kinds,
+        settings=ClusterSettings(metadata.settings).with_disks(False).changed if has_settings else (),
+        events=metadata.events if has_settings else 0,
     )
 
 
@@ -286,6 +294,8 @@ class BackupReader:
                 f"its records have version {info.state_version}, and this program knows {RECORDS_VERSION}"
             )
             raise DataError(self._path, _HEADER.size, problem, "Use the version of BalsaDB that wrote it")
+        if not are_valid(info.settings) or info.events & ~KNOWN_CLASSES:
+            raise self._damage(_HEADER.size, "its settings make no sense")
         return info
 
     def blocks(self) -> Iterator[list[Pair]]:

@@ -157,6 +157,8 @@ def _make(
         births=info.births,
         libraries=info.libraries,
         kinds=info.kinds,
+        settings=info.settings,
+        events=info.events,
     )
     states = StateDirectory(files, f"{work}/group-0/state")
     files.make_directories(states.path)
