@@ -162,6 +162,33 @@ def test_only_the_beginning_of_a_huge_compressed_job_is_decompressed(enter, clie
     expect(page.locator("#jobs")).to_contain_text("1998 1999 2000", timeout=SOON_MS)
 
 
+def test_a_failed_job_of_rq_shows_why(enter, client):
+    def result(id: str, **fields: bytes) -> None:
+        client.xadd(f"rq:results:{id}", {"type": 2, **fields})
+
+    def packed(text: str) -> bytes:
+        return base64.b64encode(zlib.compress(text.encode()))
+
+    ids = ["new", "old", "long", "damaged", "no-stream", "stopped"]
+    client.sadd("rq:queues", "rq:queue:reports")
+    client.zadd("rq:failed:reports", {id: -place for place, id in enumerate(ids)})
+    result("new", exc_string=packed("an earlier attempt"))
+    result("new", exc_string=packed(f"Traceback\nKeyError: 'Zürich' {EVIL}"))
+    client.hset("rq:job:old", "exc_info", zlib.compress(b"ValueError: of RQ 1.11"))
+    result("long", exc_string=packed("  File tasks.py\n" * 2_000 + "RecursionError: too deep"))
+    result("damaged", exc_string=b"not base64!")
+    client.set("rq:results:no-stream", "a string")
+    result("stopped")
+    page = enter("queues")
+    row_of(page, "reports").get_by_role("link", name="6 failed").click()
+    jobs = page.locator("#jobs details")
+    expect(jobs).to_have_count(len(ids), timeout=SOON_MS)
+    reasons = f"KeyError: 'Zürich' {EVIL}", "of RQ 1.11", "RecursionError: too deep", "not base64!"
+    for place, reason in enumerate(reasons):
+        expect(jobs.nth(place)).to_contain_text(reason)
+    expect(page.locator("#jobs dt", has_text="Failed because")).to_have_count(len(reasons))
+
+
 @pytest.mark.long
 def test_a_malformed_job_does_not_hide_the_others(enter, client):
     bind(client, "celery")

@@ -55,11 +55,26 @@ export async function celeryJob(value) {
     ["Not before", headers.eta], ["Expires", headers.expires], ["Retries", headers.retries || null], ["Sent by", headers.origin], ["Body", text]]);
 }
 
-export const RQ_FIELDS = ["description", "status", "created_at", "worker_name", "data"];
-export async function rqJob(id, [queued, ...values]) {
-  const [description, status, created, worker] = values.map((value) => roughly(value ?? "")), data = values.at(-1);
+/** Return the traceback in a job's latest result, or else in its hash, where RQ before 1.12 keeps it. */
+async function rqFailure(result, stored) {
+  const flat = result?.[1] ?? [], at = flat.findIndex((name, place) => place % 2 === 0 && name === "exc_string");
+  let value = result ? "" : stored ?? "";
+  try {
+    if (at >= 0) value = atob(flat[at + 1]);
+  } catch {
+    return payload(flat[at + 1]);
+  }
+  const text = value.startsWith("\x78") ? await compressed(value) : payload(value);
+  return text.length > TEXT_MAX ? "…" + text.slice(1 - TEXT_MAX) : text;  // the exception is at the end
+}
+
+export const RQ_FIELDS = ["description", "status", "created_at", "worker_name", "exc_info", "data"];
+/** `result` is the newest entry of the job's stream of results, if it has one. */
+export async function rqJob(id, [queued, ...values], result) {
+  const [description, status, created, worker] = values.map((value) => roughly(value ?? "")), [stored, data] = values.slice(-2);
   return job(description || shown(id), number(Date.parse(queued)), [
-    ["Id", shown(id)], ["Call", description], ["Status", status], ["Created", created], ["Worker", worker], ["Data", data && await compressed(data)]]);
+    ["Id", shown(id)], ["Call", description], ["Status", status], ["Failed because", await rqFailure(result, stored)],
+    ["Created", created], ["Worker", worker], ["Data", data && await compressed(data)]]);
 }
 
 export function dramatiqJob(id, value) {

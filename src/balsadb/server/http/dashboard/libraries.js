@@ -67,7 +67,10 @@ const rq = {
   since: [(queue, id) => ["HGET", rqKey(queue, id), "enqueued_at"], Date.parse],
   async job(queue, {label}, element) {
     const id = label === "running" ? element.split(":")[0] : element;  // followed by the id of its execution
-    return rqJob(id, await one(queue.database, "HMGET", rqKey(queue, id), "enqueued_at", ...RQ_FIELDS));
+    const fields = await one(queue.database, "HMGET", rqKey(queue, id), "enqueued_at", ...RQ_FIELDS);
+    // The result of a finished job can be large. A user who may not read results still sees the job.
+    const [results] = label === "finished" ? [] : await run([["XREVRANGE", `${spaceOf(queue.prefix, "rq")}results:${id}`, "+", "-", "COUNT", 1]], queue.database);
+    return rqJob(id, fields, Array.isArray(results) ? results[0] : undefined);
   },
 };
 
