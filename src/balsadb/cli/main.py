@@ -7,6 +7,7 @@ the same to every command that reads it. Each command imports its implementation
 from __future__ import annotations
 
 import os
+import sys
 from typing import Annotated
 
 import typer
@@ -20,6 +21,7 @@ from balsadb.cli.member import command as member
 from balsadb.cli.migration import export, import_
 from balsadb.cli.proxy import proxy
 from balsadb.cli.recover.command import recover
+from balsadb.cli.redis_server import refuse_redis_flags
 from balsadb.cli.serve.command import serve
 from balsadb.cli.streams import open_standard_streams
 from balsadb.client.tools.contact import Contact
@@ -53,6 +55,7 @@ def main() -> None:
     """Run the command line, and exit with the command's status."""
     open_standard_streams()
     with sentences():
+        refuse_redis_flags(sys.argv[1:])
         app()
 
 
