@@ -143,3 +143,13 @@ LATER_FUNCTIONS = {
     ),
 }
 """What their FUNCTION DUMP has answered: a function `f` that returns 7."""
+
+_NAMES_PACKED = b"\0\x12\x12\0\0\0\2\0\x83age\4\x84name\5\xff"
+_NAMES_PLAIN = b"\1\2\3age\4name"
+TEMPLATED = [
+    kind + names + values
+    for kind, values in ((b"\x1d", b"\x10\x10\0\0\0\3\0\7\1\x24\1\x83Ada\4\xff"), (b"\x1f", b"\xc0\x24\3Ada"))
+    for names in (_NAMES_PACKED, _NAMES_PLAIN)
+]
+"""The four forms of a hash with a template in a payload of Redis 8.10. No server has written these."""
+TEMPLATED_FIELDS = {b"age": b"36", b"name": b"Ada"}

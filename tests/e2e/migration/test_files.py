@@ -12,6 +12,7 @@ from balsadb.errors import DataError, UsageError
 from balsadb.kv.rdb.payload import unseal, write_string
 from balsadb.migration import files, slices, target
 from balsadb.migration.files import input
+from balsadb.migration.files.decompression import zstd
 from balsadb.migration.live import copying
 from balsadb.migration.selection import Selection
 from e2e.migration.made_files import (
@@ -138,7 +139,7 @@ def test_a_file_whose_checksum_ends_in_zero_is_not_taken_without_that_byte(clust
         SMALL[:-8] + bytes(8),
         SMALL + b"0f" * 20,
         gzip.compress(SMALL[:20]) + gzip.compress(SMALL[20:]),
-        input.zstd.compress(SMALL[:20]) + input.zstd.compress(SMALL[20:]),
+        zstd.compress(SMALL[:20]) + zstd.compress(SMALL[20:]),
     ],
     ids=["rdbchecksum no", "the end mark of a diskless transfer", "gzip", "zstd"],
 )
@@ -166,9 +167,9 @@ def test_a_file_that_is_not_all_of_the_data_is_no_success(cluster, new, tmp_path
 
 @pytest.mark.parametrize(
     ("data", "said"),
-    [(b"PK zip", "is not a file of Redis"), (b"", "it is empty"), (b"REDIS0015", "15"), (b"VALKEY081", "81")],
+    [(b"PK zip", "is not a file of Redis"), (b"", "it is empty"), (b"VCS\1\x09\0\1", "rdbcompression yes")],
 )
-def test_a_file_of_something_else_or_of_a_later_version_is_refused(cluster, tmp_path, data, said):
+def test_a_file_of_something_else_is_refused(cluster, tmp_path, data, said):
     with pytest.raises(UsageError, match=said):
         import_bytes(cluster, tmp_path, data)
 

@@ -13,7 +13,7 @@ from balsadb.kv.rdb.checksum import _TABLE, checksum
 from balsadb.kv.rdb.payload import seal, unseal
 from balsadb.util.doubles import shortest
 from kv.conftest import Fed
-from kv.dumped import LATER, LATER_FUNCTIONS, PAYLOADS, STREAM, STREAM_OF_5
+from kv.dumped import LATER, LATER_FUNCTIONS, PAYLOADS, STREAM, STREAM_OF_5, TEMPLATED, TEMPLATED_FIELDS
 
 MAKING = [
     "SET k hello",
@@ -88,8 +88,24 @@ def test_a_type_means_what_the_version_says(fed):
     for name, other in (("Valkey 9.1", 12), ("Redis 8.8", 80)):
         body = unseal(bytes.fromhex(LATER[f"{name} hash with deadlines"][0]))
         assert restore(fed, seal(body, other)) == "-ERR Bad data format"
-    for later in (15, 79, 81):
+    for later in (16, 79, 82):
         assert restore(fed, seal(b"\0\1v", later)) == "-ERR DUMP payload version or checksum are wrong"
+
+
+@pytest.mark.parametrize("version", [15, 81])
+def test_the_versions_of_redis_8_10_and_valkey_9_2_need_level_5(fed, version):
+    payload = seal(b"\0\1v", version)
+    assert restore(fed, payload) == "+OK"
+    assert restore(Fed(ROBUST), payload) == "-ERR DUMP payload version or checksum are wrong"
+
+
+@pytest.mark.parametrize("body", TEMPLATED)
+def test_a_hash_with_a_template_needs_level_5(fed, body):
+    assert restore(Fed(ROBUST), seal(body, 14)) == restore(fed, seal(body, 81)) == "-ERR Bad data format"
+    for damaged in *(body[:size] for size in range(len(body))), body + b"\1x", body[:1] + b"\2" + body[2:]:
+        assert restore(fed, seal(damaged, 15)) == "-ERR Bad data format"
+    assert restore(fed, seal(body, 15)) == "+OK"
+    assert fed.read("HGETALL k") == TEMPLATED_FIELDS
 
 
 @pytest.mark.parametrize(

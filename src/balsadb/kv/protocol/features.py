@@ -125,6 +125,8 @@ class Features:
         """Scripts can call SCRIPT and FUNCTION again, and pay for the code that these handle."""
         self.settings_in_backups = level >= TRANSPARENT
         """A backup has the cluster's settings. An older release would restore another state from it."""
+        self.template_payloads = level >= TRANSPARENT
+        """RESTORE accepts the RDB versions of Redis 8.10 and Valkey 9.2, and hash templates."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

@@ -1,4 +1,4 @@
-"""Decodes DUMP payloads (values in RDB format), in every encoding of Redis up to 8.8 and Valkey up to 9.1."""
+"""Decodes DUMP payloads (values in RDB format), in the encodings of Redis up to 8.10 and Valkey up to 9.2."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any, Final
 from balsadb.kv.protocol.errors import CommandFailed, too_many_items
 from balsadb.kv.protocol.limits import CURRENT, VALUE_BYTES_MAX, Limits
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
+from balsadb.kv.rdb import templates
 from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
 from balsadb.kv.rdb.modules import KEY_METADATA, skip_key_metadata
 from balsadb.kv.rdb.packed import read_intset, read_listpack, read_ziplist, read_zipmap
@@ -31,10 +32,12 @@ _PACKED_MAX: Final = VALUE_BYTES_MAX // 2
 """The most elements that RESTORE unpacks: as many as the longest payload can hold without compression."""
 _UNKNOWN: Final = 2**64 - 1
 VALKEY_HASH: Final = 22
-"""The RDB type byte of a Valkey hash with field expiry, the only type that Valkey adds. Release candidates of
-Redis 7.4 used the same number for another encoding."""
+"""The RDB type byte of a Valkey hash with field expiry, the first type that Valkey adds. Release candidates
+of Redis 7.4 used the same number for another encoding."""
 EXPIRING_HASHES: Final = (VALKEY_HASH, 24, 25)
 """The RDB type bytes of hashes whose fields may expire."""
+_SINCE_TEMPLATES: Final = (templates.PACKED, templates.PLAIN)
+"""The RDB type bytes that RESTORE accepts only with `Features.template_payloads`."""
 _SINCE_ROBUST: Final = (9, VALKEY_HASH, 26, 27)
 """The RDB type bytes that RESTORE accepts only from feature level `features.ROBUST` on."""
 NOBODY: Final = b""
@@ -44,11 +47,7 @@ in Redis' XPENDING."""
 
 def load_payload(payload: bytes, level: int, limits: Limits, meter: WorkMeter) -> Content:
     """Decode a DUMP payload within the limits of RESTORE. Raises CommandFailed or BadPayloadError."""
-    body = unseal(payload, level, meter)
-    kind = body[0] if body else 0
-    if kind >= VALKEY_HASH and (kind == VALKEY_HASH) != (version_of(payload) == VALKEY_VERSION):
-        raise BadPayloadError("an unknown type")
-    reader = Reader(body, limits, level)
+    reader = Reader(_own_type(unseal(payload, level, meter), version_of(payload)), limits, level)
     reader.meter = meter
     if reader.features.newer_payloads:
         reader.string_max, reader.packed_room = limits.value_bytes, _PACKED_MAX
@@ -57,7 +56,16 @@ def load_payload(payload: bytes, level: int, limits: Limits, meter: WorkMeter) -
 
 def load_whole(payload: bytes) -> Content:
     """Decode a DUMP payload without any size limit. Raises CommandFailed or BadPayloadError."""
-    return read(Reader(unseal(payload), Limits(items=UNLIMITED, change_bytes=UNLIMITED)))
+    body = _own_type(unseal(payload), version_of(payload))
+    return read(Reader(body, Limits(items=UNLIMITED, change_bytes=UNLIMITED)))
+
+
+def _own_type(body: bytes, version: int) -> bytes:
+    """Return `body`, unless its type byte would be decoded as the other server's: from 22 on, they differ."""
+    kind = body[0] if body else 0
+    if kind >= VALKEY_HASH and (kind == VALKEY_HASH) != (version >= VALKEY_VERSION):
+        raise BadPayloadError("an unknown type")
+    return body
 
 
 def load(body: bytes) -> Content:
@@ -71,7 +79,9 @@ def read(reader: Reader) -> Content:
     if kind == KEY_METADATA and reader.features.newer_payloads:
         skip_key_metadata(reader)
         kind = reader.number(1)
-    loader = _LOADERS.get(kind)
+    loader = (
+        None if kind in _SINCE_TEMPLATES and not reader.features.template_payloads else _LOADERS.get(kind)
+    )
     if loader is None or (not reader.features.newer_payloads and kind in _SINCE_ROBUST):
         raise BadPayloadError("an unknown type")
     try:
@@ -198,6 +208,14 @@ def _fields(reader: Reader, pairs: list[tuple[bytes, bytes]], deadlines: dict[by
         raise BadPayloadError("nothing, or twice the same")
     _check_packed(reader, len(pairs))
     return Fields(pairs, deadlines)
+
+
+def _templated_hash(reader: Reader, is_packed: bool) -> Content:
+    names = templates.read_names(reader)
+    _check(reader, len(names))
+    return _fields(
+        reader, templates.read_pairs(reader, names, read_listpack(reader) if is_packed else None), {}
+    )
 
 
 def _expiring_hash(reader: Reader) -> Content:
@@ -405,5 +423,7 @@ _LOADERS: Final[dict[int, Callable[[Reader], Content]]] = {
     25: _packed_expiring_hash,
     26: lambda reader: _stream(4, reader),
     27: lambda reader: _stream(5, reader),
+    templates.PACKED: lambda reader: _templated_hash(reader, True),
+    templates.PLAIN: lambda reader: _templated_hash(reader, False),
 }
 """The decoder for each RDB type byte."""

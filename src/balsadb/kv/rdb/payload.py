@@ -10,11 +10,14 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.store.work_meter import WorkMeter
 
-VERSION_MAX: Final = 14
-"""The RDB version of Redis 8.8, the newest that is read. Like Redis, RESTORE refuses later versions."""
+VERSION_MAX: Final = 15
+"""The RDB version of Redis 8.10, the newest that is read. Like Redis, RESTORE refuses later versions."""
 VALKEY_VERSION: Final = 80
 """The RDB version of Valkey 9.0 and 9.1. Up to RDB version 11, Valkey writes the same format as Redis."""
+VALKEY_VERSION_MAX: Final = 81
+"""The RDB version of Valkey 9.2. All versions from `VALKEY_VERSION` on are Valkey's."""
 _VERSION_MAX_BEFORE_ROBUST: Final = 12
+_VERSION_MAX_BEFORE_TEMPLATES: Final = 14
 _FOOTER_BYTES: Final = 10
 _BAD_PAYLOAD: Final = ErrorReply(b"ERR DUMP payload version or checksum are wrong")
 
@@ -34,7 +37,25 @@ def is_known(version: int, level: int = NEWEST) -> bool:
     """Tell whether DUMP payloads of an RDB version are accepted at a feature level."""
     if not features_at(level).newer_payloads:
         return version <= _VERSION_MAX_BEFORE_ROBUST
-    return version <= VERSION_MAX or version == VALKEY_VERSION
+    if not features_at(level).template_payloads:
+        return version == accepted_version(version)
+    return version <= VERSION_MAX or VALKEY_VERSION <= version <= VALKEY_VERSION_MAX
+
+
+def accepted_version(version: int) -> int:
+    """Return the newest RDB version of the same server, up to `version`, that feature level 4 accepts.
+
+    A type byte never changes its meaning, so that version describes a value of a type that it has.
+    """
+    return VALKEY_VERSION if version >= VALKEY_VERSION else min(version, _VERSION_MAX_BEFORE_TEMPLATES)
+
+
+def relabel(payload: bytes, level: int = NEWEST) -> bytes:
+    """Give a payload of a later RDB version one that a feature level accepts, if its checksum is right."""
+    version, crc = version_of(payload), int.from_bytes(payload[-8:], "little")
+    if is_known(version, level) or checksum(payload[:-8]) != crc:
+        return payload
+    return seal(payload[:-_FOOTER_BYTES], accepted_version(version))
 
 
 def unseal(payload: bytes, level: int = NEWEST, meter: WorkMeter | None = None) -> bytes:

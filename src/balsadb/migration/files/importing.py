@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
 from functools import partial
 from itertools import chain, groupby
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import CommandError, UsageError
@@ -21,7 +20,7 @@ from balsadb.migration.failures import Failures
 from balsadb.migration.files.aof_reading import UnfinishedError, is_aof, read_commands
 from balsadb.migration.files.input import Input
 from balsadb.migration.files.parts import Part, Parts, is_named_as_base, open_parts
-from balsadb.migration.files.rdb_reading import RdbFile, Unsupported, is_rdb
+from balsadb.migration.files.rdb_reading import TRAILER, TRAILER_BYTES, RdbFile, Unsupported, is_rdb
 from balsadb.migration.files.replay import Replay
 from balsadb.migration.files.scratch import open_scratch
 from balsadb.migration.progress import show_progress
@@ -31,10 +30,6 @@ from balsadb.util.printable import say
 
 if TYPE_CHECKING:
     from rich.progress import Progress
-
-_ALLOWED_TRAILER: Final = re.compile(rb"([0-9a-f]{40})?\s*")
-"""Allowed after an RDB file: the EOF marker of diskless replication, or trailing whitespace."""
-_END_BYTES: Final = 64
 
 
 class _Data(NamedTuple):
@@ -134,7 +129,7 @@ class _Import:
             )
             self._failures.add_other(f"the writes since {first.name} was written", reason)
         if rdb is not None and not rdb.is_preamble and not parts.has_manifest and not is_aof(source):
-            if not _ALLOWED_TRAILER.fullmatch(end := source.peek(_END_BYTES)) or len(end) == _END_BYTES:
+            if not TRAILER.fullmatch(end := source.peek(TRAILER_BYTES)) or len(end) == TRAILER_BYTES:
                 what = f"the bytes of {first.name} from offset {source.offset} on"
                 self._failures.add_other(what, "they follow the end of the RDB file, and are no commands")
         elif rdb is None or not source.at_end or any(part.size for part in parts.files[1:]):

@@ -1,11 +1,7 @@
-"""Reads a file as a stream in bounded memory, decompressing gzip and zstd."""
+"""Reads a file as a stream in bounded memory, decompressing it if need be."""
 
 from __future__ import annotations
 
-import gzip
-import io
-import sys
-import zlib
 from collections.abc import Callable
 from typing import IO, Final
 
@@ -13,19 +9,9 @@ from balsadb.errors import DataError, StorageError
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
+from balsadb.migration.files import decompression
 
 CHUNK_BYTES: Final = 256 * 1024
-_GZIP: Final = b"\x1f\x8b"
-_ZSTD: Final = b"\x28\xb5\x2f\xfd"
-_ZSTD_SKIPPED: Final = b"\x2a\x4d\x18"
-"""Bytes 1 to 3 of the magic number of a zstd skippable frame. Files written by pzstd start with one."""
-_ZSTD_WINDOW: Final[dict[int, int]] = {zstd.DecompressionParameter.window_log_max: 31}
-"""Allows the largest window that `zstd --long` uses."""
 _STRING_BYTES_MAX: Final = 512 * 1024 * 1024
 """Redis' maximum string size. A longer length is taken as corruption instead of being read into memory."""
 
@@ -54,7 +40,7 @@ class Input(Reader):
         """The CRC-64 of the discarded bytes."""
         self._captured: list[bytes] | None = None
         self._captured_from = 0
-        self._stream = _decompressed(file)
+        self._stream: decompression.Stream | None = None
 
     @property
     def offset(self) -> int:
@@ -101,6 +87,12 @@ class Input(Reader):
             self._need_more()
         self._at += size
 
+    def skip_to_last(self, size: int) -> None:
+        """Skip all but the last `size` bytes."""
+        self._at = max(self._at, len(self._data) - size)
+        while self._fill():
+            self._at = max(0, len(self._data) - size)
+
     def line(self, size_max: int) -> bytes:
         """Return the bytes before the next CR LF."""
         while (end := self._data.find(b"\r\n", self._at, self._at + size_max)) < 0:
@@ -133,8 +125,10 @@ class Input(Reader):
     def _fill(self) -> bool:
         """Discard the consumed bytes and read another chunk; return False at the end of the file."""
         try:
+            if self._stream is None:
+                self._stream = decompression.decompressed(self.name, self._file)
             more = self._stream.read(CHUNK_BYTES)
-        except (EOFError, zlib.error, gzip.BadGzipFile, zstd.ZstdError) as error:
+        except decompression.ERRORS as error:
             raise self.damaged(f"it can't be decompressed ({error})") from None
         except OSError as error:
             raise StorageError(f"{self.name} can't be read: {error.strerror or error}") from None
@@ -150,14 +144,3 @@ class Input(Reader):
         self._advance(position - self._reported)
         self._reported = position
         return True
-
-
-def _decompressed(file: IO[bytes]) -> IO[bytes] | io.BufferedIOBase:
-    file.seek(0)
-    magic = file.read(len(_ZSTD))
-    file.seek(0)
-    if magic.startswith(_GZIP):
-        return gzip.GzipFile(fileobj=file, mode="rb")
-    if magic == _ZSTD or magic[1:] == _ZSTD_SKIPPED:
-        return zstd.ZstdFile(file, options=_ZSTD_WINDOW)
-    return file

@@ -1,20 +1,23 @@
 """Reads the keys and functions of an RDB file.
 
 A value has the same encoding in the file as in a DUMP payload, so it is copied without decoding. Its type
-determines how to find its end.
+determines how to find its end. So a file of a later version can be read up to its first unknown type.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from balsadb.errors import UsageError
-from balsadb.kv.rdb import modules
+from balsadb.kv.rdb import dumping, modules
 from balsadb.kv.rdb.loading import VALKEY_HASH, skip_producers
-from balsadb.kv.rdb.payload import VALKEY_VERSION, VERSION_MAX, seal
-from balsadb.kv.rdb.reader import BadPayloadError
+from balsadb.kv.rdb.payload import VALKEY_VERSION, VALKEY_VERSION_MAX, VERSION_MAX, accepted_version, seal
+from balsadb.kv.rdb.reader import BadPayloadError, Reader
+from balsadb.migration.failures import NAME_BYTES_SHOWN
+from balsadb.migration.files import hash_templates
 from balsadb.migration.files.input import Input
 from balsadb.migration.target import Stored
 
@@ -22,10 +25,18 @@ HEADER_BYTES: Final = 9
 END, DATABASE, MILLISECONDS, FUNCTION = 0xFF, 0xFE, 0xFC, 0xF5
 _SECONDS, _SIZES, _AUX, _FREQUENCY, _IDLE, _MODULE_AUX = 0xFD, 0xFB, 0xFA, 0xF9, 0xF8, 0xF7
 _EARLY_FUNCTION, _SLOT, _SLOT_IMPORT = 0xF6, 0xF4, 0xF3
+_TEMPLATE: Final = 0xF2
+"""Redis' opcode for a hash template. A Valkey replica's file may have a command under the same number."""
+_FIRST_WITH_TEMPLATES: Final = 15
+_TYPES_END: Final = 0x80
+"""Types are numbered upwards from 0, and opcodes downwards from 255."""
 _LAST_USE: Final = 107
 """An opcode that Redis Enterprise writes before each key of a database on flash storage."""
-_EARLY_MODULE, _MODULE, _ARRAY = 6, 7, 28
+_EARLY_MODULE, _MODULE, _PATH_HASH, _ARRAY = 6, 7, 23, 28
 _HEADER: Final = re.compile(rb"REDIS(\d{4})|VALKEY(\d{3})")
+TRAILER: Final = re.compile(rb"([0-9a-f]{40})?\s*")
+"""Allowed after an RDB file: the EOF marker of diskless replication, or trailing whitespace."""
+TRAILER_BYTES: Final = 64
 _FIRST_WITH_CHECKSUM: Final = 5
 _LAYOUTS: Final = {
     **dict.fromkeys((0, 9, 10, 11, 12, 13, 16, 17, 20), "s"),
@@ -43,6 +54,9 @@ the rest of the layout repeats.
 _REDIS_LAYOUTS: Final = {**_LAYOUTS, 22: "*lss", 23: "s", 24: "d*lss", 25: "ds"}
 _VALKEY_LAYOUTS: Final = {**_LAYOUTS, VALKEY_HASH: "*ssd"}
 _STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}
+_SHARED_TYPES: Final = frozenset({*_LAYOUTS, _EARLY_MODULE, _MODULE, 15, 19, 21})
+_REDIS_TYPES: Final = frozenset({*_SHARED_TYPES, *_REDIS_LAYOUTS, *_STREAMS, _ARRAY, *hash_templates.TYPES})
+_VALKEY_TYPES: Final = frozenset({*_SHARED_TYPES, VALKEY_HASH, _PATH_HASH})
 _RC_HASH_PREFIXES: Final = {22: b"\x18\x01" + bytes(7), 23: b"\x19" + bytes(8)}
 """Replacements for the type byte of hashes written by the Redis 7.4 release candidates.
 
@@ -80,14 +94,20 @@ class RdbFile:
         self.notes: dict[str, None] = {}
         """Messages about skipped data that is neither a key nor a function."""
         self.missing: dict[str, str] = {}
-        """Functions that can't be imported, with the reason."""
+        """Functions and unread parts of the file that can't be imported, with the reason."""
+        self.unknown = ""
+        """The type or opcode of a later version at which reading has stopped; empty if all was read."""
         self.is_preamble = False
         """True if the file's aux fields say that it is the RDB preamble of an AOF."""
         self.is_base = False
         """True if the file's aux fields say that it is the base file of a multi-part AOF."""
         self._source = source
         self._version = _read_header(source)
-        self._layouts = _VALKEY_LAYOUTS if self._version == VALKEY_VERSION else _REDIS_LAYOUTS
+        self._is_valkey = self._version >= VALKEY_VERSION
+        self._is_later = self._version > (VALKEY_VERSION_MAX if self._is_valkey else VERSION_MAX)
+        self._layouts = _VALKEY_LAYOUTS if self._is_valkey else _REDIS_LAYOUTS
+        self._types = _VALKEY_TYPES if self._is_valkey else _REDIS_TYPES
+        self._templates = hash_templates.HashTemplates(source)
 
     def check(self) -> None:
         """Validate the whole file without keeping keys or values in memory."""
@@ -109,6 +129,11 @@ class RdbFile:
                     date_ms = _read_expiry(source, code)
                 elif code >= _SLOT_IMPORT or code == _LAST_USE:
                     self._read_opcode(code)
+                elif code == _TEMPLATE and _FIRST_WITH_TEMPLATES <= self._version < VALKEY_VERSION:
+                    self._templates.read_template()
+                elif code not in self._types:
+                    self._stop_at(code, database)
+                    return
                 else:
                     self.counts[database] = self.counts.get(database, 0) + 1
                     if yields_keys:
@@ -123,6 +148,29 @@ class RdbFile:
                 raise BadPayloadError("its checksum is wrong")
         except BadPayloadError as error:
             raise source.damaged(error) from None
+        if self._is_later:
+            self.notes[
+                f"RDB version {self._version} is new to this BalsaDB, but all its types were known."
+            ] = None
+
+    def _stop_at(self, code: int, database: int) -> None:
+        """Name the rest of the file as missing, since nothing says where an unknown record ends."""
+        source = self._source
+        if not self._is_later and (code, self._version) != (_TEMPLATE, VALKEY_VERSION_MAX):
+            raise BadPayloadError(f"there is no type {code} in RDB version {self._version}")
+        what = f"all of {source.name} from offset {source.offset - 1} on"
+        if code < _TYPES_END:
+            with suppress(BadPayloadError):
+                key = Reader(source.peek(4 * NAME_BYTES_SHOWN)).string()[:NAME_BYTES_SHOWN]
+                what += (
+                    f", beginning with the key {key.decode(errors='backslashreplace')} (database {database})"
+                )
+        self.unknown = f"{'type' if code < _TYPES_END else 'opcode'} {code} of RDB version {self._version}"
+        self.missing[what] = (
+            f"this BalsaDB can't read past {self.unknown}. Upgrade it, or import from the running server"
+        )
+        if not _ends_soundly(source):
+            raise BadPayloadError(f"it has {self.unknown}, which is unknown, and its checksum is wrong")
 
     def _read_opcode(self, code: int) -> None:
         source = self._source
@@ -137,7 +185,7 @@ class RdbFile:
             self.missing[f"the function {name}"] = "it has the form of a release candidate of Redis 7.0"
         elif code == _MODULE_AUX:
             self.notes[f"Skipped a record of the module type {modules.skip_record(source)}."] = None
-        elif code == _SLOT_IMPORT and self._version == VALKEY_VERSION:
+        elif code == _SLOT_IMPORT and self._is_valkey:
             _skip(source, "s*ll")
             self.notes["Slots were moving to this shard. Import the shard that owned them after it."] = None
         elif code == modules.KEY_METADATA:
@@ -165,14 +213,14 @@ class RdbFile:
     def _read_key(self, kind: int, database: int, date_ms: int) -> Stored | Unsupported:
         source = self._source
         key = source.string()
-        if kind in (_MODULE, _ARRAY):
+        if kind in (_MODULE, _ARRAY) or (kind == _PATH_HASH and self._is_valkey):
             return Unsupported(database, key, date_ms, self._skip_value(kind))
+        if kind in hash_templates.TYPES:
+            return Stored(database, key, date_ms, dumping.dump(self._templates.read_hash(kind)))
         source.capture()
         self._skip_value(kind)
-        head = (
-            bytes([kind]) if self._version == VALKEY_VERSION else _RC_HASH_PREFIXES.get(kind, bytes([kind]))
-        )
-        return Stored(database, key, date_ms, seal(head + source.captured(), self._version))
+        head = bytes([kind]) if self._is_valkey else _RC_HASH_PREFIXES.get(kind, bytes([kind]))
+        return Stored(database, key, date_ms, seal(head + source.captured(), accepted_version(self._version)))
 
     def _skip_value(self, kind: int) -> str:
         """Skip a value; return why BalsaDB can't store it, or "" if it can."""
@@ -186,28 +234,39 @@ class RdbFile:
         elif kind == _ARRAY:
             _skip_array(source)
             return "BalsaDB has no type array"
-        elif kind == _EARLY_MODULE:
+        elif kind == _PATH_HASH:
+            for _ in range(source.length()):
+                _skip(source, "s*ss")  # a path and its fields
+            return "BalsaDB has no type path hash"
+        elif kind in hash_templates.TYPES:
+            self._templates.read_hash(kind)
+        else:
+            assert kind == _EARLY_MODULE
             raise UsageError(
                 f"{source.name} has a key that a module wrote in a release candidate of Redis 4.0. "
                 "Only that module can tell where it ends; have a later Redis save the file"
             )
-        else:
-            raise BadPayloadError(f"there is no type {kind} in RDB version {self._version}")
         return ""
 
 
 def _read_header(source: Input) -> int:
     match = _HEADER.fullmatch(source.peek(HEADER_BYTES))
-    if match is None:
+    version = int(match[1] or match[2]) if match else 0
+    if match is None or (version >= VALKEY_VERSION) != bool(match[2]):
         raise source.damaged("it has no version")
     source.skip(HEADER_BYTES)
-    version = int(match[1] or match[2])
-    if not (version <= VERSION_MAX if match[1] else version == VALKEY_VERSION):
-        raise UsageError(
-            f"{source.name} has RDB version {version}. This BalsaDB reads the files of Redis up to 8.8 and "
-            "Valkey up to 9.1; upgrade it"
-        )
     return version
+
+
+def _ends_soundly(source: Input) -> bool:
+    """Skip to the end of an RDB file without parsing it; tell whether it has a correct checksum, or none."""
+    source.skip_to_last(1 + 8 + TRAILER_BYTES)
+    while len(rest := source.peek(1 + 8 + TRAILER_BYTES)) > 8:
+        is_end = source.number(1) == END and TRAILER.fullmatch(rest[9:])
+        if is_end and int.from_bytes(rest[1:9], "little") in (0, source.checksum):
+            source.skip(8)
+            return True
+    return False
 
 
 def _read_expiry(source: Input, code: int) -> int:

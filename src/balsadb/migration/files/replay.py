@@ -19,6 +19,7 @@ from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Entries
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_whole
+from balsadb.kv.rdb.payload import relabel, seal, version_of
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.pages import STREAM, Collection
@@ -67,6 +68,11 @@ class Replay:
             else:
                 self._restore(one.key, one.payload, one.date_ms)
             self._scratch.step()
+        if rdb.unknown:
+            raise UsageError(
+                f"the base file has {rdb.unknown}, and this BalsaDB can't read past it. Later commands would "
+                "change keys that are missing, so nothing was imported. Import from the running server"
+            )
         for code in rdb.libraries:
             self.run([b"FUNCTION", b"LOAD", b"REPLACE", code])
         for code in rdb.scripts:
@@ -131,7 +137,7 @@ class Replay:
         elif name in (b"SWAPDB", b"MOVE", b"COPY"):
             scratch.run(self._with_scratch_dbs(argv))
         elif name in (b"RESTORE", b"RESTORE-ASKING"):
-            self._restore(argv[1], argv[3], 0)
+            self._restore(argv[1], relabel(_with_checksum(argv[3])), 0)
             if int(argv[2]):
                 is_absolute = b"ABSTTL" in map(bytes.upper, argv[4:])
                 scratch.run([b"PEXPIREAT" if is_absolute else b"PEXPIRE", argv[1], argv[2]])
@@ -228,6 +234,11 @@ def _keys(argv: list[bytes], without: bytes) -> list[bytes]:
         return argv[2:3]
     specs = [spec for spec in command.specs if without not in spec.access]
     return [argv[at] for spec in specs for at in spec.places(argv) if at < len(argv)]
+
+
+def _with_checksum(payload: bytes) -> bytes:
+    """Complete a payload whose checksum is 0. Redis 8.10 logs HIMPORT as a RESTORE of such a payload."""
+    return seal(payload[:-10], version_of(payload)) if payload.endswith(bytes(8)) else payload
 
 
 def _name(argv: list[bytes]) -> str:

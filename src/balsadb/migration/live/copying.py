@@ -16,7 +16,7 @@ from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
 from balsadb.kv.rdb.loading import load
 from balsadb.kv.rdb.modules import KEY_METADATA
-from balsadb.kv.rdb.payload import unseal
+from balsadb.kv.rdb.payload import relabel, unseal
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.store.pages import LIST
 from balsadb.migration import slices, stream_groups
@@ -121,12 +121,13 @@ class Copier:
             elif payload is None or expiry == _NO_KEY:
                 gone += [] if own is None else [key]
             else:
-                if _may_have_groups(payload):
+                known = relabel(payload)
+                if _may_have_groups(known):
                     outcome.streams.append(key)
                 if not (
-                    isinstance(own, bytes) and self._same_expiry(expiry, own_expiry) and is_same(payload, own)
+                    isinstance(own, bytes) and self._same_expiry(expiry, own_expiry) and is_same(known, own)
                 ):
-                    changed.append(Stored(self._database, key, max(0, expiry), payload))
+                    changed.append(Stored(self._database, key, max(0, expiry), known))
         refused = self._target.write(self._into, changed)
         for one in changed:
             if one.key in refused:

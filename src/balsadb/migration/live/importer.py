@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from balsadb.client.tools.ask import parse_info
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.rdb.payload import unseal
+from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.rdb.payload import relabel, unseal
 from balsadb.migration.failures import Failures
 from balsadb.migration.live.copying import Copier, Outcome
 from balsadb.migration.live.following import Follower
@@ -160,8 +161,8 @@ class Importer:
         """Copy the source's function libraries, if it has any."""
         try:
             for payload in dict.fromkeys(server.ask(0, "FUNCTION", "DUMP") for server in self.source.servers):
-                if unseal(payload):
-                    self._target.clerk(0).execute("FUNCTION", "RESTORE", payload, "REPLACE")
+                if unseal(known := relabel(payload, ROBUST)):
+                    self._target.clerk(0).execute("FUNCTION", "RESTORE", known, "REPLACE")
         except CommandFailed:
             self.failures.add_other("the functions", "their payload is damaged, or of an unknown version")
         except CommandError as error:
