@@ -88,6 +88,7 @@ QUESTIONS: tuple[tuple[str | int, ...], ...] = (
     ("EVALSHA", hashlib.sha1(SCRIPT.encode(), usedforsecurity=False).hexdigest(), 1, "elsewhere"),
 )
 """Whose answers must stay."""
+SETTINGS = {"maxmemory-db3": "67108864", "maxmemory-policy": "volatile-ttl", "notify-keyspace-events": "xE"}
 REPORT = ApplyReport(1, 2, 5, boot=3, sequence=7, commit=99, applied=97, failed=98, checksums=b"\1\2\3\4")
 NOT_DATA = {"LOCK", "LOG", "META.tmp", "spare.tmp", "END.tmp"}
 """Made anew by every start: locks, RocksDB's own notes, files in the making."""
@@ -122,6 +123,7 @@ async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
             while node.status().snapshot_index < applied:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         # What follows is in the log alone, and a later version must apply it.
+        await do("CONFIG", "SET", *(word for pair in SETTINGS.items() for word in pair))
         await do("SET", "key-03", "changed")
         await do("DEL", "key-04")
         await do("INCRBY", "counter", 41)
@@ -136,6 +138,7 @@ async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
         return {
             "member": MEMBER,
             "keys": keys,
+            "settings": SETTINGS,
             "deadlines": {"far": FAR_MS},
             "session": session.decode(),
             "replies": [[1, ["APPEND", "once", "x"], length], [2, ["INCR", "counter"], total]],

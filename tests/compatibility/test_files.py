@@ -65,6 +65,8 @@ async def check_keys(do: Client, expected: dict) -> None:
     assert await do("DBSIZE") == len(expected["keys"]) + expected.get("other_keys", 0)
     for key, deadline_ms in expected["deadlines"].items():
         assert await do("PEXPIRETIME", key) == deadline_ms
+    for name, value in expected.get("settings", {}).items():
+        assert as_json(await do("CONFIG", "GET", name)) in ([name, value], {name: value})
     for command, answer in expected.get("collections", ()):
         assert as_json(await do(*command)) == answer, command
 

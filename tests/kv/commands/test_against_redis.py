@@ -375,8 +375,8 @@ def cut(replies: bytes) -> Iterator[bytes]:
 OTHER_SINCE_7_0 = {b"WAIT", b"ZRANK", b"ZREVRANK"}
 OUR_OWN = {b"CHANGES", b"CLERK", b"HEARTBEAT", b"SENTINEL"}
 """A stock Redis knows none of them: only a Sentinel answers the last one."""
-REFUSED = {b"BGSAVE", b"SAVE", b"SHUTDOWN"}
-"""Commands that only say what to use: their flags are our own."""
+REFUSED = {b"BGREWRITEAOF", b"BGSAVE", b"SAVE", b"SHUTDOWN"}
+"""Commands without an effect here: their flags are our own."""
 SHARED = [
     name
     for name, command in COMMANDS.items()

@@ -6,7 +6,7 @@ import gc
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.commands.scripting import NOT_BUSY, COMPILING_STEPS, Compiling, charge_caller, check_caller
+from balsadb.kv.commands.scripting import COMPILING_STEPS, NOT_BUSY, Compiling, charge_caller, check_caller
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown

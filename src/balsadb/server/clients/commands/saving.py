@@ -46,7 +46,7 @@ def last_save(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _note_save(view: NodeView) -> None:
-    # Scripts wait after BGSAVE until LASTSAVE changes, so a save in the second that it shows ends in the next.
+    # Scripts wait until LASTSAVE changes. So a save in the second that it shows counts for the next second.
     view.settings.saved_s = max(view.wall_ms() // 1000, _last_save_s(view) + 1)
 
 

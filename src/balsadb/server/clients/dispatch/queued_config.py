@@ -1,7 +1,7 @@
 """CONFIG inside MULTI, where a CONFIG SET may name settings of the whole cluster.
 
-Those are merged into one CONFIG.SET, which is logged as the transaction's last command. The node does the rest
-of each CONFIG command once the transaction has run, in the client's order.
+Those are merged into one CONFIG.SET, which is logged as the transaction's last command. The node does the
+rest of each CONFIG command once the transaction has run, in the client's order.
 """
 
 from __future__ import annotations
