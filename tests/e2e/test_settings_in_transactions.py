@@ -20,7 +20,7 @@ def cluster():
 @pytest.fixture
 def client(cluster):
     with redis.Redis.from_url(f"redis://{cluster.servers[0]}", socket_timeout=60) as client:
-        client.sadd("set", 1)  # waits until the new cluster has its feature level
+        client.srem("set", 1)  # waits until the new cluster has its feature level
         client.config_set(POLICY, "noeviction", "maxmemory", 0, "hz", 10)
         client.flushall()
         yield client
