@@ -119,6 +119,14 @@ class Features:
         """The setting `script-max-memory` limits a script's memory."""
         self.abandoned_parts = level >= TRANSPARENT
         """The leader deletes the parts of a large request whose origin has stopped."""
+        self.settings_in_transactions = level >= TRANSPARENT
+        """A transaction may end with a change of the cluster's settings."""
+        self.loading_in_scripts = level >= TRANSPARENT
+        """Scripts can call SCRIPT and FUNCTION again, and pay for the code that these handle."""
+        self.settings_in_backups = level >= TRANSPARENT
+        """A backup has the cluster's settings. An older release would restore another state from it."""
+        self.template_payloads = level >= TRANSPARENT
+        """RESTORE accepts the RDB versions of Redis 8.10 and Valkey 9.2, and hash templates."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 
