@@ -1,0 +1,34 @@
+"""When a node counts as ready."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from balsadb.raft.types import Configuration
+from balsadb.server.status.readiness import why_unready
+
+
+@pytest.mark.parametrize(
+    ("configuration", "reason"),
+    [
+        (Configuration(voters=(1, 3)), "this node is not a member of the cluster yet"),
+        (Configuration((1, 3), learners=(4,), promote=(4,)), "this node is a learner and does not vote yet"),
+        (Configuration((1, 3, 4), outgoing=(1, 3)), None),
+        (Configuration((1, 3, 4)), None),
+    ],
+)
+def test_a_new_node_that_has_caught_up_is_ready_only_once_it_votes(configuration, reason):
+    replica = SimpleNamespace(
+        configuration=configuration,
+        view=SimpleNamespace(id=4, eligible=True, leader=1),
+        gate=SimpleNamespace(diverged=False),
+        repair=SimpleNamespace(refusal=None),
+        options=SimpleNamespace(stale_read_ms=1000),
+        stale_ms=lambda now_ms: 0,
+        removed=False,
+        loading=False,
+        is_busy=False,
+    )
+    assert why_unready(replica, 0) == reason
