@@ -142,6 +142,18 @@ def test_prometheus_looks_at_the_age_of_the_newest_backup(ages, limits, uptime, 
     check_alerts(series, alerts, tmp_path)
 
 
+def test_nodes_of_one_name_in_two_clusters_are_not_mixed_up(tmp_path):
+    figures = {
+        'balsadb_member_silence_seconds{job="balsadb/a/db", instance="db-1", member="2"}': 60,
+        'balsadb_role{job="balsadb/a/db", instance="db-1", role="leader"}': 0,
+        'balsadb_role{job="balsadb/b/db", instance="db-1", role="leader"}': 1,
+    }
+    check_alerts(
+        [{"series": name, "values": f"{figure}+0x10"} for name, figure in figures.items()], set(), tmp_path
+    )
+    assert [rule["alert"] for rule in RULES if re.search(r"\b(on|by) \((?!job)", rule["expr"])] == []
+
+
 def check_alerts(series, alerts, tmp_path):
     firing = {
         "expr": 'max by (alertname) (ALERTS{alertstate="firing"})',

@@ -35,7 +35,7 @@ groups:
           description: "/readyz on the node says why in one sentence."
 
       - alert: BalsadbMemberSilent
-        expr: balsadb_member_silence_seconds > 30 and on (instance) balsadb_role{role="leader"} == 1
+        expr: balsadb_member_silence_seconds > 30 and on (job, instance) balsadb_role{role="leader"} == 1
         labels: {severity: warning}
         annotations:
           summary: "The leader has not heard node {{ $labels.member }} for {{ $value | humanizeDuration }}"
@@ -75,7 +75,7 @@ groups:
           description: "Every write waits for the syncs of a majority. Another program on the same disk, a full one, or one that fails. A leader with such a disk hands over by itself."
 
       - alert: BalsadbSlowCommits
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(balsadb_commit_duration_seconds_bucket[5m]))) > 0.5 and on (instance) balsadb_role{role="leader"} == 1
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(balsadb_commit_duration_seconds_bucket[5m]))) > 0.5 and on (job, instance) balsadb_role{role="leader"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -124,7 +124,7 @@ groups:
           description: "Nothing of them happened. There is no leader, the node still starts, or it holds too many requests."
 
       - alert: BalsadbFilesRunOut
-        expr: process_open_fds / process_max_fds > 0.85 and on (instance) balsadb_ready
+        expr: process_open_fds / process_max_fds > 0.85 and on (job, instance) balsadb_ready
         for: 5m
         labels: {severity: warning}
         annotations:
