@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import re
+import secrets
+import shlex
+import socket
 import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
 import pytest
+import redis
 
 from balsadb.server.config import make_config
 from balsadb.server.node import DRAIN_SECONDS_MAX
 from balsadb.server.runtime.failure import EXIT_FAULT
+from balsadb.server.telemetry import systemd
+from balsadb.testing import free_ports
+from balsadb.util.address import parse_address
 from installed import require
 from operations_page import PAGE, settings
 
@@ -59,8 +70,68 @@ def test_it_stops_by_the_signal_that_drains_and_has_the_time_for_it():
     assert int(value("TimeoutStopSec")) > 2 * DRAIN_SECONDS_MAX
 
 
-def test_it_says_no_more_of_its_start_than_is_true():
-    assert value("Type") == "exec", "the server does not tell systemd when it is ready"
+@pytest.fixture
+def manager(monkeypatch):
+    """The socket at which systemd waits for messages."""
+    if sys.platform != "linux":
+        pytest.skip("abstract sockets are Linux's")
+    name = f"balsadb-{secrets.token_hex(8)}"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0{name}")
+        manager.settimeout(60)
+        monkeypatch.setenv("NOTIFY_SOCKET", f"@{name}")
+        yield manager
+
+
+@pytest.mark.slow
+@pytest.mark.extra
+def test_a_node_and_a_proxy_report_their_start_and_their_stop_and_survive_a_reload(manager, tmp_path):
+    node, peer, proxy = (f"127.0.0.1:{port}" for port in free_ports(3))
+    serve = f"serve --data-dir {tmp_path} --listen {node} --peer-listen {peer} --http-listen off"
+    units = [("balsadb", node, serve), ("balsadb-proxy", proxy, f"proxy --servers {node} --listen {proxy}")]
+    with contextlib.ExitStack() as stack:
+        processes = []
+        for name, address, words in units:
+            unit = (FOLDER / f"{name}.service").read_text()
+            assert "\nType=notify\n" in unit
+            process = stack.enter_context(subprocess.Popen([sys.executable, "-m", "balsadb", *words.split()]))
+            stack.callback(process.kill)
+            processes.append(process)
+            # A node repeats its message, with a status.
+            while manager.recv(1024) != (b"READY=1\nSTATUS=ready" if name == "balsadb" else b"READY=1"):
+                pass
+            reload = re.search(r"\nExecReload=(.*)", unit)[1].replace("$MAINPID", str(process.pid))
+            subprocess.run(shlex.split(reload), check=True)
+            with redis.Redis(*parse_address(address)) as client:
+                assert client.set("key", name)
+        for process in reversed(processes):
+            process.terminate()
+            while not manager.recv(1024).startswith(b"STOPPING=1"):
+                pass
+            assert process.wait(60) == 0
+
+
+@pytest.mark.parametrize(
+    ("seconds", "status"), [(60, b"ready"), (0, b"no leader is known")], ids=["elected", "waits for others"]
+)
+def test_a_node_has_started_once_it_serves_or_has_waited_for_the_others(
+    manager, monkeypatch, seconds, status
+):
+    monkeypatch.setattr(systemd, "START_SECONDS_MAX", seconds)
+    reasons = iter(["no leader is known"] * 2)
+
+    async def first_message() -> bytes:
+        reporting = asyncio.create_task(systemd.report(lambda: next(reasons, None)))
+        message = await asyncio.to_thread(manager.recv, 1024)
+        reporting.cancel()
+        return message
+
+    assert asyncio.run(first_message()) == b"READY=1\nSTATUS=" + status
+
+
+def test_a_message_that_nobody_takes_does_no_harm(monkeypatch, tmp_path):
+    monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "gone"))
+    systemd.notify("READY=1")
 
 
 def test_it_may_open_the_files_that_ten_thousand_clients_need():

@@ -8,6 +8,7 @@ import signal
 
 from balsadb.proxy.server import SPARE_FILES, Proxy, ProxyConfig
 from balsadb.server.runtime import descriptors
+from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_addresses
 
@@ -29,6 +30,8 @@ async def _serve(config: ProxyConfig) -> None:
 
                 await stack.enter_async_context(serving(proxy, config.http_listen))
             event_log.say("ready", listen=config.listen, servers=format_addresses(config.servers))
+            systemd.notify("READY=1")
+            stack.callback(systemd.notify, "STOPPING=1")
             await loop.create_future()
     event_log.say("stopped", status=0)
 

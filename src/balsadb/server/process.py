@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import signal
 from collections.abc import Coroutine
@@ -16,6 +17,7 @@ from balsadb.server.peers import names
 from balsadb.server.peers.joining import RemovedError
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.watchdog import Watchdog
+from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log, forward_logging
 
 
@@ -52,13 +54,15 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
         nonlocal starting
         node = Node(config)
         loop.add_signal_handler(signal.SIGHUP, node.reload)
-        async with node:
+        async with node, contextlib.AsyncExitStack() as stack:
             starting = None
+            stack.callback(asyncio.create_task(systemd.report(node.unready), name="systemd").cancel)
             watchdog.watch(node.replica)
             if bootstrap is not None and (reason := await _unless(stop, bootstrap.watch(node))):
                 return reason
             await stop.wait()
             event_log.say("stopping", signal=told[0])
+            systemd.notify("STOPPING=1\nSTATUS=stopping")
         return None
 
     try:

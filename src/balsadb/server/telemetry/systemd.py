@@ -1,0 +1,39 @@
+"""Reports a process's state to systemd, by the protocol of sd_notify(3)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from collections.abc import Callable
+from typing import Final
+
+SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
+START_SECONDS_MAX: Final = 5.0
+"""How long after its ports have opened a node counts as started even if it can't serve. The first nodes of a
+cluster can't until the others run, and those may be started only after `systemctl start` has returned."""
+START_LOOK_SECONDS: Final = 0.05
+LOOK_SECONDS: Final = 1.0
+
+
+def notify(message: str) -> None:
+    """Send lines such as `READY=1`. Without systemd, or if it does not take them, nothing happens."""
+    if path := os.environ.get(SOCKET_VARIABLE):
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+            channel.setblocking(False)
+            channel.sendto(message.encode(), "\0" + path[1:] if path.startswith("@") else path)
+
+
+async def report(unready: Callable[[], str | None]) -> None:
+    """Report a node's start, and keep the status line of its unit up to date, until cancelled."""
+    if not os.environ.get(SOCKET_VARIABLE):
+        return
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + START_SECONDS_MAX
+    while unready() is not None and loop.time() < deadline:  # noqa: ASYNC110
+        await asyncio.sleep(START_LOOK_SECONDS)
+    while True:
+        # Repeated, since systemd drops messages when its queue is full.
+        notify(f"READY=1\nSTATUS={unready() or 'ready'}")
+        await asyncio.sleep(LOOK_SECONDS)
