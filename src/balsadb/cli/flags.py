@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
+from balsadb.cli.own_node import own_flags
 from balsadb.client.config.tls import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE
 from balsadb.settings.serve import SETTINGS
 from balsadb.settings.setting import Setting
@@ -69,6 +70,14 @@ _TLS_FLAGS = {
 }
 
 
+def _take_own_flags(options: dict[str, Any]) -> None:
+    """Fill in the flags that are not given from the settings of this machine's node."""
+    has_login = options.get("user") or os.environ.get("BALSADB_PASSWORD")
+    for name, value in own_flags().items():
+        if name in options and not options[name] and not (name == "password_file" and has_login):
+            options[name] = value
+
+
 def talks(command: Callable[..., None]) -> Callable[..., None]:
     """Add the TLS flags to a command that connects to servers.
 
@@ -78,6 +87,8 @@ def talks(command: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(*args: Any, **options: Any) -> None:
+        if not options.get("servers"):
+            _take_own_flags(options)
         files = {}
         if directory := options.pop("certs"):
             os.environ[CERTS_VARIABLE], files = directory, find_files(directory, "tls_ca")
