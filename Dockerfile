@@ -1,7 +1,8 @@
-# An image of one BalsaDB server. It needs a name, its peers and a volume; see deploy/compose.yaml and
-# deploy/helm/ for whole clusters.
+# An image of one BalsaDB server: a single node, or with a name and its peers a node of a cluster.
+# docs/containers.md is the manual.
 #
 #   docker build -t balsadb .
+#   docker run -e BALSADB_INSECURE=1 -p 127.0.0.1:6379:7001 balsadb
 
 FROM python:3.11-slim-bookworm AS build
 WORKDIR /src
@@ -19,7 +20,8 @@ RUN groupadd --system --gid 10001 balsadb \
                --shell /usr/sbin/nologin balsadb \
     && install --directory --owner=balsadb --group=balsadb --mode=0700 /var/lib/balsadb
 COPY --from=build /opt/balsadb /opt/balsadb
-# Flags win over these. Clients and peers are sent to the host of --name.
+# Flags win over these. Clients and peers are sent to the host of --name. A single node keeps its peer
+# port on loopback.
 ENV PATH=/opt/balsadb/bin:$PATH \
     BALSADB_DATA_DIR=/var/lib/balsadb \
     BALSADB_LISTEN=0.0.0.0:7001 \
@@ -33,6 +35,6 @@ EXPOSE 7001 8001 9001
 STOPSIGNAL SIGTERM
 # Ready means: it can serve. A node that waits for a majority is unhealthy and must not be killed for it.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=3 \
-    CMD ["python", "-c", "import urllib.request; urllib.request.urlopen('http://127.0.0.1:9001/readyz', timeout=2)"]
+    CMD ["python", "-c", "import urllib.request; urllib.request.urlopen('http://localhost:9001/readyz', timeout=2)"]
 ENTRYPOINT ["balsadb"]
 CMD ["serve"]

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
+from pathlib import Path
 
 import typer
 
+from balsadb.cli.alone import complete
 from balsadb.cli.main import app
 from balsadb.server.config import SETTINGS, ServeConfig, make_config
 
 SERVE = typer.main.get_command(app).commands["serve"]  # type: ignore[attr-defined]
+_PARAMETERS = {parameter.name: parameter for parameter in SERVE.params}
+_LAST_STAGE = (Path(__file__).parents[2] / "Dockerfile").read_text().rpartition("\nFROM ")[2]
+IMAGE_VARIABLES = dict(re.findall(r"(BALSADB_\w+)=(\S+)", _LAST_STAGE))
 
 
 def parse_serve(words: Sequence[str], environment: dict[str, str]) -> ServeConfig:
@@ -21,8 +27,8 @@ def parse_serve(words: Sequence[str], environment: dict[str, str]) -> ServeConfi
         setting = name.removeprefix("BALSADB_").lower()
         if name.startswith("BALSADB_"):
             assert setting.replace("_", "-") in SETTINGS, f"balsadb serve has no {name}"
-            given.setdefault(setting, value)
-    return make_config(given)
+            given.setdefault(setting, _PARAMETERS[setting].type.convert(value, None, None))
+    return make_config(complete(given))
 
 
 def _with_values_joined(words: Sequence[str]) -> list[str]:

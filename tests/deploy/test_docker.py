@@ -6,15 +6,23 @@ import ast
 import fnmatch
 import json
 import re
+import socket
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 import yaml
 
+import balsadb.redis
+from balsadb import BlockingClerk
+from balsadb.errors import UsageError
+from balsadb.server.auth import protection
 from balsadb.server.http import server as http
+from balsadb.testing import free_ports
 from balsadb.util.address import parse_address
 from deploy.settings import parse_serve
+from e2e.load import wait_until
 from installed import require
 
 ROOT = Path(__file__).parents[2]
@@ -34,7 +42,7 @@ SERVICES = COMPOSE["services"]
 ENVIRONMENT = dict(
     word.split("=", 1) for name, rest in FINAL if name == "ENV" for word in rest.split() if "=" in word
 )
-PROBED = re.compile(r"urlopen\('http://127\.0\.0\.1:(\d+)(/\w+)'")
+PROBED = re.compile(r"urlopen\('http://(?:127\.0\.0\.1|localhost):(\d+)(/\w+)'")
 
 
 def only(name: str) -> str:
@@ -108,6 +116,61 @@ def test_the_builder_gets_only_what_it_copies():
     assert {name.split("/")[0] for name in names if let_in(name.split("/")[0])} == wanted
     assert not let_in("deploy")
     assert not let_in(".git")
+
+
+def test_without_the_settings_of_a_cluster_it_is_one_node_whose_peer_port_is_closed_to_others(tmp_path):
+    more = {"BALSADB_DATA_DIR": str(tmp_path), "BALSADB_PASSWORD_FILE": "password"}
+    config = parse_serve(["serve"], ENVIRONMENT | more)
+    protection.check(config)
+    assert (config.cluster, config.peer_listen) == ({1: "127.0.0.1:8001"}, "127.0.0.1:8001")
+    assert (config.listen, config.advertise) == ("0.0.0.0:7001", f"{socket.gethostname()}:7001")
+    with pytest.raises(UsageError, match=r"--password-file.*--insecure"):
+        protection.check(parse_serve(["serve"], ENVIRONMENT | {"BALSADB_DATA_DIR": str(tmp_path)}))
+
+
+def test_the_services_of_the_manual_are_single_nodes_at_the_port_of_redis(tmp_path):
+    blocks = re.findall(r"(?s)```diff\n(.*?)```", (ROOT / "docs/containers.md").read_text())
+    assert len(blocks) == 2
+    for block in blocks:
+        after = "\n".join(line[1:] for line in block.splitlines() if not line.startswith("-"))
+        service = yaml.safe_load(after)["services"]["redis"]
+        variables = {
+            name: str(value) for name, value in service.get("environment", service.get("env")).items()
+        }
+        variables.pop("BALSADB_PASSWORD", None)
+        config = parse_serve(["serve"], ENVIRONMENT | variables | {"BALSADB_DATA_DIR": str(tmp_path)})
+        port = parse_address(config.listen)[1]
+        assert service.get("ports", [f"{port}:{port}"]) == [f"6379:{port}"]
+
+
+@pytest.mark.slow
+@pytest.mark.extra
+def test_one_node_gets_healthy_keeps_its_data_and_serves_clients_that_can_not_reach_its_name(tmp_path):
+    ports = dict(zip(("7001", "8001", "9001"), map(str, free_ports(3)), strict=True))
+
+    def moved(text: str) -> str:
+        return re.sub("|".join(ports), lambda found: ports[found[0]], text).replace("0.0.0.0", "127.0.0.1")
+
+    variables = {name: moved(value) for name, value in ENVIRONMENT.items() if name != "PATH"}
+    variables |= {"BALSADB_DATA_DIR": str(tmp_path), "BALSADB_INSECURE": "1"}
+    check = [sys.executable, *json.loads(moved(re.search(r"CMD (\[.*\])", only("HEALTHCHECK"))[1]))[1:]]
+
+    def is_healthy() -> bool:
+        return subprocess.run(check, env={}, capture_output=True).returncode == 0
+
+    assert not is_healthy()
+    for count in 1, 2:
+        # Each container has another host name, and behind a published port no client reaches it.
+        variables["BALSADB_ADVERTISE"] = f"127.0.0.1:{free_ports(1)[0]}"
+        with subprocess.Popen([sys.executable, "-m", "balsadb", "serve"], env=variables) as node:
+            try:
+                wait_until(is_healthy, 60, "the node is healthy")
+                with BlockingClerk(variables["BALSADB_LISTEN"]) as clerk:
+                    assert clerk.increment("starts") == count
+                with balsadb.redis.Redis.from_url(f"redis://{variables['BALSADB_LISTEN']}") as client:
+                    assert client.incr("calls") == count
+            finally:
+                node.terminate()
 
 
 # ------------------------------------------------------------------------------- compose

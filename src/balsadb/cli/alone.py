@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import socket
 import time
 from collections.abc import Mapping
 from typing import Final
@@ -12,9 +13,10 @@ from balsadb.cli.claims import claim
 from balsadb.errors import DataError, NoServer, OutcomeUnknown, ProtocolError, UsageError
 from balsadb.server.config import parse_members
 from balsadb.storage.directory.meta import META_BYTES_MAX, Meta, decode_meta
-from balsadb.util.address import is_loopback, parse_address
+from balsadb.util.address import format_address, is_loopback, parse_address
 
 HOST: Final = "127.0.0.1"
+WILDCARDS: Final = ("0.0.0.0", "::")
 CLIENT_PORT, PEER_PORT, HTTP_PORT = 7001, 8001, 9001
 """The default ports of a server, the same as those of node 1 in `balsadb demo`."""
 PORTS_TRIED: Final = 100
@@ -32,16 +34,33 @@ OF_A_CLUSTER: Final = ("id", "cluster", "join", "peer_listen", "name", "peers")
 def complete(settings: Mapping[str, object]) -> dict[str, object]:
     """Return `settings` with defaults added, for a single node or for a node that joins a local cluster."""
     given = {name: value for name, value in settings.items() if value is not None}
+    peer_address = None
+    if given.keys() & set(OF_A_CLUSTER) == {"peer_listen"} and (peer_address := _for_nobody(given)):
+        del given["peer_listen"]
     if told := given.keys() & set(OF_A_CLUSTER):
         if told == {"join"} and is_loopback([parse_address(str(given["join"]), "--join")]):
             return _beside(given)
         return given
     directory = str(given.get("data_dir") or state_directory())
-    cluster = _began_as(directory) or {1: f"{HOST}:{_free(PEER_PORT)}"}
+    cluster = _began_as(directory) or {1: peer_address or f"{HOST}:{_free(PEER_PORT)}"}
     found = {"id": min(cluster), "data_dir": directory, "cluster": cluster, "listen": f"{HOST}:{CLIENT_PORT}"}
     if "http_listen" not in given:
         found["http_listen"] = f"{HOST}:{_free(HTTP_PORT)}"
+    host, port = parse_address(str(given.get("listen", found["listen"])), "--listen")
+    if host in WILDCARDS:
+        found["advertise"] = format_address(socket.gethostname(), port)
     return {**found, **given}
+
+
+def _for_nobody(given: Mapping[str, object]) -> str | None:
+    """Return a single node's peer address, unless `--peer-listen` names a host at which others reach it.
+
+    The image sets a wildcard for the nodes of a cluster. A single node has no use for an open peer port.
+    """
+    host, port = parse_address(str(given["peer_listen"]), "--peer-listen")
+    if host in WILDCARDS:
+        return format_address(HOST, port)
+    return format_address(host, port) if is_loopback([(host, port)]) else None
 
 
 def state_directory() -> str:
