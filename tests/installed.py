@@ -23,7 +23,7 @@ PACKAGES: Final[Mapping[str, str]] = {
     "etcd": "",  # this and the Kubernetes programs run the Helm chart; conda-forge has them
     "gcc": "gcc libc6-dev",  # compiles the package and the load generator
     "git": "git",  # gives a checkout to pip, and the code of earlier releases
-    "helm": "",
+    "helm": "",  # renders the chart; .ci/install gets it
     "ip": "iproute2",  # makes networks of several machines
     "kube-apiserver": "",
     "kube-controller-manager": "",

@@ -14,5 +14,8 @@ runs:
     - name: Install actionlint, which Debian does not have
       run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
       shell: bash
+    - uses: azure/setup-helm@v4
+      with:
+        version: v4.2.0
     - run: .ci/install
       shell: bash
