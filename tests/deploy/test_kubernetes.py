@@ -2,114 +2,36 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import json
-import os
-import subprocess
-import sys
-from pathlib import Path
+import re
 
 import pytest
 
-import balsadb
-from compatibility import releases
-from deploy.kubernetes.control_plane import ControlPlane
-from deploy.kubernetes.kubelet import DESK, Kubelet
+from deploy.chart import CHART, parent_chart
+from deploy.kubernetes import cert_manager
+from deploy.kubernetes.cluster import PAGE, SECONDS, Cluster
 from e2e.load import wait_until
-from e2e.network import Network
 from installed import require
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
-ROOT = Path(__file__).parents[2]
-CHART = ROOT / "deploy/helm/balsadb"
-NAMES = [f"balsadb-{ordinal}.balsadb-peers" for ordinal in range(1, 6)]
-SECONDS = 180
-
-
-class Cluster:
-    def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
-        require("curl")
-        self.directory, self._stack = directory, stack
-        network = stack.enter_context(Network([DESK, *NAMES], directory))
-        self._desk = network.machines[DESK]
-        self.plane = ControlPlane(directory, stack)
-        self.run = self.plane.run
-        old = releases.sources("0.3.0", directory / "release", "deploy/kubernetes")
-        sources = {"new": Path(balsadb.__file__).parents[1], "old": old}
-        self.kubelet = Kubelet(
-            self.plane, network, {name: self._image(name, path) for name, path in sources.items()}, directory
-        )
-        stack.callback(self.kubelet.close)
-        self.environment = os.environ | {"BALSADB_SERVERS": ",".join(f"{name}:7001" for name in NAMES[:3])}
-
-    def _image(self, name: str, source: Path) -> Path:
-        program = self.directory / name / "balsadb"
-        program.parent.mkdir()
-        program.write_text(f'#!/bin/sh\nPYTHONPATH={source} exec {sys.executable} -P -m balsadb "$@"\n')
-        program.chmod(0o755)
-        return program.parent
-
-    def balsadb(self, *words: str) -> subprocess.CompletedProcess[str]:
-        line = self._desk.inside(str(self.directory / "new/balsadb"), *words)
-        return subprocess.run(line, capture_output=True, text=True, env=self.environment, timeout=SECONDS)
-
-    def upgrade(self, values: str) -> None:
-        self.run(f"helm upgrade balsadb {CHART} --reuse-values --set {values}")
-
-    def wait_for(self, replicas: int, image: str = "new") -> list[int]:
-        """Wait until all pods are ready and are the only voters; return their ids, by ordinal."""
-        ids: dict[str, int] = {}
-
-        def is_settled() -> bool:
-            pods = [pod for pod in list(self.kubelet.pods.values()) if pod.is_alive() and pod.name[-2] == "-"]
-            if [(pod.is_ready, pod.is_deleted, pod.image) for pod in pods] != [
-                (True, False, image)
-            ] * replicas:
-                return False
-            members = json.loads(self.balsadb("member", "list", "--json").stdout or "{}").get("members", ())
-            ids.clear()
-            ids.update({member["peer_address"]: member["id"] for member in members})
-            return [(one["role"], one["connected"]) for one in members] == [("voter", 1)] * replicas
-
-        wait_until(is_settled, SECONDS, f"{replicas} pods are the voters")
-        return [ids[f"{name}:8001"] for name in NAMES[:replicas]]
-
-    def lose(self, *ordinals: int) -> None:
-        """Destroy pods with their volumes."""
-        names = [f"balsadb-{ordinal}" for ordinal in ordinals]
-        self.run(f"kubectl delete pvc {' '.join(f'data-{name}' for name in names)}")
-        self.run(f"kubectl delete pod {' '.join(names)}")
-
-    @contextlib.contextmanager
-    def load(self):
-        line = self._desk.inside(sys.executable, str(Path(__file__).parent / "kubernetes/writer.py"))
-        with subprocess.Popen(line, stdout=subprocess.PIPE, text=True, env=self.environment) as writer:
-            try:
-                assert writer.stdout.readline() == "writing\n"
-                yield
-                writer.terminate()
-                self.written = writer.communicate(timeout=SECONDS)[0].strip()
-                assert writer.returncode == 0
-            finally:
-                writer.kill()
-
 
 @pytest.fixture
-def cluster(tmp_path):
+def make_cluster(tmp_path):
     with contextlib.ExitStack() as stack:
-        yield Cluster(tmp_path, stack)
+        yield lambda name="balsadb", old="", ipv6=False: Cluster(tmp_path, stack, name, old, ipv6)
 
 
-def test_a_cluster_is_upgraded_resized_and_repaired_under_load(cluster):
+def test_a_cluster_is_upgraded_resized_and_repaired_under_load(make_cluster):
+    cluster = make_cluster(old="0.3.0")
     run, directory = cluster.run, cluster.directory
+    cluster.make_secret()
     run(
-        f"cd {directory}; umask 077; openssl rand -hex 32 > peer-secret; openssl rand -hex 32 > password\n"
-        "kubectl create secret generic balsadb --from-file=peer-secret --from-file=password\n"
-        "sed -i 's/ image: .*/ image: old/' release/deploy/kubernetes/statefulset.yaml\n"
+        f"cd {directory}; sed -i 's/ image: .*/ image: old/' release/deploy/kubernetes/statefulset.yaml\n"
         "kubectl apply -f release/deploy/kubernetes"
     )
-    cluster.environment |= dict.fromkeys(("BALSADB_PASSWORD_FILE", "PASSWORD_FILE"), f"{directory}/password")
     assert cluster.wait_for(3, "old") == [1, 2, 3]
     with cluster.load():
         run("kubectl delete statefulset balsadb --cascade=orphan")
@@ -144,9 +66,10 @@ def test_a_cluster_is_upgraded_resized_and_repaired_under_load(cluster):
     assert cluster.balsadb("get", "count").stdout.strip() == cluster.written
 
 
-def test_a_cluster_with_tls_is_installed_backed_up_restored_and_used_through_the_sidecar(cluster):
+def test_a_cluster_with_tls_is_installed_backed_up_restored_and_used_through_the_sidecar(make_cluster):
+    cluster = make_cluster()
     run, certs = cluster.run, cluster.directory / "certs"
-    made = cluster.balsadb("certs", "init", str(certs), "--any-id", ",".join(["balsadb", *NAMES]))
+    made = cluster.balsadb("certs", "init", str(certs), "--any-id", ",".join(["balsadb", *cluster.names]))
     assert made.returncode == 0, made.stderr
     run(f"kubectl create secret generic balsadb --from-file={certs}/balsadb")
     storage = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
@@ -186,3 +109,109 @@ def test_a_cluster_with_tls_is_installed_backed_up_restored_and_used_through_the
     )
     (log,) = cluster.directory.glob("shop-*.log")
     assert cluster.written in log.read_text().splitlines()
+
+
+def test_a_release_of_the_first_chart_is_upgraded_in_place_with_its_values(make_cluster):
+    cluster = make_cluster(old="0.4.0")
+    cluster.make_secret()
+    cluster.run(f"helm install balsadb {cluster.directory}/release/deploy/helm/balsadb --set image=old")
+    assert cluster.wait_for(3, "old") == [1, 2, 3]
+    with pytest.raises(AssertionError, match="set fullnameOverride=balsadb to keep them"):
+        cluster.upgrade("nameOverride=db")
+    with cluster.load():
+        cluster.upgrade("image=new")
+        assert cluster.wait_for(3) == [1, 2, 3]
+
+
+def test_an_upgrade_repairs_a_mistyped_image_on_ipv6_and_commands_in_a_pod_need_no_flags(make_cluster):
+    cluster = make_cluster(ipv6=True)
+    cluster.make_secret()
+    cluster.run(f"helm install balsadb {CHART} --set image=mistyped,serviceAccount.create=true")
+    assert ":" in cluster.plane.call("/services/balsadb")["spec"]["clusterIP"]
+    wait_until(lambda: len(cluster.kubelet.pods) == 4, SECONDS, "the pods are pending")
+    cluster.run(f"helm upgrade balsadb {CHART} --reuse-values --set image=new --wait --timeout {SECONDS}s")
+    assert cluster.wait_for(3) == [1, 2, 3]
+    pod = cluster.kubelet.live("balsadb-2")
+    for words in "put greeting hello", "member list", "digest", f"backup {cluster.directory}/a.balsa":
+        done = pod.execute("balsadb", *words.split())
+        assert done.returncode == 0, done.stderr
+    assert cluster.balsadb("get", "greeting").stdout.strip() == "hello"
+
+
+def test_a_subchart_gets_its_certificates_from_cert_manager_and_renewed_ones_without_a_restart(make_cluster):
+    cluster = make_cluster("shop-balsadb")
+    cluster.make_secret("shop-balsadb")
+    cert_manager.define(cluster.plane)
+    # The stand-in for the kubelet does not wait for Secrets, so there are no pods until they exist.
+    shop, values = parent_chart(cluster.directory), "--set balsadb.certManager.enabled=true,balsadb.image"
+    cluster.run(f"helm install shop {shop} {values}=none --set balsadb.updateStrategy=OnDelete")
+    issuers = cert_manager.Issuers(cluster.plane)
+    issuers.issue(days=30)
+    cluster.run(f"helm upgrade shop {shop} {values}=new")
+    ca = cluster.directory / "ca.pem"
+    ca.write_bytes(base64.b64decode(cluster.plane.call("/secrets/shop-balsadb-tls")["data"]["ca.crt"]))
+    cluster.environment |= {"BALSADB_TLS_CA": str(ca), "CA": str(ca)}
+    assert cluster.wait_for(3) == [1, 2, 3]
+    pods = [cluster.kubelet.live(f"shop-balsadb-{ordinal}") for ordinal in (1, 2, 3)]
+    starts = [pod.starts for pod in pods]
+
+    def days_left(ordinal: int) -> list[int]:
+        url = f"https://{cluster.names[ordinal]}:9001/metrics"
+        text = pods[0].execute("curl", "-fsS", "--noproxy", "*", "--cacert", str(ca), url).stdout
+        found = re.findall(r"(?m)^balsadb_certificate_expiry_seconds.* (\S+)$", text)
+        return [round(cert_manager.days_until(float(seconds))) for seconds in found]
+
+    assert days_left(0).count(30) == 2
+    with cluster.load():
+        issuers.issue(days=90)
+        wait_until(lambda: all(days_left(n).count(90) == 2 for n in range(3)), SECONDS, "they are taken up")
+    assert pods[2].execute("balsadb", "digest").returncode == 0
+    assert [(pod.starts, pod.is_deleted) for pod in pods] == [(count, False) for count in starts]
+
+
+def test_the_manual_changes_the_password_and_turns_on_tls_under_load(make_cluster):
+    cluster = make_cluster()
+    cluster.make_secret()
+    cluster.run(f"helm install balsadb {CHART} --set image=new")
+    cluster.wait_for(3)
+    blocks = re.findall(r"(?s)```\n(.*?)```", PAGE.read_text())
+
+    def follow(words: str) -> None:
+        (block,) = [block for block in blocks if words in block]
+        lines = block.replace("deploy/helm/balsadb", str(CHART))
+        cluster.run(f"cd {cluster.directory}; PATH={cluster.directory}/new:$PATH\n{lines}")
+
+    def accepts(file: str) -> bool:
+        flags = "--password-file", f"{cluster.directory}/{file}"
+        lists = [
+            cluster.balsadb("member", "list", *flags, f"--servers={name}:7001") for name in cluster.names[:3]
+        ]
+        return [done.returncode for done in lists] == [0] * 3
+
+    with cluster.load():
+        follow("> new-password")
+        wait_until(lambda: accepts("new-password"), SECONDS, "the new password is valid")
+        assert accepts("password")
+    (cluster.directory / "old-password").hardlink_to(cluster.directory / "password")
+    follow("mv new-password password")
+    wait_until(lambda: not accepts("old-password"), SECONDS, "the old password is refused")
+    assert len(cluster.kubelet.pods) == 4  # with the Job; none was restarted
+
+    def is_rolled_out() -> bool:
+        found = json.loads(cluster.run("kubectl get statefulset balsadb -o json"))
+        status = found["status"]
+        is_seen = status["observedGeneration"] == found["metadata"]["generation"]
+        return is_seen and status["currentRevision"] == status["updateRevision"]
+
+    with cluster.load():
+        follow("balsadb certs init")
+        follow("tls-optional=true")
+        wait_until(is_rolled_out, SECONDS, "all pods have certificates")
+    ca = f"{cluster.directory}/certs/client/ca.pem"
+    cluster.environment |= {"BALSADB_TLS_CA": ca, "CA": ca}
+    with cluster.load():
+        follow("tls-optional=false")
+        wait_until(is_rolled_out, SECONDS, "all pods need TLS")
+    assert cluster.wait_for(3) == [1, 2, 3]
+    del cluster.environment["BALSADB_TLS_CA"]
+    assert not accepts("password")

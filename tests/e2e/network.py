@@ -45,8 +45,8 @@ class Namespace:
 class Network:
     """Machines by name."""
 
-    def __init__(self, names: Sequence[str], directory: Path) -> None:
-        """`directory` takes the tables of hosts."""
+    def __init__(self, names: Sequence[str], directory: Path, *, ipv6: bool = False) -> None:
+        """`directory` takes the tables of hosts. With `ipv6` the machines have no IPv4 address."""
         require("ip")
         if os.geteuid() != 0:
             lacks("root")
@@ -54,7 +54,9 @@ class Network:
         self._switch.run("ip link add switch type bridge && ip link set switch up")
         self.machines = {name: Namespace() for name in names}
         hosts = "127.0.0.1 localhost\n"
-        hosts += "".join(f"{NET}.{number} {name}\n" for number, name in enumerate(names, 1))
+        net, suffix = ("fd77::", "/64 nodad") if ipv6 else (f"{NET}.", "/24")
+        self.addresses = {name: f"{net}{number}" for number, name in enumerate(names, 1)}
+        hosts += "".join(f"{address} {name}\n" for name, address in self.addresses.items())
         (directory / "hosts").write_text(hosts)
         for number, machine in enumerate(self.machines.values(), 1):
             self._switch.run(
@@ -62,7 +64,7 @@ class Network:
                 f" && ip link set port{number} master switch up"
             )
             machine.run(
-                f"ip address add {NET}.{number}/24 dev eth0 && ip link set eth0 up"
+                f"ip address add {net}{number}{suffix} dev eth0 && ip link set eth0 up"
                 f" && mount --bind '{directory}/hosts' /etc/hosts"
             )
 

@@ -1,17 +1,33 @@
-# docs/kubernetes.md is the manual. All objects are named after the release.
+# docs/kubernetes.md is the manual. Unknown values are refused.
 
-# Required. No image is published; build one and push it to your registry.
+# Required. No image is published; build one and push it to your registry. Also {repository, tag, digest}.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# Objects are named RELEASE, or RELEASE-balsadb in a subchart. These make it RELEASE-NAME, or NAME.
+# Another name is another cluster, with empty volumes.
+nameOverride: ""
+fullnameOverride: ""
+
 # Three tolerate one failure, five tolerate two. Change it with `helm upgrade`, not with `kubectl scale`.
 replicas: 3
 
-# An existing Secret; by default the release's name. Its keys are `password` and `peer-secret`, or with `tls`
-# the files of a node's directory from `balsadb certs init --any-id`.
-secret: ""
+# By default it is named like the other objects. Its keys are `password` and `peer-secret`, and with `tls` the
+# files of a node's directory from `balsadb certs init --any-id`. `secret` is another name of this value.
+existingSecret: ""
 tls: false
+
+# TLS with certificates from cert-manager. The Secret then needs only `password`.
+certManager:
+  enabled: false
+  # The issuer for the client port, such as {name: company, kind: ClusterIssuer}. It must fill in ca.crt.
+  # Default: a CA of this release. The peers always have a CA of their own.
+  issuerRef: {}
+  # Further names by which clients reach the cluster.
+  dnsNames: []
+  duration: 2160h
+clusterDomain: cluster.local
 
 # Three times the data plus 1 GiB. Kubernetes can't change these in an existing StatefulSet.
 storage:
@@ -23,9 +39,12 @@ resources:
   requests: {cpu: 2, memory: 1Gi}
   limits: {memory: 2Gi}
 
-# Further flags of `balsadb serve`, such as {cache-bytes: 1GiB, maxmemory: db1=2gb}. The ports and the
+# Further flags of `balsadb serve`, such as {cache-bytes: 1Gi, maxmemory: db1=2gb}. The ports and the
 # data directory are fixed.
 settings: {}
+# For the nodes' containers, as `env` and `envFrom`.
+extraEnv: []
+extraEnvFrom: []
 
 # With OnDelete, a pod is upgraded only when you evict it.
 updateStrategy: RollingUpdate
@@ -35,6 +54,43 @@ antiAffinity: true
 zoneSpread: ScheduleAnyway
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+
+# For all objects; the labels also for all pods.
+commonLabels: {}
+commonAnnotations: {}
+# For the nodes' pods.
+podLabels: {}
+podAnnotations: {}
+# For the pods of the chart's Jobs, such as {sidecar.istio.io/inject: "false"}.
+jobPodAnnotations: {}
+# For the Service to which clients connect.
+service:
+  annotations: {}
+
+# The nodes' account. They don't use the Kubernetes API, but a cloud may tie a bucket's permissions to it.
+serviceAccount:
+  create: false
+  # Default: the name of the other objects with `create`, otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+# A Job replaces broken pods after an upgrade. Its Role lets it read the StatefulSet, and read and delete its pods.
+rbac:
+  create: true
+
+# The pods read the Secret through fsGroup. Where the platform assigns the ids, set the three to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+securityContext:
+  runAsNonRoot: true
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+  seccompProfile: {type: RuntimeDefault}
 
 backup:
   # s3://BUCKET/PREFIX, or /backups with `claim`. Empty for no scheduled backups.

@@ -20,12 +20,13 @@ NAMESPACE = "/api/v1/namespaces/default"
 
 
 class ControlPlane:
-    def __init__(self, directory: Path, stack: contextlib.ExitStack) -> None:
+    def __init__(self, directory: Path, stack: contextlib.ExitStack, *, ipv6: bool = False) -> None:
         self._directory, self._stack = directory, stack
         self._token = secrets.token_hex(16)
         etcd, etcd_peers, api = free_ports(3)
+        self.port = api
         self._url = f"https://127.0.0.1:{api}"
-        key, tokens, self._ca = directory / "key.pem", directory / "tokens", directory / "apiserver.crt"
+        key, tokens, self.ca = directory / "key.pem", directory / "tokens", directory / "apiserver.crt"
         subprocess.run([require("openssl"), "genrsa", "-out", key, "2048"], check=True, capture_output=True)
         tokens.write_text(f"{self._token},admin,admin,system:masters\n")
         self._start(
@@ -33,18 +34,19 @@ class ControlPlane:
             f"--data-dir={directory}/etcd --unsafe-no-fsync --listen-peer-urls=http://127.0.0.1:{etcd_peers} "
             f"--listen-client-urls=http://127.0.0.1:{etcd} --advertise-client-urls=http://127.0.0.1:{etcd}",
         )
+        host, services = ("::1", "fd96::/112") if ipv6 else ("127.0.0.1", "10.96.0.0/16")
         self._start(
             "kube-apiserver",
             f"--etcd-servers=http://127.0.0.1:{etcd} --cert-dir={directory} --token-auth-file={tokens} "
-            f"--bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={api} "
+            f"--bind-address=127.0.0.1 --advertise-address={host} --secure-port={api} "
             f"--service-account-key-file={key} --service-account-signing-key-file={key} "
-            "--service-account-issuer=test --service-cluster-ip-range=10.96.0.0/16 "
-            "--endpoint-reconciler-type=none "
+            f"--service-account-issuer=test --service-cluster-ip-range={services} "
+            "--endpoint-reconciler-type=none --authorization-mode=RBAC "
             "--disable-admission-plugins=ServiceAccount,StorageObjectInUseProtection",
         )
         wait_until(self._answers, 180, "the API server answers")
         self._config = directory / "kubeconfig"
-        cluster = {"server": self._url, "certificate-authority": str(self._ca)}
+        cluster = {"server": self._url, "certificate-authority": str(self.ca)}
         config = {
             "clusters": [{"name": "test", "cluster": cluster}],
             "users": [{"name": "test", "user": {"token": self._token}}],
@@ -78,7 +80,7 @@ class ControlPlane:
             {"Authorization": f"Bearer {self._token}", "Content-Type": kind},
             method=method,
         )
-        trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self._ca))
+        trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca))
         try:
             with urllib.request.build_opener(urllib.request.ProxyHandler({}), trust).open(request) as reply:
                 return json.load(reply)

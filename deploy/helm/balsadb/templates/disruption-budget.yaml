@@ -3,9 +3,8 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
-  labels: { {{- include "balsadb.labels" . -}} }
+  {{- include "balsadb.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: { {{- include "balsadb.labels" . -}} }
+    matchLabels: {{ include "balsadb.selector" . }}

@@ -1,34 +1,32 @@
-{{- if .Values.monitoring.serviceMonitor }}
+{{- if (.Values.monitoring).serviceMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ toJson .Values.monitoring.labels }}
+  {{- include "balsadb.metadata" (dict "root" . "labels" .Values.monitoring.labels) | nindent 2 }}
 spec:
   selector:
-    matchLabels: { {{- include "balsadb.labels" . -}} }
+    matchLabels: {{ include "balsadb.selector" . }}
   endpoints:
     # Only the peers' service has this port, and it lists pods that are not ready too.
     - port: http
-      {{- if .Values.tls }}
+      {{- if include "balsadb.hasTls" . }}
       scheme: https
       tlsConfig:
-        serverName: {{ .Release.Name }}
+        serverName: {{ include "balsadb.name" . | quote }}
         ca:
-          secret: {name: {{ include "balsadb.secret" . }}, key: ca.pem}
+          secret: {{ include "balsadb.ca" . }}
       {{- end }}
       relabelings:
         # The alerts tell clusters apart by their job, and look for "balsadb" in its name.
-        - {targetLabel: job, replacement: balsadb/{{ .Release.Namespace }}/{{ .Release.Name }}}
+        - {targetLabel: job, replacement: balsadb/{{ .Release.Namespace }}/{{ include "balsadb.name" . }}}
         - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 {{- end }}
-{{- if .Values.monitoring.alerts }}
+{{- if (.Values.monitoring).alerts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ toJson .Values.monitoring.labels }}
+  {{- include "balsadb.metadata" (dict "root" . "labels" .Values.monitoring.labels) | nindent 2 }}
 spec:
   {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
 {{- end }}

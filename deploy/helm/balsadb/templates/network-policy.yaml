@@ -1,21 +1,20 @@
-{{- if .Values.networkPolicy.enabled }}
+{{- if (.Values.networkPolicy).enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
-  labels: { {{- include "balsadb.labels" . -}} }
+  {{- include "balsadb.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
-    matchLabels: { {{- include "balsadb.labels" . -}} }
+    matchLabels: {{ include "balsadb.selector" . }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
-            matchLabels: { {{- include "balsadb.labels" . -}} }
+            matchLabels: {{ include "balsadb.selector" . }}
       ports: [{port: peers}, {port: clients}, {port: http}]
     - from:
         - podSelector:
-            matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}-shrink}
+            matchLabels: {app.kubernetes.io/name: {{ include "balsadb.name" . }}-shrink}
       ports: [{port: clients}]
     {{- /* A rule with an empty `from` would admit everybody. */}}
     {{- with .Values.networkPolicy.clients }}

@@ -2,12 +2,11 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-peers
-  labels: { {{- include "balsadb.labels" . -}} }
+  {{- include "balsadb.metadata" (dict "root" . "suffix" "-peers") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: { {{- include "balsadb.labels" . -}} }
+  selector: {{ include "balsadb.selector" . }}
   ports:
     - {name: peers, port: 8001, targetPort: peers}
     - {name: clients, port: 7001, targetPort: clients}
@@ -17,9 +16,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
-  labels: { {{- include "balsadb.labels" . -}} }
+  {{- include "balsadb.metadata" (dict "root" . "annotations" (.Values.service).annotations) | nindent 2 }}
 spec:
-  selector: { {{- include "balsadb.labels" . -}} }
+  selector: {{ include "balsadb.selector" . }}
   ports:
     - {name: clients, port: 7001, targetPort: clients}

@@ -1,11 +1,10 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
-  labels: { {{- include "balsadb.labels" . -}} }
+  {{- include "balsadb.metadata" (dict "root" .) | nindent 2 }}
 data:
   balsadb.toml: |
-    peers = {{ include "balsadb.names" . | splitList " " | toJson }}
+    peers = {{ include "balsadb.nodes" . | splitList " " | toJson }}
     {{- include "balsadb.settings" . | trim | nindent 4 }}
   proxy-sidecar: |
     {{- include "balsadb.proxySidecar" . | nindent 4 }}
@@ -13,5 +12,7 @@ data:
   restore: {{ quote . }}
   {{- end }}
   {{- range $pod, $token := .Values.recover }}
+  {{- if $token }}
   recover-{{ $pod }}: {{ quote $token }}
+  {{- end }}
   {{- end }}

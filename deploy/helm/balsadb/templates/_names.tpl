@@ -1,0 +1,80 @@
+{{/*
+The name of the objects, and the value of the one label that selects the nodes. Neither can change in an
+existing release. A StatefulSet's name has at most 52 characters.
+*/}}
+{{- define "balsadb.name" -}}
+{{- $name := .Release.Name }}
+{{- if or .Values.nameOverride (not .Chart.IsRoot) }}
+{{- $name = printf "%s-%s" $name (.Values.nameOverride | default .Chart.Name | lower) }}
+{{- end }}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" }}
+{{- end }}
+
+{{/* Fails if the release's nodes would be replaced by an empty cluster of another name. Needs a connection. */}}
+{{- define "balsadb.checkName" -}}
+{{- $name := include "balsadb.name" . }}
+{{- if and .Release.IsUpgrade (not .Values.fullnameOverride) (ne $name .Release.Name) }}
+{{- $former := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $isOurs := eq (dig "spec" "serviceName" "" $former) (printf "%s-peers" .Release.Name) }}
+{{- if and $isOurs (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) }}
+{{- fail (printf "the nodes are named %s; set fullnameOverride=%s to keep them, or fullnameOverride=%s for an empty cluster" .Release.Name .Release.Name $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "balsadb.selector" -}}
+{{ toJson (dict "app.kubernetes.io/name" (include "balsadb.name" .)) }}
+{{- end }}
+
+{{/* Merges a list of maps, of which the later win, and makes strings of the values. */}}
+{{- define "balsadb.strings" -}}
+{{- $all := dict }}
+{{- range . }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $all $key (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}
+
+{{/* An object's metadata. Takes `root`, and optionally a name's `suffix`, `labels` and `annotations`. */}}
+{{- define "balsadb.metadata" -}}
+{{- $root := .root }}
+{{- $own := dict "app.kubernetes.io/instance" $root.Release.Name "app.kubernetes.io/managed-by" $root.Release.Service }}
+{{- $_ := set $own "helm.sh/chart" (printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_") }}
+{{- $selector := include "balsadb.selector" $root | fromJson -}}
+name: {{ .name | default (print (include "balsadb.name" $root) (.suffix | default "")) | quote }}
+namespace: {{ quote $root.Release.Namespace }}
+labels: {{ include "balsadb.strings" (list $own $root.Values.commonLabels $selector .labels) }}
+{{- if or $root.Values.commonAnnotations .annotations }}
+annotations: {{ include "balsadb.strings" (list $root.Values.commonAnnotations .annotations) }}
+{{- end }}
+{{- end }}
+
+{{- define "balsadb.secret" -}}
+{{ .Values.existingSecret | default .Values.secret | default (include "balsadb.name" .) }}
+{{- end }}
+
+{{- define "balsadb.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (empty .create | ternary "" (include "balsadb.name" $)) }}{{ end }}
+{{- end }}
+
+{{/* The host names of the pods `from` to `to`, separated by spaces. */}}
+{{- define "balsadb.hosts" -}}
+{{- $name := include "balsadb.name" .root }}
+{{- $hosts := list }}
+{{- range untilStep (int .from) (int (add1 .to)) 1 }}
+{{- $hosts = append $hosts (printf "%s-%d.%s-peers" $name . $name) }}
+{{- end }}
+{{- join " " $hosts }}
+{{- end }}
+
+{{- define "balsadb.nodes" -}}
+{{ include "balsadb.hosts" (dict "root" . "from" 1 "to" (int .Values.replicas)) }}
+{{- end }}
+
+{{- define "balsadb.servers" -}}
+{{ include "balsadb.nodes" . | replace " " ":7001," }}:7001
+{{- end }}
