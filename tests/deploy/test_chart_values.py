@@ -43,8 +43,8 @@ def test_a_tag_that_yaml_has_read_as_a_fraction_is_refused():
 
 
 def test_the_chart_knows_every_flag_of_balsadb_serve():
-    flags = (CHART / "templates/_settings.tpl").read_text().partition("{{- end }}")[0]
-    assert SETTINGS.keys() - flags.split() == set()
+    flags = (CHART / "templates/_settings.tpl").read_text().partition("{{- end }}")[0].rpartition("}}")[2]
+    assert flags.split() == sorted(SETTINGS), "list them in deploy/helm/balsadb/templates/_settings.tpl"
 
 
 def test_the_settings_are_those_of_balsadb_serve():

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
 import balsadb.redis
 from balsadb import BlockingClerk
@@ -137,8 +138,9 @@ def test_the_services_of_the_manual_are_single_nodes_at_the_port_of_redis(tmp_pa
         variables = {
             name: str(value) for name, value in service.get("environment", service.get("env")).items()
         }
-        variables.pop("BALSADB_PASSWORD", None)
+        has_password = bool(variables.pop("BALSADB_PASSWORD", None))
         config = parse_serve(["serve"], ENVIRONMENT | variables | {"BALSADB_DATA_DIR": str(tmp_path)})
+        protection.check(replace(config, is_password_in_environment=has_password), warn=False)
         port = parse_address(config.listen)[1]
         assert service.get("ports", [f"{port}:{port}"]) == [f"6379:{port}"]
 

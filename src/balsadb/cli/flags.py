@@ -16,6 +16,7 @@ from balsadb.settings.serve import SETTINGS
 from balsadb.settings.setting import Setting
 from balsadb.settings.values import flag
 from balsadb.util.certs_directory import CERTS_VARIABLE, find_files
+from balsadb.util.password_file import PASSWORD_VARIABLE
 
 Servers = Annotated[
     str | None,
@@ -23,7 +24,8 @@ Servers = Annotated[
         "--servers",
         metavar="HOST:PORT,...",
         envvar="BALSADB_SERVERS",
-        help="Where clients reach the servers; a port may be a range.  [default: 127.0.0.1:7001-7003]",
+        help="Where clients reach the servers; a port may be a range.  [default: 127.0.0.1:7001-7003, or the "
+        "nodes and credentials of the file in BALSADB_CONFIG]",
     ),
 ]
 Seconds = Annotated[
@@ -72,7 +74,7 @@ _TLS_FLAGS = {
 
 def _take_own_flags(options: dict[str, Any]) -> None:
     """Fill in the flags that are not given from the settings of this machine's node."""
-    has_login = options.get("user") or os.environ.get("BALSADB_PASSWORD")
+    has_login = options.get("user") or os.environ.get(PASSWORD_VARIABLE)
     for name, value in own_flags().items():
         if name in options and not options[name] and not (name == "password_file" and has_login):
             options[name] = value
