@@ -13,7 +13,6 @@ from balsadb.cli.main import app
 from balsadb.server.config import SETTINGS, ServeConfig, make_config
 
 SERVE = typer.main.get_command(app).commands["serve"]  # type: ignore[attr-defined]
-_PARAMETERS = {parameter.name: parameter for parameter in SERVE.params}
 _LAST_STAGE = (Path(__file__).parents[2] / "Dockerfile").read_text().rpartition("\nFROM ")[2]
 IMAGE_VARIABLES = dict(re.findall(r"(BALSADB_\w+)=(\S+)", _LAST_STAGE))
 
@@ -27,7 +26,7 @@ def parse_serve(words: Sequence[str], environment: dict[str, str]) -> ServeConfi
         setting = name.removeprefix("BALSADB_").lower()
         if name.startswith("BALSADB_"):
             assert setting.replace("_", "-") in SETTINGS, f"balsadb serve has no {name}"
-            given.setdefault(setting, _PARAMETERS[setting].type.convert(value, None, None))
+            given.setdefault(setting, value == "1" if setting == "insecure" else value)
     return make_config(complete(given))
 
 

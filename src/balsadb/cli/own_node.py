@@ -24,7 +24,9 @@ def own_flags() -> dict[str, str]:
     for setting in SETTINGS.values():
         if value := os.environ.get(f"BALSADB_{setting.name.upper()}"):
             settings[setting.name] = value
-    flags = {name: str(settings[name]) for name in ("certs", "password_file") if name in settings}
+    flags: dict[str, str] = {
+        name: str(settings[name]) for name in ("certs", "password_file") if name in settings
+    }
     for name in "tls_ca", "tls_cert", "tls_key":
         if name in settings:
             flags[f"balsadb_{name}"] = str(settings[name])

@@ -54,7 +54,7 @@ class Cluster:
 
     def make_secret(self, name: str = "balsadb") -> None:
         """Make the Secret as the manual does."""
-        (files,) = re.findall(r"(?m)^\(umask 077.*", PAGE.read_text())
+        files = re.findall(r"(?m)^\(umask 077.*", PAGE.read_text())[0]
         self.run(
             f"cd {self.directory}; {files}\n"
             f"kubectl create secret generic {name} --from-file=peer-secret --from-file=password"

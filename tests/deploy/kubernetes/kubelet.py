@@ -52,9 +52,20 @@ class Kubelet:
         for pod in self.pods.values():
             pod.join()
 
+    def _publish(self, pods: set[str]) -> None:
+        """Let only the names of existing pods resolve. The table is changed in place, since it is mounted."""
+        lines = ["127.0.0.1 localhost\n"]
+        for host, address in self.network.addresses.items():
+            exists = host == DESK or host.partition(".")[0] in pods
+            lines.append(f"{' ' if exists else '#'}{address} {host}\n")
+        with open(self.directory / "hosts", "r+") as table:
+            table.write("".join(lines))
+
     def _follow(self) -> None:
         while not self.stopped.wait(PAUSE_SECONDS):
-            for manifest in self.plane.call("/pods")["items"]:
+            manifests = self.plane.call("/pods")["items"]
+            self._publish({manifest["metadata"]["name"] for manifest in manifests})
+            for manifest in manifests:
                 metadata = manifest["metadata"]
                 if metadata["uid"] not in self.pods:
                     self.pods[metadata["uid"]] = Pod(self, manifest)
