@@ -15,10 +15,11 @@ async def main(password: str) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     tls = ssl.create_default_context(cafile=os.environ["CA"]) if "CA" in os.environ else None
     async with Clerk(password=password, tls=tls, timeout=120) as clerk:
-        for count in itertools.count(1):
+        first = int(await clerk.get("count") or 0) + 1
+        for count in itertools.count(first):
             await clerk.put(f"key:{count}", str(count))
             assert await clerk.increment("count") == count
-            if count == 1:
+            if count == first:
                 print("writing", flush=True)
             await asyncio.sleep(0.02)
             if stop.is_set():
