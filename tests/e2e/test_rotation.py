@@ -44,7 +44,7 @@ class Site:
 
     def __init__(self, root: Path) -> None:
         self.root, self.client = root, root / "certs/client"
-        self.run("balsadb certs init certs --any-id db1 db2 db3; umask 077; openssl rand -hex 32 > secret")
+        self.run("balsadb certs init certs db1 db2 db3; umask 077; openssl rand -hex 32 > secret")
         self.password = (self.client / "password").read_text()
         self.tls = Tls(*(str(self.client / name) for name in ("ca.pem", "cert.pem", "key.pem")))
         self.cluster = LocalCluster(
@@ -108,9 +108,10 @@ def programs(site: Site, tls: Tls | None):
         clients = {
             "proxy": redis.Redis(port=proxy.port, password=password, **patient),
             "balsadb.redis": balsadb.redis.Redis(**settings),
-            "Clerk": BlockingClerk(servers, password=password, tls=tls or False, timeout=120),
         }
         running = [Program(name, stack.enter_context(client).incr) for name, client in clients.items()]
+        clerk = stack.enter_context(BlockingClerk(servers, password=password, tls=tls or False, timeout=120))
+        running.append(Program("Clerk", clerk.increment))
         running.append(Program("asyncio", lambda key: loop.run_until_complete(awaited.incr(key))))
 
         def go_on() -> None:

@@ -14,7 +14,7 @@ fullnameOverride: ""
 replicas: 3
 
 # By default it is named like the other objects. Its keys are `password` and `peer-secret`, and with `tls` the
-# files of a node's directory from `balsadb certs init --any-id`. `secret` is another name of this value.
+# files of a node's directory from `balsadb certs init`. `secret` is another name of this value.
 existingSecret: ""
 tls: false
 
@@ -34,7 +34,7 @@ storage:
   size: 20Gi
   className: ""
 
-# As in docs/operations.md#sizing. Raise the memory together with `cache-bytes`, and for large commands.
+# As in docs/sizing.md. Raise the memory together with `cache-bytes`, and for large commands.
 resources:
   requests: {cpu: 2, memory: 1Gi}
   limits: {memory: 2Gi}

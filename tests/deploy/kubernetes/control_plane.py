@@ -54,6 +54,8 @@ class ControlPlane:
             "current-context": "test",
         }
         self._config.write_text(json.dumps(config))
+        # The controllers give up on an API server that stays unhealthy for ten seconds.
+        self.run("until kubectl get --raw /healthz; do sleep 1; done")
         self._start(
             "kube-controller-manager",
             f"--kubeconfig={self._config} --leader-elect=false --secure-port=0 "
