@@ -45,8 +45,13 @@ class Namespace:
 class Network:
     """Machines by name."""
 
-    def __init__(self, names: Sequence[str], directory: Path, *, like_debian: bool = False) -> None:
-        """`directory` takes the tables of hosts. On Debian, a machine's own name is 127.0.1.1 there."""
+    def __init__(
+        self, names: Sequence[str], directory: Path, *, like_debian: bool = False, ipv6: bool = False
+    ) -> None:
+        """`directory` takes the tables of hosts. On Debian, a machine's own name is 127.0.1.1 there.
+
+        With `ipv6` the machines have no IPv4 address.
+        """
         require("ip")
         if os.geteuid() != 0:
             lacks("root")
@@ -54,7 +59,9 @@ class Network:
         self._switch.run("ip link add switch type bridge && ip link set switch up")
         self.machines = {name: Namespace() for name in names}
         hosts = "127.0.0.1 localhost\n"
-        hosts += "".join(f"{NET}.{number} {name}\n" for number, name in enumerate(names, 1))
+        net, suffix = ("fd77::", "/64 nodad") if ipv6 else (f"{NET}.", "/24")
+        self.addresses = {name: f"{net}{number}" for number, name in enumerate(names, 1)}
+        hosts += "".join(f"{address} {name}\n" for name, address in self.addresses.items())
         (directory / "hosts").write_text(hosts)
         for number, (name, machine) in enumerate(self.machines.items(), 1):
             table = directory / (f"hosts-of-{name}" if like_debian else "hosts")
@@ -65,7 +72,7 @@ class Network:
                 f" && ip link set port{number} master switch up"
             )
             machine.run(
-                f"ip address add {NET}.{number}/24 dev eth0 && ip link set eth0 up"
+                f"ip address add {net}{number}{suffix} dev eth0 && ip link set eth0 up"
                 f" && mount --bind '{table}' /etc/hosts"
             )
 
