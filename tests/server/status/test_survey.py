@@ -12,7 +12,6 @@ import pytest
 from balsadb.raft.types import Configuration, Member
 from balsadb.resp.decode import ReplyParser
 from balsadb.resp.encode import encode_reply
-from balsadb.server.auth.default_user import Passwords
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.status import survey as survey_module
 from balsadb.server.status.history import Sample, Samples
@@ -25,7 +24,7 @@ STATUS |= dict.fromkeys(("last_index", "durable_index", "commit_index", "applied
 
 
 @contextlib.asynccontextmanager
-async def surveyed(answer, passwords=None, connected=(2,)):
+async def surveyed(answer, passwords=(), connected=(2,)):
     """Survey member 2, which gives `answer(words)` to each command. Yields the survey and the commands."""
     asked = []
 
@@ -45,7 +44,7 @@ async def surveyed(answer, passwords=None, connected=(2,)):
             peers=SimpleNamespace(connected=frozenset(connected)),
             clock=SimpleNamespace(wall_ms=lambda: NOW_MS),
         )
-        survey = Survey(SimpleNamespace(parts=parts), "127.0.0.1:1", ClientPorts(passwords))
+        survey = Survey(SimpleNamespace(parts=parts), "127.0.0.1:1", ClientPorts(lambda: passwords))
         survey.follow()
         try:
             yield survey, asked
@@ -125,7 +124,7 @@ def test_the_figures_of_another_server_are_not_taken(answer):
 
 @pytest.mark.parametrize("connected", [(2,), ()])
 def test_the_password_goes_only_to_a_connected_peer_and_is_not_tried_again_at_once(connected):
-    passwords = Passwords(lambda: (b"a password",))
+    passwords = (b"a password",)
 
     async def run():
         async with surveyed(lambda _: b"-ERR not 'a password'\r\n", passwords, connected) as (survey, asked):

@@ -29,8 +29,11 @@ class Credentials:
         self.passwords = Passwords.of(config)
         self.certificates = make_certificates(config)
         self.trust = _make_trust(config)
-        self.client_ports = ClientPorts(self.passwords, self.certificates)
+        self.client_ports = ClientPorts(self._valid, self.certificates)
         self.expiry = Expiry({"client": self.certificates, "peer": self.trust.certificates}, time.time)
+
+    def _valid(self) -> tuple[bytes, ...]:
+        return () if self.passwords is None else self.passwords.valid
 
     def reload(self) -> None:
         """Read all files again, whether or not they changed."""
@@ -48,7 +51,7 @@ class Credentials:
         return {
             "certificate": "" if first is None else first.what,
             "certificate_expiry_ms": 0 if first is None else int(first.until_s * 1000),
-            "passwords": 0 if self.passwords is None else len(self.passwords.valid),
+            "passwords": len(self._valid()),
             "plaintext": " and ".join(who for who, is_taken in ports.items() if is_taken),
         }
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Sequence
 from typing import Final
 
-from balsadb.server.auth.default_user import Passwords
 from balsadb.server.peers import names
 from balsadb.server.tls.certificates import Certificates
 from balsadb.server.tls.dialling import dial
@@ -16,7 +16,10 @@ CONNECT_SECONDS_MAX: Final = 2.0
 class ClientPorts:
     """Opens connections to other nodes as a client."""
 
-    def __init__(self, passwords: Passwords | None = None, certificates: Certificates | None = None) -> None:
+    def __init__(
+        self, passwords: Callable[[], Sequence[bytes]] = tuple, certificates: Certificates | None = None
+    ) -> None:
+        """`passwords` returns those of the user `default`."""
         self._passwords = passwords
         self._certificates = certificates
 
@@ -28,7 +31,8 @@ class ClientPorts:
     @property
     def login(self) -> list[bytes]:
         """The AUTH command; empty without a password. During a rotation, another node accepts either line."""
-        return [] if self._passwords is None else [b"AUTH", b"\n".join(self._passwords.valid)]
+        passwords = self._passwords()
+        return [b"AUTH", b"\n".join(passwords)] if passwords else []
 
     async def connect(self, host: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connect, without logging in. Raises OSError."""
