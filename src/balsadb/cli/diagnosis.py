@@ -339,7 +339,7 @@ def _own_expiry(validities: Sequence[Validity], now_s: float) -> Iterator[Findin
                 "Replace the CA" if 'the CA "' in one.what else "Run balsadb certs renew, and copy the files"
             )
             remedy += "; no restart is needed. See docs/rotation.md."
-            yield Finding(Severity.WARNING, one.describe(now_s), remedy)
+            yield Finding(Severity.WARNING, f"a renewal is due: {one.describe(now_s)}", remedy)
 
 
 def _rotations(cluster: Cluster) -> Iterator[Finding]:

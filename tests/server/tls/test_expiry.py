@@ -92,7 +92,9 @@ def test_doctor_warns_of_a_node_and_of_its_own_files(tmp_path, monkeypatch, days
     }
     findings = diagnose([Answer("db1:7001", facts)], own_certificates(), now)
     problems = [
-        one.problem.partition(" expires on ")[0] for one in findings if one.severity is Severity.WARNING
+        one.problem.partition(" expires on ")[0].partition(": ")[2]
+        for one in findings
+        if one.severity is Severity.WARNING
     ]
     assert (
         problems == ["on node 1, the certificate of the peer port", "the certificate of this client"] * count
