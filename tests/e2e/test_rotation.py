@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import re
+import socket
 import subprocess
 import sys
 import threading
@@ -26,6 +27,7 @@ from balsadb.cli.certs.tree import Tree
 from balsadb.client.config.credentials import Credentials
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError, ProtocolError
+from balsadb.server.clients.net.listener import HANDSHAKES_MAX
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.load import wait_until
@@ -174,6 +176,18 @@ def test_tls_is_turned_on(site):
             assert site.facts(node, site.tls)["plaintext"] == b""
             with pytest.raises((ClientError, ProtocolError)):
                 site.facts(node, False)
+
+
+@pytest.mark.extra
+def test_a_whole_pool_without_tls_may_connect_while_tls_is_optional(site):
+    start(site, **{"tls-optional": True})
+    address = parse_address(site.cluster.nodes[1].client_address)
+    with contextlib.ExitStack() as stack:
+        pool = [stack.enter_context(socket.create_connection(address, 60)) for _ in range(2 * HANDSHAKES_MAX)]
+        site.facts(1, False)  # all of the pool are accepted before this one
+        for connection in pool:
+            connection.sendall(b"PING\r\n")
+        assert {connection.recv(7) for connection in pool} == {b"-NOAUTH"}
 
 
 @pytest.mark.extra

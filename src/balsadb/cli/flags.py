@@ -75,7 +75,10 @@ _TLS_FLAGS = {
 def _take_own_flags(options: dict[str, Any]) -> None:
     """Fill in the flags that are not given from the settings of this machine's node."""
     has_login = options.get("user") or os.environ.get(PASSWORD_VARIABLE)
-    for name, value in own_flags().items():
+    own = own_flags()
+    if options.get("certs") not in (None, own.get("certs")):  # it replaces all of the node's credentials
+        own = {name: value for name, value in own.items() if name == "servers"}
+    for name, value in own.items():
         if name in options and not options[name] and not (name == "password_file" and has_login):
             options[name] = value
 

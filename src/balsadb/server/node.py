@@ -41,7 +41,7 @@ from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
 from balsadb.server.peers.discovery import Discovery
-from balsadb.server.peers.listen_host import listen_host
+from balsadb.server.peers.listen_host import listen_host, other_hosts
 from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.runtime import descriptors
@@ -221,13 +221,13 @@ class Node:
         config, backups = self.config, self._backups
         self._driver.start()
         stack.push_async_callback(self._driver.stop)
-        await _listening(self._peers.start, config.peer_listen, "--peer-listen", knows_peers(config))
+        await _listening(self._peers.start, config.peer_listen, "--peer-listen", config)
         stack.push_async_callback(self._peers.stop)
         stack.push_async_callback(self._sender.stop)
-        await _listening(self._listener.start, config.listen, "--listen", knows_clients(config))
+        await _listening(self._listener.start, config.listen, "--listen", config)
         stack.callback(self._listener.close)
         if (sentinel := config.sentinel_listen) is not None:
-            await _listening(self._listener.start, sentinel, "--sentinel-listen", knows_clients(config))
+            await _listening(self._listener.start, sentinel, "--sentinel-listen", config)
         if config.unix_socket is not None:
             try:
                 await self._listener.start_unix(config.unix_socket, config.unix_socket_mode)
@@ -537,8 +537,10 @@ async def _end(task: asyncio.Task[None]) -> None:
         await task
 
 
-async def _listening(start: object, address: str, flag: str, authenticates: bool) -> None:
-    host, port = await listen_host(flag, address, authenticates=authenticates), parse_address(address)[1]
+async def _listening(start: object, address: str, flag: str, config: ServeConfig) -> None:
+    authenticates = knows_peers(config) if flag == "--peer-listen" else knows_clients(config)
+    host = await listen_host(flag, address, other_hosts(config), authenticates=authenticates)
+    port = parse_address(address)[1]
     try:
         await start(host, port)  # type: ignore[operator]
     except OSError as error:

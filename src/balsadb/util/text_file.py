@@ -38,16 +38,27 @@ def read_text(path: str, what: str) -> bytes:
         return plain(_read(file.fileno(), path, what))
 
 
+_PIPES: Final[dict[tuple[str, int], bytes]] = {}
+"""The secrets that came from pipes, by path and inode. A pipe can be read only once."""
+
+
 def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda _: None) -> bytes:
     """Check a secret file's permissions, and return its undecoded bytes. Raises UsageError.
 
     `caution` is called with a warning if the file is group-readable; see `check_private`.
     """
-    with reading(path, what), open(path, "rb", buffering=0) as file:
-        # Check the permissions of the open file, not of the path, which may name another file by now.
-        if warning := check_private(path, what, os.fstat(file.fileno()).st_mode):
-            caution(warning)
-        return _read(file.fileno(), path, what)
+    with reading(path, what):
+        found = os.stat(path)
+        if stat.S_ISFIFO(found.st_mode) and (known := _PIPES.get((path, found.st_ino))) is not None:
+            return known
+        with open(path, "rb", buffering=0) as file:
+            # Check the permissions of the open file, not of the path, which may name another file by now.
+            if warning := check_private(path, what, os.fstat(file.fileno()).st_mode):
+                caution(warning)
+            data = _read(file.fileno(), path, what)
+    if stat.S_ISFIFO(found.st_mode):
+        _PIPES[path, found.st_ino] = data
+    return data
 
 
 def plain(data: bytes) -> bytes:

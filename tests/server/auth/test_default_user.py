@@ -56,7 +56,9 @@ def test_a_pipe_is_read_only_once():
     reading, writing = os.pipe()
     os.write(writing, b"secret")
     os.close(writing)
-    passwords = Passwords.of(make_config({**NODE, "password_file": f"/dev/fd/{reading}"}))
+    config = make_config({**NODE, "password_file": f"/dev/fd/{reading}"})
+    Passwords.of(config)  # as a named node does before it knows its id
+    passwords = Passwords.of(config)
     passwords.reload()
     os.close(reading)
     assert passwords.accepts(b"secret")

@@ -43,6 +43,7 @@ def tried(listen: str, members=(), **settings) -> list[str]:
         ("db1:7001", TLS, ["127.0.0.1:9001"]),
         ("127.0.0.1:7001", CERTIFIED, []),
         ("127.0.0.1:7001", CERTIFIED | PASSWORD, []),
+        ("127.0.0.1:7001", CERTIFIED | PASSWORD | {"tls_optional": True}, ["127.0.0.1:9001"]),
     ],
 )
 def test_it_is_beside_the_client_port_where_it_can_be_guarded_as_well(listen, settings, first):

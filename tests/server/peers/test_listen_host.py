@@ -36,5 +36,14 @@ def test_only_an_authenticating_port_at_the_machines_own_name_opens_to_all_inter
     monkeypatch.setattr(names, "find", find)
     monkeypatch.setattr(socket, "gethostname", lambda: "cloud")
     monkeypatch.setattr(type(event_log), "caution", lambda _, text: cautions.append(text))
-    assert asyncio.run(listen_host("--listen", f"{host}:7001", authenticates=authenticates)) == chosen
+    assert asyncio.run(listen_host("--listen", f"{host}:7001", [host], authenticates=authenticates)) == chosen
     assert len(cautions) == warns
+
+
+@pytest.mark.parametrize(("other", "chosen"), [("127.0.1.2", "db1"), ("10.0.0.2", "0.0.0.0")])
+def test_a_cluster_on_one_machine_stays_on_its_loopback_addresses(monkeypatch, other, chosen):
+    async def find(host):
+        return [{"db1": "127.0.1.1", "db2": other}[host]]
+
+    monkeypatch.setattr(names, "find", find)
+    assert asyncio.run(listen_host("--listen", "db1:7001", ["db2"], authenticates=True)) == chosen

@@ -25,9 +25,14 @@ def knows_peers(config: ServeConfig) -> bool:
     ) or config.peer_secret_file is not None
 
 
+def demands_certificates(config: ServeConfig) -> bool:
+    """Tell whether every client must show a certificate."""
+    return config.client_certificates == "yes" and not config.tls_optional
+
+
 def knows_clients(config: ServeConfig) -> bool:
     """Tell whether clients must authenticate, by certificate or by password."""
-    return (config.client_certificates == "yes" and not config.tls_optional) or config.has_password
+    return demands_certificates(config) or config.has_password
 
 
 def check(config: ServeConfig, *, warn: bool = True) -> None:

@@ -47,7 +47,7 @@ def _host(config: ServeConfig) -> str | None:
         # HTTP port. So listen on loopback then.
         return host if protection.knows_clients(config) else "127.0.0.1"
     # On loopback the HTTP port has no TLS, so it stays closed if clients must present a certificate.
-    return None if config.client_certificates == "yes" else host
+    return None if protection.demands_certificates(config) else host
 
 
 def _spare_port() -> int:

@@ -14,7 +14,7 @@ from balsadb.server.auth.logins import Logins
 from balsadb.server.backup.taking import Backups
 from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.http import default_address
-from balsadb.server.peers.listen_host import listen_host
+from balsadb.server.peers.listen_host import listen_host, other_hosts
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log
@@ -60,13 +60,15 @@ class HttpPort:
         from balsadb.server.http.console import Console
 
         config = self.config
-        host = await listen_host("--http-listen", address, authenticates=protection.knows_clients(config))
+        host = await listen_host(
+            "--http-listen", address, other_hosts(config), authenticates=protection.knows_clients(config)
+        )
         port = parse_address(address)[1]
         exposed = protection.is_exposed(address)
         access = Access(
             self.logins,
             is_open=not exposed or (config.insecure and not protection.knows_clients(config)),
-            needs_certificate=config.client_certificates == "yes",
+            needs_certificate=protection.demands_certificates(config),
         )
         console = None
         if config.dashboard_commands != "no":

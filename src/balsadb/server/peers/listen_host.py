@@ -7,8 +7,10 @@ port on that address can't be reached by the other machines, for which the name 
 from __future__ import annotations
 
 import socket
+from collections.abc import Iterable, Sequence
 from typing import Final
 
+from balsadb.server.config import ServeConfig
 from balsadb.server.peers import names
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import is_loopback, parse_address
@@ -17,19 +19,23 @@ OWN_NAME_ON_DEBIAN: Final = "127.0.1.1"
 ALL_INTERFACES: Final = "0.0.0.0"
 
 
-async def listen_host(flag: str, address: str, *, authenticates: bool) -> str:
+def other_hosts(config: ServeConfig) -> list[str]:
+    """Return the hosts of the other members that a node's settings name."""
+    addresses = [address for node, address in config.cluster.items() if node != config.id]
+    return [parse_address(address)[0] for address in (*addresses, config.join) if address]
+
+
+async def listen_host(flag: str, address: str, others: Iterable[str], *, authenticates: bool) -> str:
     """Return the host of `address`, or all interfaces if it is this machine's name and resolves to loopback.
 
-    A port that does not authenticate its callers stays on loopback: one of the interfaces may be public.
+    A port that does not authenticate its callers stays on loopback: one of the interfaces may be public. So
+    does that of a cluster on one machine, whose `others`, the hosts of other members, are on loopback too.
     """
     host, port = parse_address(address)
     if is_loopback([(host, port)]):
         return host
-    try:
-        found = await names.find(host)
-    except OSError:
-        return host  # the attempt to listen reports it
-    if not is_loopback([(one, port) for one in found]):
+    found = await _find_on_loopback(host)
+    if not found or any([await _find_on_loopback(other) for other in others if other != host]):
         return host
     if authenticates and (OWN_NAME_ON_DEBIAN in found or _short(host) == _short(socket.gethostname())):
         return ALL_INTERFACES
@@ -38,6 +44,15 @@ async def listen_host(flag: str, address: str, *, authenticates: bool) -> str:
         "map the name to the machine's real address there"
     )
     return host
+
+
+async def _find_on_loopback(host: str) -> Sequence[str]:
+    """Return the addresses of a host if all are on loopback."""
+    try:
+        found = await names.find(host)
+    except OSError:
+        return ()  # the attempt to listen or to dial reports it
+    return found if is_loopback([(one, 0) for one in found]) else ()
 
 
 def _short(host: str) -> str:

@@ -6,24 +6,25 @@ from balsadb.errors import StorageError
 from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
-from balsadb.storage.directory import peer_tls
+from balsadb.storage.directory import peer_plaintext
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.io.files import Files
 
 
 def turn_on_peer_tls(trust: PeerTrust, directory: DataDirectory, files: Files) -> None:
-    """Let a node that may have run without certificates reach the members that still do.
+    """Let a node that has run without certificates reach the members that still do.
 
     These must prove the shared secret. Raises StorageError.
     """
-    may_wait = trust.secrets is not None and directory.meta.boot > 1
-    if trust.certificates is None or not may_wait or peer_tls.is_required(directory.path, files):
-        peer_tls.require(directory.path, files, trust.certificates is not None)
+    if trust.certificates is None or trust.secrets is None:
+        peer_plaintext.allow(directory.path, files, trust.secrets is not None)
+        return
+    if not peer_plaintext.is_allowed(directory.path, files):
         return
 
     def done() -> None:
         try:
-            peer_tls.require(directory.path, files, True)
+            peer_plaintext.allow(directory.path, files, False)
         except StorageError as error:
             stop_process(str(error))
         event_log.say("peer-tls", message="all members speak TLS")

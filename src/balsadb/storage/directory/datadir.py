@@ -35,8 +35,8 @@ def random_store_id() -> bytes:
 
 
 FORMER, UNUSED = "former", "unused"
-PEER_TLS = "PEER-TLS"
-OURS = frozenset({"LOCK", "META", "META.tmp", PEER_TLS, "group-0", FORMER, UNUSED, "lost+found"})
+PEER_PLAINTEXT = "PEER-PLAINTEXT"
+OURS = frozenset({"LOCK", "META", "META.tmp", PEER_PLAINTEXT, "group-0", FORMER, UNUSED, "lost+found"})
 """The entries allowed in a data directory; `lost+found` exists if it is a mount point."""
 RESTORING = "restoring"
 """The working directory of `storage.backup.restore` until the restore is complete."""

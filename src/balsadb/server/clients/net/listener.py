@@ -57,13 +57,17 @@ class Listener:
         if self.certificates is None:
             server = await loop.create_server(protocol, host, port, backlog=BACKLOG, reuse_address=True)
         else:
+            is_optional = self.certificates.is_optional
             server = TlsListener(
                 self.certificates,
                 protocol,
                 # Connections in a TLS handshake use file descriptors, so they count against `maxclients`.
                 # `HANDSHAKES_MAX` also limits them, because all handshakes may need the CPU at the same
-                # moment.
-                lambda: min(HANDSHAKES_MAX, self._registry.room),
+                # moment. A client without TLS counts until its first byte, and a whole pool may connect at
+                # once.
+                lambda: min(
+                    self._registry.clients_max if is_optional else HANDSHAKES_MAX, self._registry.room
+                ),
                 self._handshake_failed,
                 presented=self._presented,
             )
