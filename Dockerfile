@@ -35,6 +35,6 @@ EXPOSE 7001 8001 9001
 STOPSIGNAL SIGTERM
 # Ready means: it can serve. A node that waits for a majority is unhealthy and must not be killed for it.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=3 \
-    CMD ["python", "-c", "import urllib.request; urllib.request.urlopen('http://localhost:9001/readyz', timeout=2)"]
+    CMD ["python", "-c", "import os, urllib.request; os.environ['no_proxy'] = '*'; urllib.request.urlopen('http://localhost:9001/readyz', timeout=2)"]
 ENTRYPOINT ["balsadb"]
 CMD ["serve"]

@@ -41,7 +41,7 @@ x-node: &node
       - CMD
       - python
       - -c
-      - import urllib.request; urllib.request.urlopen('http://127.0.0.1:9001/readyz', timeout=2)
+      - import os, urllib.request; os.environ['no_proxy'] = '*'; urllib.request.urlopen('http://127.0.0.1:9001/readyz', timeout=2)
     interval: 5s
     timeout: 3s
     retries: 3

@@ -38,7 +38,7 @@ def refusal(*words: str) -> str:
 def test_all_flags_get_advice_at_once_and_no_password_is_shown(start):
     said = refusal(*start, "--port=6380", "--requirepass", "hunter2", "--save 60 1", "--appendonly", "yes")
     _, port, password, persistence = said.split("\n")
-    assert port == "--port: use --listen 127.0.0.1:6380"
+    assert port == "--port: use --listen 127.0.0.1:6380 (0.0.0.0 in a container)"
     assert password.startswith("--requirepass: use --password-file FILE")
     assert persistence.startswith("--save, --appendonly: not needed")
     assert "hunter2" not in said
@@ -80,7 +80,7 @@ def test_each_line_of_a_redis_conf_gets_advice(tmp_path):
     with pytest.raises(UsageError) as raised:
         read_config_file(tmp_path / "redis.conf")
     advice = dict(line.split(": ", 1) for line in str(raised.value).split("\n")[1:])
-    assert advice["port"] == 'use listen = "127.0.0.1:6380"'
+    assert advice["port"] == 'use listen = "127.0.0.1:6380" (0.0.0.0 in a container)'
     assert advice["maxmemory"] == 'use maxmemory = "2gb"'
     assert advice["cache-bytes"] == 'use cache-bytes = "SIZE"'
     assert advice["save, appendonly"].startswith("not needed")

@@ -25,6 +25,7 @@ FUNCTIONS = {
     "increase": ["range"],
     "histogram_quantile": ["scalar", "vector"],
     "max_over_time": ["range"],
+    "time": [],
 }
 
 
@@ -124,7 +125,7 @@ class _Parser:
             if (given := self.expression()) != wanted:
                 raise PromqlError(f"{name} takes a {wanted}, not a {given}")
         self.take(")")
-        return "vector"
+        return "vector" if FUNCTIONS[name] else "scalar"
 
     def selector(self, name: str) -> str:
         selector = Selector(name)

@@ -7,6 +7,7 @@ import re
 import runpy
 import shutil
 import subprocess
+from hashlib import sha256
 
 import pytest
 import yaml
@@ -99,14 +100,20 @@ def test_a_subchart_takes_neither_the_names_nor_the_pods_of_its_parent_or_of_ano
 
 @pytest.mark.parametrize(
     ("values", "name"),
-    [("nameOverride: cache", "db-cache"), (f"fullnameOverride: {'n' * 60}", "n" * 52)],
-    ids=["name", "long full name"],
+    [
+        ("nameOverride: cache", "db-cache"),
+        (f"fullnameOverride: {'n' * 60}", "n" * 52),
+        (f"nameOverride: {'n' * 60}", f"db-{'n' * 40}-{sha256(b'db-' + b'n' * 60).hexdigest()[:8]}"),
+    ],
+    ids=["name", "long full name", "long name"],
 )
 def test_another_name_replaces_that_of_the_release_everywhere(values, name):
     objects = render(f"{values}\ncertManager: {{enabled: true}}\nmonitoring: {{serviceMonitor: true}}")
     assert f"StatefulSet/{name}" in objects
     assert all(len(one["metadata"]["name"]) <= 63 for one in objects.all("Job") + objects.all("Service"))
-    assert not re.findall(r"\bdb\b(?!-cache)", str(objects).replace("'app.kubernetes.io/instance': 'db'", ""))
+    assert not re.findall(
+        r"\bdb\b(?!-cache|-nn)", str(objects).replace("'app.kubernetes.io/instance': 'db'", "")
+    )
 
 
 def test_argo_cd_runs_the_hook_only_before_a_sync_and_it_needs_no_other_object():

@@ -37,9 +37,16 @@ def test_a_wrong_value_is_refused_by_name(values, named):
         render(values)
 
 
-def test_a_tag_that_yaml_has_read_as_a_fraction_is_refused():
+@pytest.mark.parametrize("tag", ["1.10", "1.0", "0123456"])
+def test_a_tag_that_yaml_has_read_as_a_number_is_refused(tag):
     with pytest.raises(ValueError, match="tag"):
-        render(image="image: {repository: x, tag: 1.10}")
+        render(image=f"image: {{repository: x, tag: {tag}}}")
+
+
+def test_global_pull_secrets_are_added():
+    assert "[{'name': 'all'}, {'name': 'own'}]" in str(
+        render("global: {imagePullSecrets: [all]}\nimagePullSecrets: [own]")
+    )
 
 
 def test_the_chart_knows_every_flag_of_balsadb_serve():
@@ -84,7 +91,7 @@ def test_settings_may_be_spelled_as_in_yaml_and_kubernetes():
 def test_other_values_may_be_spelled_as_in_yaml_and_kubernetes():
     objects = render(
         """
-        image: {repository: example/balsadb, tag: 20261230, digest: "sha256:ab"}
+        image: {repository: example/balsadb, tag: "20261230", digest: "sha256:ab"}
         imagePullSecrets: [one, {name: two}]
         updateStrategy: {type: OnDelete}
         storage: {size: 21474836480, className: "1"}

@@ -23,7 +23,7 @@ from balsadb.server.telemetry import systemd
 from balsadb.testing import free_ports
 from balsadb.util.address import parse_address
 from installed import require
-from operations_page import PAGE, settings
+from operations_page import GUIDES, settings
 
 FOLDER = Path(__file__).parents[2] / "deploy/systemd"
 UNIT = FOLDER / "balsadb.service"
@@ -154,4 +154,4 @@ def test_the_settings_are_those_of_balsadb_serve():
 
 
 def test_the_page_on_operation_shows_these_settings():
-    assert settings(PAGE.read_text())["db1"] == (FOLDER / "balsadb.toml").read_text()
+    assert settings(GUIDES["operations"])["db1"] == (FOLDER / "balsadb.toml").read_text()

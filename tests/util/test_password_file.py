@@ -76,6 +76,7 @@ def test_a_variable_may_have_the_mark_and_the_line_end_of_the_file_that_it_comes
         (b"\n", "is empty"),
         (b"hunter2\nhunter3\nhunter4\n", "has 3 lines"),
         (b"# production\nhunter2\n", "no comment"),
+        (b"#production\nhunter2\n", "no comment"),
         (b"hunter2\0", "one line"),
         ("hunter2\r\n".encode("utf-16-le"), "UTF-8"),
         (b"hunter2" * PASSWORD_BYTES_MAX, "at most 1024 bytes"),
@@ -100,3 +101,11 @@ def test_a_pipe_of_a_shell_can_be_given(tmp_path):
         assert read_password_file(f"/dev/fd/{reading}") == b"secret"
     finally:
         os.close(reading)
+
+
+def test_a_password_that_begins_like_a_comment_can_be_rotated(tmp_path):
+    path, cautions = tmp_path / "password", []
+    path.write_text("#ai%EQie!^i\nnew\n")
+    path.chmod(0o600)
+    assert read_passwords_file(str(path), caution=cautions.append) == (b"#ai%EQie!^i", b"new")
+    assert "not a comment" in cautions[0]

@@ -44,6 +44,7 @@ from balsadb.server.peers.discovery import Discovery
 from balsadb.server.peers.listen_host import listen_host, other_hosts
 from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
+from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
@@ -56,6 +57,7 @@ from balsadb.server.status.readiness import why_unready
 from balsadb.server.status.report import make_report
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
+from balsadb.server.tls.certificates import Certificates
 from balsadb.storage.state.transfer import INCOMING, Incoming, Outgoing
 from balsadb.util.address import parse_address
 from balsadb.version import __version__
@@ -322,6 +324,16 @@ class Node:
         )
         task = asyncio.get_running_loop().create_task(asking, name="join")
         stack.callback(task.cancel)
+
+    @property
+    def certificates(self) -> Certificates | None:
+        """The TLS contexts of the client port, once the node has started."""
+        return self.credentials.certificates
+
+    @property
+    def trust(self) -> PeerTrust:
+        """The credentials between servers, once the node has started."""
+        return self.credentials.trust
 
     def reload(self) -> None:
         """Reload certificates, secrets and passwords from their files, whether or not they changed."""

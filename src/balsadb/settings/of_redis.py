@@ -23,7 +23,7 @@ class _Ours(NamedTuple):
 
 
 _OURS: Final = {
-    "port": _Ours("listen", "127.0.0.1:{}"),
+    "port": _Ours("listen", "127.0.0.1:{}", "0.0.0.0 in a container"),
     "bind": _Ours("listen", "HOST:PORT", "one address; beyond loopback see docs/security.md"),
     "dir": _Ours("data-dir", "DIR", "a directory of its own; balsadb import loads a dump.rdb"),
     "requirepass": _Ours("password-file", "FILE", "a file that holds the password"),
@@ -89,7 +89,8 @@ _OTHERWISE: Final = {
     ),
     "no such setting; the limits are in docs/limits.md": "client-*-buffer-limit proto-max-bulk-len",
     "no such setting; BalsaDB has no modules": "loadmodule enable-module-command",
-    _UNKNOWN: "include enable-* tls-protocols tls-cipher* tls-session-* tls-*-pass tls-dh-params-file",
+    "no such setting; pass that file to --config for advice on its lines": "include",
+    _UNKNOWN: "enable-* tls-protocols tls-cipher* tls-session-* tls-*-pass tls-dh-params-file",
 }
 """Advice that names no setting, with the patterns of the names that it is for. The first match counts."""
 _SHOWN_MAX: Final = 80

@@ -6,6 +6,7 @@ line: a server accepts each, and a client logs in with the first.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Final
 
@@ -17,6 +18,8 @@ PASSWORD_BYTES_MAX: Final = 1024
 """Maximum password length. A longer one suggests the wrong file, and would not fit an HTTP header."""
 PASSWORDS_MAX: Final = 2
 """The old and the new one. More lines suggest the wrong file, some of whose lines anyone could guess."""
+_COMMENT: Final = re.compile(rb"\s*#+(?:[A-Za-z]*$|\S*\s)")
+"""One word, or several. A generated password may begin with # too."""
 
 
 def read_passwords_file(
@@ -30,6 +33,8 @@ def read_passwords_file(
     passwords = read_passwords(read_secret(path, what, caution), f"{what} {path}")
     if any(password != password.strip() for password in passwords):
         caution(f"{what} {path}: the blanks before or behind the password are a part of it")
+    if len(passwords) > 1 and any(password.startswith(b"#") for password in passwords):
+        caution(f"{what} {path}: the line that begins with # is a valid password, and not a comment")
     return passwords
 
 
@@ -49,7 +54,7 @@ def read_passwords(text: bytes, what: str) -> tuple[bytes, ...]:
         raise UsageError(f"{what}: a password is one line of text, in UTF-8")
     if len(passwords) > PASSWORDS_MAX:
         raise UsageError(f"{what} has {len(passwords)} lines; it holds one password, or an old and a new one")
-    if len(passwords) > 1 and any(password.lstrip().startswith(b"#") for password in passwords):
+    if len(passwords) > 1 and any(_COMMENT.match(password) for password in passwords):
         raise UsageError(
             f"{what}: each line is a password, so there can be no comment; remove the line with #"
         )

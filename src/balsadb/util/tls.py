@@ -23,6 +23,8 @@ SYSTEM: Final = "system"
 """The CA setting that selects the system's trust store instead of a file."""
 
 _FLIGHTS_MAX: Final = 8
+_NO_CHECK_TIME: Final = 0x200000
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which `ssl` has no name."""
 
 NO_TLS: Final = frozenset(
     {
@@ -144,6 +146,18 @@ def trusting_itself(cert: str, what: str) -> ssl.SSLContext:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     trust(context, cert, what)
     return context
+
+
+def has_signed(ca: bytes, server: ssl.SSLContext) -> bool:
+    """Tell whether a server's certificate goes back to a CA, given in DER, even if either has expired."""
+    client = calling_context(check_name=False)
+    client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | _NO_CHECK_TIME
+    client.load_verify_locations(cadata=ca)
+    try:
+        shake_hands(server, client)
+    except ssl.SSLError:
+        return False
+    return True
 
 
 def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str | None = None) -> Mapping[str, Any]:

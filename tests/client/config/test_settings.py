@@ -87,9 +87,9 @@ def test_no_sentence_repeats_a_password(servers):
 @BOTH
 def test_tls_that_a_url_asks_for(kind, monkeypatch):
     assert kind("redis://a:1")._tls is None
-    assert isinstance(kind("rediss://a:1")._tls, ssl.SSLContext)
+    assert isinstance(kind("rediss://a:1")._tls(), ssl.SSLContext)
     own = ssl.create_default_context()
-    assert kind("rediss://a:1", tls=own)._tls is own
+    assert kind("rediss://a:1", tls=own)._tls() is own
     with pytest.raises(UsageError, match="tls=False forbids it"):
         kind("rediss://a:1", tls=False)
     with pytest.raises(UsageError, match="neither Tls"):

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pytest
 
 from balsadb.errors import DataError, UsageError
-from balsadb.migration.files.input import zstd
+from balsadb.migration.files.decompression import zstd
 from e2e.migration.made_files import (
     FUNCTION,
     LIBRARY,

@@ -255,7 +255,7 @@ def test_a_connection_keeps_no_password_that_was_checked(play):
 def test_many_attempts_that_are_not_even_checked_do_not_pile_up(play):
     async def test(node):
         node._logins._failures["127.0.0.1"] = (99, 1e12)
-        answer = await said(node, b"AUTH no\r\n" * 1500, end=False)
+        answer = await said(node, b"AUTH shop no\r\n" * 1000, end=False)
         assert set(answer.split(b"\r\n")) <= {
             b"-TRYAGAIN too many wrong passwords came from this address; nothing was done", b""
         }  # fmt: skip
@@ -472,7 +472,7 @@ def test_the_password_is_in_nothing_that_the_node_says_or_keeps(play, tmp_path, 
         assert "secret" not in repr(node._introspection.status())
         kept = repr(vars(node._logins)) + repr(vars(node._logins.accounts))
         kept += repr(node.config).replace("peer_secret_file", "")  # a name of a setting
-        assert "scrypt:" in kept
+        assert "Passwords object" in kept
         assert "secret" not in kept
 
     play(test)

@@ -213,8 +213,8 @@ def test_where_clients_need_a_password_the_dashboard_has_a_log_in(tmp_path, pass
 def test_guessing_passwords_is_as_slow_as_at_the_client_port(tmp_path, password_file):
     async def test(node, page) -> None:
         for guess in range(logins.FAILURES_PER_ADDRESS_MAX):
-            assert (await page.post("login", {"user": "", "password": f"guess {guess}"}))[0] == 401
-        status, reason = await page.post("login", {"user": "", "password": "secret"})
+            assert (await page.post("login", {"user": "shop", "password": f"guess {guess}"}))[0] == 401
+        status, reason = await page.post("login", {"user": "shop", "password": "secret"})
         assert status == 503
         assert b"too many wrong passwords" in reason
 

@@ -11,8 +11,10 @@ from pathlib import Path
 import pytest
 
 from balsadb.errors import UsageError
+from balsadb.server.tls import reloading
 from balsadb.server.tls.certificates import Certificates, Files, names_in, names_node
-from certificates import sign
+from balsadb.util.tls import shake_hands
+from certificates import KEY, sign
 
 
 def of_peers(directory: Path, name: str, node: int, ca: str = "peer-ca") -> Certificates:
@@ -182,3 +184,45 @@ def test_a_node_is_named_by_a_uri_and_by_nothing_like_it():
 
 def test_names_are_shown_without_control_characters():
     assert names_in({"subjectAltName": (("DNS", "a\nb\x1b[1m"),)}) == "a?b?[1m"
+
+
+def test_files_that_become_valid_without_a_change_are_taken_up(tmp_path, monkeypatch, capsys):
+    path, is_valid = tmp_path / "file", True
+    path.write_text("old")
+
+    def make():
+        if not is_valid:
+            raise UsageError("not yet valid")
+        return path.read_text()
+
+    monkeypatch.setattr(reloading, "RETRY_SECONDS", 0.0)
+    value = reloading.Reloaded([str(path)], make, str)
+    path.write_text("newer")
+    is_valid = False
+    assert [value.now, value.now] == ["old", "old"]
+    assert capsys.readouterr().err.count("event=not-reloaded") == 1
+    is_valid = True
+    assert value.now == "newer"
+
+
+@pytest.mark.parametrize(
+    ("asked", "ca", "warns"), [("optional", "ca.pem", 0), ("yes", "ca.pem", 1), ("no", None, 1)]
+)
+def test_a_node_says_if_other_nodes_could_not_call_its_client_port(copies, capsys, asked, ca, warns):
+    sign(copies, "only", "IP:127.0.0.1\nextendedKeyUsage=serverAuth", ca="ca")
+    files = Files(str(copies / "only.pem"), str(copies / "only.key"), ca and str(copies / ca))
+    made = Certificates.of_clients(files, asked, "127.0.0.1")
+    assert capsys.readouterr().err.count("nodes can't join") == warns
+    assert warns or shake_hands(made.accepting, made.calling, "127.0.0.1")
+
+
+def test_a_later_ca_of_the_same_name_does_not_hide_the_expiry_of_the_one_that_has_signed(copies):
+    for name, days in ("old", "2"), ("new", "900"):
+        files = ["-keyout", f"{name}.key", "-out", f"{name}.pem", "-subj", "/CN=company", "-days", days]
+        subprocess.run(["openssl", "req", "-x509", *KEY, *files], cwd=copies, check=True, capture_output=True)
+    (copies / "both.pem").write_text((copies / "old.pem").read_text() + (copies / "new.pem").read_text())
+    for signer, days in ("old", 2), ("new", 900):
+        sign(copies, "leaf", "IP:127.0.0.1", ca=signer)
+        files = Files(*(str(copies / name) for name in ("leaf.pem", "leaf.key", "both.pem")))
+        _, ca = Certificates.of_clients(files, "no", "127.0.0.1").validities
+        assert round((ca.until_s - time.time()) / 86_400) == days

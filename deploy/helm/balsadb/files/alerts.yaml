@@ -144,27 +144,6 @@ groups:
           summary: "The certificate of a client of {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
           description: "The node's log names it in the event certificate-expiry. Renew it, and copy it to the client."
 
-      - alert: BalsadbCertificateExpires
-        expr: balsadb_certificate_expiry_seconds - time() < 28 * 86400
-        labels: {severity: warning}
-        annotations:
-          summary: "The certificate of the {{ $labels.port }} port of {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
-          description: "Renew it; the node takes up the file without a restart. After the expiry no new connection succeeds."
-
-      - alert: BalsadbCaExpires
-        expr: balsadb_ca_expiry_seconds - time() < 28 * 86400
-        labels: {severity: warning}
-        annotations:
-          summary: "A CA of the {{ $labels.port }} port of {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
-          description: "Replace it as docs/rotation.md says. All certificates that it has signed expire with it."
-
-      - alert: BalsadbClientCertificateExpires
-        expr: balsadb_client_certificate_expiry_seconds - time() < 28 * 86400
-        labels: {severity: warning}
-        annotations:
-          summary: "The certificate of a client of {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
-          description: "The node's log names it in the event certificate-expiry. Renew it, and copy it to the client."
-
       - alert: BalsadbFilesRunOut
         expr: process_open_fds / process_max_fds > 0.85 and on (job, instance) balsadb_ready
         for: 5m

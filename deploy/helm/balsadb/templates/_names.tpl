@@ -7,6 +7,10 @@ existing release. A StatefulSet's name has at most 52 characters.
 {{- if or .Values.nameOverride (not .Chart.IsRoot) }}
 {{- $name = printf "%s-%s" $name (.Values.nameOverride | default .Chart.Name | lower) }}
 {{- end }}
+{{- if gt (len $name) 52 }}
+{{- /* Cut off, it could be the name of the parent chart's objects, or of another alias. */}}
+{{- $name = printf "%s-%s" (trunc 43 $name | trimSuffix "-") (sha256sum $name | trunc 8) }}
+{{- end }}
 {{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" }}
 {{- end }}
 

@@ -19,6 +19,7 @@ that this chart's first version lacked may be missing, and then has its default 
 {{- define "balsadb.image" -}}
 {{- $image := .Values.image }}
 {{- if kindIs "map" $image }}
+{{- if kindIs "float64" $image.tag }}{{ fail "quote image.tag: YAML has read it as a number, which may have changed it" }}{{ end }}
 {{- $tag := include "balsadb.strings" (list (pick $image "tag")) | fromJson }}
 {{- $named := compact (list $image.repository $tag.tag) | join ":" }}
 {{- $image = compact (list $named $image.digest) | join "@" }}
@@ -35,7 +36,7 @@ that this chart's first version lacked may be missing, and then has its default 
 
 {{- define "balsadb.pod" -}}
 {{- $pullSecrets := list }}
-{{- range .Values.imagePullSecrets }}
+{{- range concat ((.Values.global).imagePullSecrets | default list) (.Values.imagePullSecrets | default list) }}
 {{- $pullSecrets = append $pullSecrets (kindIs "string" . | ternary (dict "name" .) .) }}
 {{- end }}
 {{- $security := dict "runAsNonRoot" true "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 "fsGroupChangePolicy" "OnRootMismatch" -}}

@@ -50,7 +50,8 @@ def check(config: ServeConfig, *, warn: bool = True) -> None:
         if (config.tls_cert is None or config.tls_optional) and not config.has_password:
             problems["a client"] = (
                 f"{flag} {address} is open to other machines, and any of them can read and "
-                "change everything; give --tls-cert, --tls-key and --tls-ca, or --password-file"
+                "change everything; give --tls-cert, --tls-key and --tls-ca, or --password-file "
+                "or BALSADB_PASSWORD"
             )
         elif warn and not knows_clients(config):
             event_log.caution(

@@ -14,6 +14,7 @@ from balsadb.util.text_file import read_text
 
 _DIRECTIVE = re.compile(r"^[ \t]*([A-Za-z][\w-]*)[ \t]+([^=\s].*)$", re.MULTILINE)
 """A line of redis.conf: a name and values, with no equals sign between them."""
+_WORD = re.compile(r""""([^"]*)"|'([^']*)'|(\S+)""")
 
 
 def read_config_file(path: str | Path) -> dict[str, object]:
@@ -46,7 +47,10 @@ def read_config_file(path: str | Path) -> dict[str, object]:
 
 def _refuse_redis_conf(path: str | Path, text: str) -> None:
     """Raise UsageError with advice for each line, if the text is a redis.conf."""
-    lines = [(name.lower(), rest.replace('"', "").split()) for name, rest in _DIRECTIVE.findall(text)]
+    lines = [
+        (name.lower(), ["".join(word) for word in _WORD.findall(rest)])
+        for name, rest in _DIRECTIVE.findall(text)
+    ]
     if any(is_of_redis(name) for name, _ in lines):
         raise UsageError(f"--config {path} is not TOML, but a redis.conf. Here:\n{advise(lines, False)}")
 

@@ -7,6 +7,7 @@ in-memory handshake, which also yields its expiry time and names.
 from __future__ import annotations
 
 import ssl
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -137,19 +138,53 @@ def names_in(certificate: Certificate | None) -> str:
 
 def _make_for_clients(files: Files, client_certificates: str, host: str) -> _Contexts:
     files.check_private()
-    accepting, calling = tls.listening_context(), tls.calling_context()
+    accepting = tls.listening_context()
     files.show(accepting)
     itself = files.trusting_itself()
     tried = _try(accepting, itself, f"{files.prefix}-cert {files.cert}")
     accepting.verify_mode = CLIENT_CERTIFICATES[client_certificates]
     if files.ca is not None:
         tls.trust(accepting, files.ca, f"{files.prefix}-ca")
-    tls.trust(calling, files.ca or tls.SYSTEM, f"{files.prefix}-ca")
-    files.show(calling)
     _warn_of_name(files, host)
-    chain, cas = itself.get_ca_certs(), accepting.get_ca_certs()
+    calling = _make_calling(files, accepting)
+    chain, cas = itself.get_ca_certs(), _find_cas(files, accepting)
     ends = validities(tried, chain, cas, "the client port", verifies=client_certificates == "yes")
     return _Contexts(accepting, calling, ends)
+
+
+def _make_calling(files: Files, accepting: ssl.SSLContext) -> ssl.SSLContext:
+    """Return the context for calling other nodes' client ports, and warn if this node's would refuse it."""
+    showing, silent = tls.calling_context(check_name=False), tls.calling_context(check_name=False)
+    files.show(showing)
+    problems = []
+    for calling in showing, silent:  # a certificate for servers only is refused even where none is needed
+        tls.trust(calling, files.ca or tls.SYSTEM, f"{files.prefix}-ca")
+        try:
+            tls.shake_hands(accepting, calling)
+            break
+        except ssl.SSLError as error:
+            problems.append(tls.describe(error))
+    else:
+        calling = showing
+        event_log.caution(
+            f"a client with this node's TLS files can't connect to it ({problems[0]}), so nodes can't join "
+            "or replace a lost disk; see docs/security.md"
+        )
+    calling.check_hostname = True
+    return calling
+
+
+def _find_cas(files: Files, trusting: ssl.SSLContext) -> list[Certificate]:
+    """Return the trusted CAs, without mere namesakes of the one that has signed this certificate."""
+    cas, server = trusting.get_ca_certs(), tls.listening_context()
+    files.show(server)
+    names = Counter(one["subject"] for one in cas)
+    signs = [
+        names[one["subject"]] > 1 and tls.has_signed(encoded, server)
+        for one, encoded in zip(cas, trusting.get_ca_certs(binary_form=True), strict=True)
+    ]
+    signers = {one["subject"] for one, does in zip(cas, signs, strict=True) if does}
+    return [one for one, does in zip(cas, signs, strict=True) if does or one["subject"] not in signers]
 
 
 def _make_for_peers(files: Files, node: NodeId) -> _Contexts:
@@ -173,7 +208,9 @@ def _make_for_peers(files: Files, node: NodeId) -> _Contexts:
             "as a URI among its subject's alternative names"
         )
     chain = files.trusting_itself().get_ca_certs()
-    return _Contexts(accepting, calling, validities(tried, chain, accepting.get_ca_certs(), "the peer port"))
+    return _Contexts(
+        accepting, calling, validities(tried, chain, _find_cas(files, accepting), "the peer port")
+    )
 
 
 def _warn_of_name(files: Files, host: str) -> None:

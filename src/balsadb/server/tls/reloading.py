@@ -7,7 +7,9 @@ use and the event log says why: an old certificate is better than none.
 
 from __future__ import annotations
 
+import math
 import os
+import time
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
@@ -16,6 +18,9 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.text_file import stamps
 
 T = TypeVar("T")
+
+RETRY_SECONDS = 10.0
+"""Interval at which invalid files are tried again: a certificate may only be not valid yet."""
 
 
 class Reloaded(Generic[T]):
@@ -32,6 +37,9 @@ class Reloaded(Generic[T]):
         self._say = say
         self._stamp = stamps(files)
         self._thing = make()
+        self._problem = ""
+        self._retry_s = math.inf
+        """When invalid files are read again although they have not changed."""
 
     @property
     def now(self) -> T:
@@ -42,6 +50,8 @@ class Reloaded(Generic[T]):
             # another reload.
             self._stamp = stamp
             self._take()
+        elif self._problem and time.monotonic() >= self._retry_s:
+            self._take(self._problem)
         return self._thing
 
     def reload(self) -> None:
@@ -49,12 +59,15 @@ class Reloaded(Generic[T]):
         self._stamp = stamps(self._files)
         self._take()
 
-    def _take(self) -> None:
+    def _take(self, logged: str = "") -> None:
         if any(os.path.exists(path) and not os.path.isfile(path) for path in self._files):
             return  # opening a pipe again could block forever
         try:
             self._thing = self._make()
         except UsageError as error:
-            event_log.say("not-reloaded", "warning", message=f"{error}; the former one stays in use")
+            self._problem, self._retry_s = str(error), time.monotonic() + RETRY_SECONDS
+            if self._problem != logged:
+                event_log.say("not-reloaded", "warning", message=f"{error}; the former one stays in use")
         else:
+            self._problem = ""
             event_log.say("reloaded", message=f"took up {self._say(self._thing)}")
