@@ -20,8 +20,22 @@ from balsadb.server.status.readiness import why_unready
     ],
 )
 def test_a_new_node_that_has_caught_up_is_ready_only_once_it_votes(configuration, reason):
-    replica = SimpleNamespace(
+    assert why_unready(make_replica(configuration), 0) == reason
+
+
+@pytest.mark.parametrize(
+    ("level", "common", "reason"),
+    [(1, 5, "the new cluster is raising its feature level"), (1, 0, None), (4, 5, None), (5, 5, None)],
+)
+def test_a_new_cluster_is_ready_once_it_has_its_feature_level(level, common, reason):
+    assert why_unready(make_replica(Configuration((1, 3, 4)), level, common), 0) == reason
+
+
+def make_replica(configuration, level=5, common=5):
+    return SimpleNamespace(
         configuration=configuration,
+        machine=SimpleNamespace(level=level),
+        queues=SimpleNamespace(levels=SimpleNamespace(find_common=lambda: common)),
         view=SimpleNamespace(id=4, eligible=True, leader=1),
         gate=SimpleNamespace(diverged=False),
         repair=SimpleNamespace(refusal=None),
@@ -31,4 +45,3 @@ def test_a_new_node_that_has_caught_up_is_ready_only_once_it_votes(configuration
         loading=False,
         is_busy=False,
     )
-    assert why_unready(replica, 0) == reason
