@@ -64,7 +64,9 @@ def test_the_page_of_the_shell(cluster, new, tmp_path):
 
 
 def test_the_page_of_the_migration(cluster, old, new, tmp_path):
-    importing, exporting = steps((DOCS / "migration.md").read_text())
+    importing, advice, exporting = steps((DOCS / "migration.md").read_text())
+    refused = subprocess.run([sys.executable, "-m", *advice.command.split()], capture_output=True, text=True)
+    assert (refused.returncode, refused.stderr.splitlines()) == (2, advice.shown)
     fill(old, 20)
     keys, address = sorted(old.keys()), f"127.0.0.1:{port_of(old)}"
     old.config_set("requirepass", "password")

@@ -20,6 +20,7 @@ from balsadb.errors import UsageError
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
+from balsadb.replica.replica import Replica
 from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.credentials import Credentials, warn_of_unused
@@ -143,7 +144,7 @@ class Node:
         self._watch(stack, receiver)
         await self._serve(stack)
         self._ask_in(stack)
-        self._tell_start()
+        _tell_start(self, data.directory.meta.cluster_id)
         tune_garbage_collector(fully=leaves_garbage(loop))
 
     def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
@@ -250,26 +251,6 @@ class Node:
         self._logins = Logins(Accounts(credentials.passwords))
         stack.callback(self._logins.close)
 
-    def _tell_start(self) -> None:
-        config, log = self.config, self.replica.node.log
-        event_log.say(
-            "started",
-            version=__version__,
-            boot=self.replica.boot,
-            listen=config.listen,
-            peer_listen=config.peer_listen,
-            http_listen=self.http_address,
-            sentinel_listen=config.sentinel_listen,
-            unix_socket=config.unix_socket,
-            advertise=config.advertise,
-            data_dir=config.data_dir,
-            cluster_id=self._data.directory.meta.cluster_id.hex() or None,
-            term=self.replica.node.term,
-            first_index=log.base_index + 1,
-            last_index=log.last_index,
-            snapshot_index=self.replica.snapshot_index,
-        )
-
     def _watch(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
         self._introspection = Introspection(
             Parts(
@@ -366,7 +347,7 @@ class Node:
             backups,
             self._clock,
             self.status,
-            self._ask_for_backups,
+            partial(_ask_for_backups, self.replica, self.credentials),
             directory,
             self.config.backup_every_ms,
             self.config.backup_keep,
@@ -374,19 +355,6 @@ class Node:
         self._introspection.backup_schedule = schedule
         task = asyncio.get_running_loop().create_task(schedule.run(), name="backups")
         stack.push_async_callback(_end, task)
-
-    async def _ask_for_backups(self) -> Sequence[Report]:
-        """Return the other members' backup reports, omitting members that take no backups or don't reply."""
-        members = [
-            member.client_address
-            for member in self.replica.configuration.members
-            if member.id != self.config.id and member.client_address
-        ]
-        questions = [
-            joining.ask(address, [b"RAFT", b"STATUS"], self.credentials.client_ports) for address in members
-        ]
-        answers = await asyncio.gather(*questions, return_exceptions=True)
-        return [report for answer in answers if (report := read_report(answer)) is not None]
 
     # -------------------------------------------------------------------- stop
 
@@ -541,6 +509,38 @@ class Node:
     def unready(self) -> str | None:
         """Say why this node can't serve now, or None when it can."""
         return self.credentials.expiry.expired or why_unready(self.replica, self._clock.monotonic_ms())
+
+
+def _tell_start(node: Node, cluster_id: bytes) -> None:
+    config, log = node.config, node.replica.node.log
+    event_log.say(
+        "started",
+        version=__version__,
+        boot=node.replica.boot,
+        listen=config.listen,
+        peer_listen=config.peer_listen,
+        http_listen=node.http_address,
+        sentinel_listen=config.sentinel_listen,
+        unix_socket=config.unix_socket,
+        advertise=config.advertise,
+        data_dir=config.data_dir,
+        cluster_id=cluster_id.hex() or None,
+        term=node.replica.node.term,
+        first_index=log.base_index + 1,
+        last_index=log.last_index,
+        snapshot_index=node.replica.snapshot_index,
+    )
+
+
+async def _ask_for_backups(replica: Replica, credentials: Credentials) -> Sequence[Report]:
+    """Return the other members' backup reports, omitting members that take no backups or don't reply."""
+    questions = [
+        joining.ask(member.client_address, [b"RAFT", b"STATUS"], credentials.client_ports)
+        for member in replica.configuration.members
+        if member.id != replica.view.id and member.client_address
+    ]
+    answers = await asyncio.gather(*questions, return_exceptions=True)
+    return [report for answer in answers if (report := read_report(answer)) is not None]
 
 
 async def _end(task: asyncio.Task[None]) -> None:
