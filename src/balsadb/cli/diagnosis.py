@@ -43,7 +43,7 @@ _ACCESS: Final = (
     ),
     (
         "its certificate is refused: certificate has expired",
-        "It runs. Renew its certificate, or replace its CA if that has expired: docs/rotation.md.",
+        "It runs. Renew its certificate (balsadb certs renew), or its expired CA: docs/rotation.md.",
     ),
     ("its certificate is refused", "It runs. Check that --tls-ca signed its certificate, and both clocks."),
     (
