@@ -94,6 +94,22 @@ def test_a_generator_expression_goes_where_a_list_will_do(name):
             assert function in WALKS_THROUGH_ALL, f"line {child.lineno}: write a function that yields"
 
 
+@pytest.mark.parametrize("name", HOT)
+def test_the_types_of_a_named_tuple_are_imported_at_run_time(name):
+    """A compiled module evaluates them, and would fail at its import."""
+    tree = ast.parse((SOURCE / name).read_text())
+    guards = [
+        one for one in tree.body if isinstance(one, ast.If) and ast.unparse(one.test) == "TYPE_CHECKING"
+    ]
+    absent = {
+        one.asname or one.name for guard in guards for one in ast.walk(guard) if isinstance(one, ast.alias)
+    }
+    for kind in tree.body:
+        if isinstance(kind, ast.ClassDef) and "NamedTuple" in map(ast.unparse, kind.bases):
+            types = {ast.unparse(one.annotation) for one in kind.body if isinstance(one, ast.AnnAssign)}
+            assert not types & absent
+
+
 def attributes_of(function: ast.AST) -> list[tuple[int, int, str, bool]]:
     """Return the uses of attributes of self, in their order: line, column, name, whether it is read."""
     return sorted(

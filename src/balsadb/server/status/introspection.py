@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from balsadb.raft.types import Configuration, Millis, NodeId
 from balsadb.replica.replica import Replica
+from balsadb.server.auth.credentials import Credentials
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
 from balsadb.server.clients.commands.info import peak_bytes, resident_bytes, swapped_bytes
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
@@ -38,8 +39,7 @@ from balsadb.storage.wal.log import Wal
 from balsadb.version import __version__, is_compiled
 
 if TYPE_CHECKING:
-    from balsadb.server.auth.credentials import Credentials
-from balsadb.server.backup.schedule import BackupSchedule
+    from balsadb.server.backup.schedule import BackupSchedule
 
 RECENT_CHANGES_MS: Final = 600_000
 """The period that the status field `recent_leader_changes` covers."""
