@@ -6,6 +6,7 @@ the same to every command that reads it. Each command imports its implementation
 
 from __future__ import annotations
 
+import copy
 import os
 import sys
 from typing import Annotated
@@ -57,7 +58,17 @@ def main() -> None:
     open_standard_streams()
     with sentences():
         refuse_redis_flags(sys.argv[1:])
-        app()
+        _narrowed(sys.argv[1:2])()
+
+
+def _narrowed(first: list[str]) -> typer.Typer:
+    """Return `app` with only the command that is named, since Typer takes 50 ms to build them all."""
+    named = [one for one in app.registered_commands if [getattr(one.callback, "__name__", "")] == first]
+    if not named or named[0].name:
+        return app
+    narrow = copy.copy(app)
+    narrow.registered_commands, narrow.registered_groups = named, []
+    return narrow
 
 
 def _show_version(wanted: bool) -> None:
@@ -486,6 +497,9 @@ def sim(
     proxy: Annotated[
         bool, typer.Option("--proxy", envvar="BALSADB_PROXY", help="Run only the proxy and its clients.")
     ] = False,
+    leases: Annotated[
+        bool, typer.Option("--leases", envvar="BALSADB_LEASES", help="Turn read leases on in every run.")
+    ] = False,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -501,4 +515,4 @@ def sim(
     """
     from balsadb.cli import sim as simulator
 
-    simulator.sim(seed, runs, minutes, trace, jobs, proxy)
+    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases)
