@@ -35,8 +35,9 @@ def kombu():
 def noted(url) -> int:
     """Return how many messages workers have and did not acknowledge."""
     with Redis.from_url(url) as client:
-        assert client.zcard("unacked_index") == client.hlen("unacked")
-        return client.hlen("unacked")
+        indexed, records = client.pipeline().zcard("unacked_index").hlen("unacked").execute()
+    assert indexed == records
+    return records
 
 
 def test_what_a_worker_has_taken_is_noted_until_it_is_acknowledged(kombu, url):
@@ -449,3 +450,134 @@ def test_a_user_without_some_permission_still_works(kombu, url, rule, caplog):
         one for one in caplog.records if one.levelno == logging.WARNING and "two steps" in one.message
     ]
     assert len(warnings) == (rule != "-exists")
+
+
+def consume(kombu, connection, queue: str, prefetch: int, callback):
+    """Return an event loop in which a consumer gets a queue's messages."""
+    hub = kombu.asynchronous.Hub()
+    connection.register_with_event_loop(hub)
+    consumer = connection.Consumer([kombu.Queue(queue)], callbacks=[callback])
+    consumer.qos(prefetch_count=prefetch)
+    consumer.consume()
+    return hub, consumer
+
+
+@pytest.fixture
+def in_time(kombu, monkeypatch):
+    """Batches count as delivered quickly, except the first, however busy the machine is."""
+    monkeypatch.setattr("balsadb.redis.kombu_take.HELD_SECONDS", 600)
+
+
+@pytest.mark.usefixtures("in_time")
+@pytest.mark.parametrize("end", ["close", "cancel"])
+def test_a_worker_takes_its_prefetch_at_once_and_gives_back_in_order_what_it_did_not_get(kombu, url, end):
+    put(kombu, url, "batch", range(-3, 10))
+    found = []
+    with kombu.Connection(url) as connection, Redis.from_url(url) as client:
+        hub, consumer = consume(kombu, connection, "batch", 4, lambda _, message: found.append(message))
+        while len(found) < 4:  # batches of one, two and four
+            if found:
+                found[-1].acknowledged or found[-1].ack()
+            next(hub.loop)
+        assert (noted(url), client.llen("batch")) == (4, 6)
+        found[-1].ack()
+        if end == "cancel":
+            consumer.cancel()
+            next(hub.loop)
+            assert client.llen("batch") == 9
+    hub.close()
+    assert ([message.payload for message in drain(kombu, url, "batch")], noted(url)) == ([*range(1, 10)], 0)
+
+
+def test_a_task_is_acknowledged_before_the_next_one_runs_and_a_kill_repeats_only_that_one(kombu, url):
+    def run() -> None:
+        with kombu.Connection(url) as connection:
+            # As Celery's solo pool does, which acknowledges through the event loop.
+            hub, _ = consume(
+                kombu, connection, "solo", 8, lambda body, one: hub.call_soon(one.ack) if body < 5 else kill()
+            )
+            while True:
+                next(hub.loop)
+
+    put(kombu, url, "solo", range(10))
+    worker = multiprocessing.get_context("fork").Process(target=run)
+    worker.start()
+    worker.join(60)
+    restore(kombu, url)
+    assert sorted(message.payload for message in drain(kombu, url, "solo")) == [5, 6, 7, 8, 9]
+
+
+def test_an_acknowledgement_whose_node_dies_is_sent_again(kombu, cluster, url):
+    put(kombu, url, "acked", range(2))
+    found = []
+    with kombu.Connection(url) as connection:
+        hub, consumer = consume(kombu, connection, "acked", 2, lambda _, message: found.append(message))
+        while len(found) < 2:
+            next(hub.loop)
+        found[0].ack()
+        own = consumer.channel.acks._connection
+        [node] = [id for id, node in cluster.nodes.items() if node.client_address == f"{own.host}:{own.port}"]
+        cluster.pause(node)
+        found[1].ack()
+        cluster.kill(node)
+        try:
+            while consumer.channel.acks._unanswered:
+                next(hub.loop)
+            assert noted(url) == 0
+        finally:
+            cluster.start(node)
+            cluster.wait_ready()
+    hub.close()
+
+
+def test_a_worker_whose_tasks_block_its_loop_leaves_the_next_ones_queued(kombu, url):
+    put(kombu, url, "slow", range(4))
+    held = []
+
+    def run(_, message):
+        time.sleep(0.15)
+        held.append(noted(url))
+        message.ack()
+
+    with kombu.Connection(url) as connection:
+        hub, _ = consume(kombu, connection, "slow", 4, run)
+        while len(held) < 4:
+            next(hub.loop)
+    hub.close()
+    assert held == [1, 1, 1, 1]
+
+
+@pytest.mark.usefixtures("in_time")
+def test_a_message_that_another_worker_has_restored_and_taken_is_neither_delivered_nor_requeued(
+    kombu, url, monkeypatch
+):
+    put(kombu, url, "held", range(3))
+    found = []
+    with kombu.Connection(url) as connection, kombu.Connection(url) as other:
+        hub, consumer = consume(kombu, connection, "held", 4, lambda _, message: found.append(message))
+        while len(found) < 2:
+            next(hub.loop)
+        [(_, _, tag)] = consumer.channel.taken
+        other.default_channel.qos.restore_by_tag(tag)
+        again = other.default_channel.basic_get("held")
+        monkeypatch.setattr("balsadb.redis.kombu_take.HELD_SECONDS", 0)
+        while consumer.channel.taken:
+            next(hub.loop)
+        assert (again.payload, len(found), noted(url)) == (2, 2, 3)
+        assert other.default_channel.basic_get("held") is None
+    hub.close()
+
+
+@pytest.mark.usefixtures("in_time")
+def test_queues_with_a_backlog_take_turns_task_by_task(kombu, url):
+    put(kombu, url, "left", "a" * 8)
+    put(kombu, url, "right", "b" * 8)
+    found = []
+    with kombu.Connection(url) as connection:
+        hub, consumer = consume(kombu, connection, "left", 16, lambda body, _: found.append(body))
+        consumer.add_queue(kombu.Queue("right"))
+        consumer.consume()
+        while len(found) < 16:
+            next(hub.loop)
+    hub.close()
+    assert "".join(found) in ("ab" * 8, "ba" * 8)

@@ -8,6 +8,7 @@ instead, whenever a socket is readable and also by a timer.
 from __future__ import annotations
 
 import contextlib
+import socket
 from collections.abc import Iterator
 from math import inf
 from queue import Empty
@@ -36,6 +37,9 @@ class Poller(MultiChannelPoller):
     loop: Any = None
     """The worker's event loop, if it has one."""
     _timer: Any = None
+    _bell: socket.socket | None = None
+    """A socket that is always readable. Polling it keeps the event loop from waiting."""
+    _is_ringing = False
 
     def __init__(self) -> None:
         super().__init__()
@@ -44,18 +48,47 @@ class Poller(MultiChannelPoller):
     def attach(self, loop: Any) -> None:
         """Check the connections regularly in an event loop."""
         self._stop_timer()
+        self._ring(False)
         self.loop, self._timer = loop, loop.call_repeatedly(CHECK_SECONDS, self._deliver_ready)
 
     def close(self) -> None:
         """Stop polling."""
         self._stop_timer()
+        self._ring(False)
+        if self._bell is not None:
+            self._bell.close()
+            self._bell = None
         super().close()
+
+    def on_poll_start(self) -> None:
+        """Before each poll: ask for messages, or have one delivered that is taken already."""
+        super().on_poll_start()
+        self._ring(any(channel.taken and channel.qos.can_consume() for channel in self._channels))
+
+    def _ring(self, is_wanted: bool) -> None:
+        if is_wanted:
+            if self._bell is None:
+                self._bell, other = socket.socketpair()
+                with other:
+                    other.send(b"!")
+            if not self._is_ringing or self._bell.fileno() not in self.loop.readers:
+                self.loop.add_reader(self._bell.fileno(), self._deliver_taken)
+        elif self._is_ringing and self._bell is not None:
+            self.loop.remove(self._bell.fileno())
+        self._is_ringing = is_wanted
+
+    def _deliver_taken(self) -> None:
+        for channel in list(self._channels):
+            if channel.taken and channel.qos.can_consume():
+                channel.deliver_taken()
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
     def _deliver_ready(self) -> None:
+        for channel in self._channels:
+            channel.acks.collect()
         for channel, _, kind in self.find_ready():
             with contextlib.suppress(Empty):
                 channel.handlers[kind]()
@@ -109,6 +142,8 @@ class Poller(MultiChannelPoller):
         return True
 
     def _register_BRPOP(self, channel: Any) -> None:
+        if channel.taken:
+            return
         if not _waits(channel.client):  # otherwise kombu would start a second pop
             super()._register_BRPOP(channel)
         self.follow(channel, channel.client, "BRPOP")

@@ -1,8 +1,13 @@
-"""Takes a message from its queue and records it as unacknowledged, in one step.
+"""Takes messages from their queue and records them as unacknowledged, in one step.
 
 kombu pops with BRPOP and records afterwards, so a worker that dies in between loses the message. Here a
 script does both. A script can't block, so an idle worker waits with `BLMPOP ... NOPOP`, which takes nothing.
 Like BRPOP it watches all queues and priorities at once, and a message wakes only one worker of each node.
+
+A worker with an event loop takes up to its prefetch limit. It gets one in each iteration of that loop, as
+from kombu: Celery acknowledges between two iterations, and must do so before the next task runs. The pool
+`solo` runs its tasks inside the loop, where messages would wait behind a long one. So the size of a batch
+starts at one, and doubles only while batches are delivered quickly.
 
 If the cluster refuses either command, because of the user's permissions or its feature level, the channel
 uses kombu's own commands for a while.
@@ -12,6 +17,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+from collections import deque
 from math import inf
 from queue import Empty
 from time import monotonic, time
@@ -22,15 +28,23 @@ from kombu.transport import redis as theirs
 from kombu.utils.encoding import bytes_to_str
 from kombu.utils.json import loads
 
+from balsadb.redis.kombu_acks import Acks
 from balsadb.redis.kombu_limits import ALLOW_OOM
 from balsadb.redis.kombu_unacked import Recorded
 
 REFUSED_SECONDS: Final = 10.0
 """How long a channel uses kombu's own commands after a refusal."""
 
-# KEYS: kombu's hash and index of records, then the lists. ARGV: the time, then each list's queue, or nothing
-# if its consumer does not acknowledge. Returns the list's number, the message, its tag if it was recorded,
-# and whether more messages may wait.
+TAKEN_MAX: Final = 64
+TAKEN_BYTES_MAX: Final = 256 * 1024
+"""A step takes no further message once it has `TAKEN_MAX`, or this many bytes."""
+HELD_SECONDS: Final = 0.1
+"""What is left of a batch after this time goes back to its queue."""
+
+# KEYS: kombu's hash and index of records, then the lists. ARGV: the time, how many messages to take at most,
+# then each list's queue, or nothing if its consumer does not acknowledge. Returns the number of the first
+# list with messages, whether more may wait, and each message with its tag. A message that can't be recorded
+# has no tag, and is taken alone. So is any message while other lists have some, so that queues take turns.
 #
 # A record names the queue and no exchange, since a worker that has not declared the exchange would drop the
 # message when it restores it. But copies of a message in several queues share a tag, so they need it.
@@ -39,20 +53,32 @@ local n = #lists
 lists[n + 1] = 0
 local popped = redis.call('BRPOP', unpack(lists))
 if not popped then return nil end
-local i, message, tag = 1, popped[2], ''
+local i, message, left, room = 1, popped[2], tonumber(ARGV[2]), {TAKEN_BYTES_MAX}
 while lists[i] ~= popped[1] do i = i + 1 end
-if ARGV[i + 1] ~= '' then
-local ok, p = pcall(function() return cjson.decode(message).properties end)
-if ok and type(p) == 'table' and type(p.delivery_tag) == 'string' and type(p.delivery_info) == 'table' then
-tag = p.delivery_tag
-local route = {{'', ARGV[i + 1]}}
-if redis.call('ZADD', KEYS[2], ARGV[1], tag) == 0 then
+local queue, taken, filled = ARGV[i + 2], {{i, 0}}, redis.pcall('EXISTS', unpack(lists, 1, n))
+if filled ~= 1 then left = 1 end
+while message do
+local ok, p = false, nil
+if queue ~= '' then ok, p = pcall(function() return cjson.decode(message).properties end) end
+ok = ok and type(p) == 'table' and type(p.delivery_tag) == 'string' and type(p.delivery_info) == 'table'
+if not ok then
+if #taken > 2 then redis.call('RPUSH', lists[i], message) else taken = {{i, 0, message, ''}} end
+break
+end
+local route = {{'', queue}}
+if redis.call('ZADD', KEYS[2], ARGV[1], p.delivery_tag) == 0 then
 route = {{p.delivery_info.exchange or '', p.delivery_info.routing_key or ''}}
 end
-redis.call('HSET', KEYS[1], tag, '[' .. message .. ',' .. cjson.encode(route):sub(2))
+redis.call('HSET', KEYS[1], p.delivery_tag, '[' .. message .. ',' .. cjson.encode(route):sub(2))
+taken[#taken + 1] = message
+taken[#taken + 1] = p.delivery_tag
+left, room = left - 1, room - #message
+popped = left > 0 and room > 0 and redis.call('BRPOP', lists[i], 0)
+message = popped and popped[2]
 end
-end
-return {{i, message, tag, redis.pcall('EXISTS', unpack(lists, 1, n)) == 0 and 0 or 1}}""".encode()
+if #taken > 4 then filled = redis.call('EXISTS', lists[i]) end
+if filled ~= 0 then taken[2] = 1 end
+return taken""".encode()
 
 _log: Final = logging.getLogger(__name__)
 
@@ -66,10 +92,18 @@ class Taking(theirs.Channel):
     _may_have_more = True
     _refused_until = -inf
     _refusal = ""
+    _batch = 1
+    """How many messages the latest step could take."""
+    _score = 0.0
+    """The time with which that step recorded them."""
+    _taken_at = -inf
 
     def __init__(self, *args: Any, **named: Any) -> None:
         self._no_ack: set[str] = set()
         self._lists: list[tuple[str, str]] = []  # the key and the queue of each list in the command sent
+        self.taken: deque[tuple[str, bytes, str]] = deque()
+        """The queue, the message and the tag of each message that is taken and not yet delivered."""
+        self.acks = Acks(lambda: self.pool.connection_class(**self.pool.connection_kwargs))
         super().__init__(*args, **named)
 
     def basic_consume(self, queue: str, no_ack: bool, *args: Any, **named: Any) -> Any:
@@ -83,7 +117,8 @@ class Taking(theirs.Channel):
             return super().basic_get(queue, no_ack, **named)
         with self.conn_or_acquire() as client:
             try:
-                reply = client.execute_command(*self._take_from(self._lists_of([queue]), set()))
+                words = self._take_from(self._lists_of([queue]), set(), time(), 1)
+                reply = client.execute_command(*words)
             except redis.ResponseError as error:
                 self._note_refusal(error)
                 return super().basic_get(queue, no_ack, **named)
@@ -91,18 +126,21 @@ class Taking(theirs.Channel):
                 self._maybe_update_queues_expire(client, queue)
         if not reply:
             return None
-        payload = self._read_payload(reply[1], bytes_to_str(reply[2]))
+        payload = self._read_payload(reply[2], bytes_to_str(reply[3]))
         message = self.Message(payload, channel=self)
         self.qos.append(message, message.delivery_tag)
         return message
 
     def close(self) -> None:
-        """Requeue a message that was taken for the channel but not delivered, and close it."""
+        """Requeue the messages that were taken for the channel but not delivered, and close it."""
         if self._in_poll and self._sent != "pop":
             self._in_poll = None
-            with contextlib.suppress(Empty, *self.connection_errors):  # its record outlives the channel
+            with contextlib.suppress(Empty, *self.connection_errors):  # the records outlive the channel
                 if self._sent == "take":
-                    self._give_back()
+                    self._keep(self._read_reply())
+        with contextlib.suppress(*self.connection_errors):
+            self._give_back()
+        self.acks.close()
         super().close()
 
     @property
@@ -126,10 +164,21 @@ class Taking(theirs.Channel):
             for queue in queues
         ]
 
-    def _take_from(self, lists: list[tuple[str, str]], no_ack: set[str]) -> list[Any]:
+    def _take_from(self, lists: list[tuple[str, str]], no_ack: set[str], now: float, count: int) -> list[Any]:
         keys = [*self.qos.keys, *[key for key, _ in lists]]
         queues = ["" if queue in no_ack else queue for _, queue in lists]
-        return ["EVAL", _TAKE, len(keys), *keys, time(), *queues]
+        return ["EVAL", _TAKE, len(keys), *keys, now, count, *queues]
+
+    @property
+    def _wanted(self) -> int:
+        """How many messages to take at once. Celery's `worker_disable_prefetch` replaces `can_consume`."""
+        if self.connection.cycle.loop is None or "can_consume" in vars(self.qos) or self._is_late:
+            return 1
+        return min(self.qos.can_consume_max_estimate() or 1, 2 * self._batch, TAKEN_MAX)
+
+    @property
+    def _is_late(self) -> bool:
+        return monotonic() - self._taken_at > HELD_SECONDS
 
     def _brpop_start(self, timeout: float | None = None) -> None:
         if timeout is None:
@@ -144,7 +193,8 @@ class Taking(theirs.Channel):
         self._sent, self._in_poll = what, self.client.connection
         lists = self._lists = self._lists_of(self._queue_cycle.consume(len(self.active_queues)))
         if what == "take":
-            words = self._take_from(lists, self._no_ack)
+            self._batch, self._score = self._wanted, time()
+            words = self._take_from(lists, self._no_ack, self._score, self._batch)
         else:
             words = ["BLMPOP", timeout or 0, len(lists), *[key for key, _ in lists], "RIGHT", "NOPOP"]
         self.client.connection.send_command(*words)
@@ -158,7 +208,9 @@ class Taking(theirs.Channel):
                 raise Empty
             self._send("take")
             reply = self._read_reply()
-        self._deliver(reply)
+        self._keep(reply)
+        if self.connection.cycle.loop is None or not reply[3]:
+            self.deliver_taken()
         return True
 
     def _read_reply(self) -> list[Any]:
@@ -180,23 +232,35 @@ class Taking(theirs.Channel):
             raise Empty
         return reply
 
-    def _deliver(self, reply: list[Any]) -> None:
-        number, message, tag, more = reply
+    def _keep(self, reply: list[Any]) -> None:
+        number, more, *pairs = reply
         _, queue = self._lists[number - 1]
-        self._may_have_more = bool(more)
+        self._may_have_more, self._taken_at = bool(more), monotonic()
         self._queue_cycle.rotate(queue)
-        payload = self._read_payload(message, bytes_to_str(tag))
+        self.taken += [(queue, pairs[at], bytes_to_str(pairs[at + 1])) for at in range(0, len(pairs), 2)]
+
+    def deliver_taken(self) -> None:
+        """Deliver the oldest of the messages that are taken, or requeue them if they have to wait."""
+        self.acks.collect(
+            0
+        )  # the task may block the loop, and then nobody would resend them after a failover
+        is_held = self._batch > 1 and self._is_late
+        if (is_held or self.taken[0][0] not in self.active_queues) and self.taken[0][2]:
+            self._give_back()
+            return
+        queue, message, tag = self.taken.popleft()
+        payload = self._read_payload(message, tag)
         if tag and queue in self._no_ack:  # its consumer was replaced meanwhile
-            self.qos.forget(bytes_to_str(tag))
+            self.qos.forget(tag)
             payload = dict(payload)
         self.connection._deliver(payload, queue)
 
     def _give_back(self) -> None:
-        reply = self._read_reply()
-        if reply[2]:
-            self.qos.restore_by_tag(bytes_to_str(reply[2]))
-        else:
-            self._deliver(reply)
+        while self.taken:
+            if self.taken[-1][2]:
+                self.qos.restore_by_tag(self.taken.pop()[2], score=self._score)
+            else:
+                self.deliver_taken()
 
     def _read_payload(self, message: bytes, tag: str) -> Any:
         """Parse a message. An unreadable one is dropped, as by kombu, or else it would come back forever."""

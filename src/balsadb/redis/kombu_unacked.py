@@ -20,10 +20,12 @@ from redis.exceptions import NoPermissionError
 from balsadb.redis.kombu_limits import ALLOW_OOM, despite_limits
 
 # KEYS: the hash and the index of records, then the lists to push onto. ARGV: the tag, the SHA-1 of the record
-# as it was read, the push command and the message. A record that has changed belongs to another delivery.
+# as it was read, the push command, the message, and perhaps its score in the index. A record that has changed
+# belongs to another delivery.
 _REQUEUE: Final = f"""{ALLOW_OOM}if redis.sha1hex(redis.call('HGET', KEYS[1], ARGV[1]) or '') ~= ARGV[2] then
 return 0
 end
+if ARGV[5] and tonumber(redis.call('ZSCORE', KEYS[2], ARGV[1]) or '') ~= tonumber(ARGV[5]) then return 0 end
 redis.call('HDEL', KEYS[1], ARGV[1])
 redis.call('ZREM', KEYS[2], ARGV[1])
 for i = 3, #KEYS do redis.call(ARGV[3], KEYS[i], ARGV[4]) end
@@ -55,6 +57,14 @@ class QoS(theirs.QoS):
         else:
             self._append_in_two_steps(message, delivery_tag)
 
+    def ack(self, delivery_tag: str) -> None:
+        """Remove the record of a message that is done. Only an event loop can read the reply later."""
+        if self.channel.connection.cycle.loop is None or self.channel.closed:
+            self.forget(delivery_tag)
+        else:
+            self.channel.acks.send(self.keys[0], self.keys[1], delivery_tag)
+        virtual.QoS.ack(self, delivery_tag)
+
     def forget(self, tag: str) -> None:
         """Remove a record."""
         self._remove_from_indices(tag).execute()
@@ -77,15 +87,22 @@ class QoS(theirs.QoS):
 
         despite_limits(attempt)()
 
-    def restore_by_tag(self, tag: str | bytes, client: Any = None, leftmost: bool = False) -> None:
-        """Move a recorded message to the front of its queue, or with `leftmost` to the back."""
+    def restore_by_tag(
+        self, tag: str | bytes, client: Any = None, leftmost: bool = False, score: float = 0
+    ) -> None:
+        """Move a recorded message to the front of its queue, or with `leftmost` to the back.
+
+        With `score`, only if it was recorded at that time: it may have been restored and taken again.
+        """
         with self.channel.conn_or_acquire(client) as client:
             record = str_to_bytes(client.hget(self.unacked_key, tag) or b"")
             lists, message = self._route(record) if record else ([], "")
             keys, push = self.keys + lists, "LPUSH" if leftmost else "RPUSH"
             digest = hashlib.sha1(record, usedforsecurity=False).hexdigest()
             try:
-                client.eval(_REQUEUE, len(keys), *keys, tag, digest, push, message)
+                client.eval(
+                    _REQUEUE, len(keys), *keys, tag, digest, push, message, *([score] if score else [])
+                )
             except NoPermissionError:
                 self._restore_with_watch(tag, client, leftmost)
 
