@@ -21,6 +21,7 @@ SAMPLE = {
     "a follower acknowledges before its disk is done",
     "a leader reads without asking a quorum",
     "a follower reads without a read index",
+    "a node campaigns in spite of its promise",
     "a long read reuses the view of an earlier one",
     "a joint configuration commits with a majority of the new voters",
     "a duplicate payload runs again",

@@ -77,7 +77,7 @@ class Chaos:
         self.cluster.wall_ms += 10
         for server in self.cluster.running():
             if server.id not in self.paused and self.random.random() < 0.8:  # no two clocks run alike
-                server.up.tick(self.cluster.wall(server.id))
+                server.up.tick(self.cluster.wall(server.id), self.cluster.steady(server.id))
                 self.cluster.check(server)
 
     def disk(self) -> None:

@@ -88,3 +88,11 @@ def test_writes_behind_one_without_room_in_its_session_are_refused_and_others_ru
     rig.turn()
     assert first.replies == [SESSIONS_TOO_LARGE, *[BEHIND_REFUSAL] * pipelined]
     assert (second.replies, other.replies) == ([BEHIND_REFUSAL], [1])
+
+
+def test_the_replica_comes_to_rest_when_its_last_requests_are_refused_together():
+    rig, order = Rig(2, (1, 2, 3), request_timeout_ms=50), connect()
+    requests = [send(rig, order, b"GET", key) for key in (b"a", b"b")]
+    rig.tick(10)
+    assert all(request.replies for request in requests)
+    assert not rig.replica.turn(rig.now_ms, rig.wall_ms, True).again

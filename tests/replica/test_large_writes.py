@@ -224,3 +224,9 @@ def test_a_pipeline_that_reads_much_ends_its_entry_too_but_a_bulk_load_does_not(
     rig.finished.clear()
     rig.turn()
     assert (rig.finished, pipeline.replies) == ([other, pipeline], [1_000] * 5)
+
+
+def test_a_large_request_is_released_although_no_other_request_follows():
+    rig = SizesRig(**SMALL)
+    assert rig.do([b"SET", b"k", VALUE]) == [OK]
+    assert rig.replica.idle

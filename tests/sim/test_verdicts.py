@@ -84,7 +84,7 @@ def test_many_commands_that_raise_cost_a_bounded_number_of_rollbacks():
             100 - VERDICTS_MAX
         )
         assert "was skipped; nothing was done" in answers[-1]
-        assert lab.replica(1).node.core.rewinds == VERDICTS_MAX + 1
+        assert lab.replica(1).node.core.log.rewinds == VERDICTS_MAX + 1
 
 
 @pytest.mark.parametrize("how", ["killed", "frozen"])
@@ -153,7 +153,7 @@ def test_expiry_that_keeps_raising_is_paused_and_the_cluster_serves(monkeypatch)
         lab.run(2_000)
         assert lab.answers(lab.send(2, "a:0,"), 100) == [4]
         assert lab.value(2, b"k") is None
-        assert lab.replica(1).node.core.rewinds == 1
+        assert lab.replica(1).node.core.log.rewinds == 1
         assert lab.last_index(1) < 20
 
 
@@ -167,7 +167,7 @@ def test_verdicts_that_do_not_help_come_to_an_end(monkeypatch):
     monkeypatch.setattr(Bugs, "drifts", raises)
     lab.send(1, "a:0,")
     lab.run(4_000)
-    assert lab.replica(1).node.core.rewinds == VERDICTS_MAX + 3
+    assert lab.replica(1).node.core.log.rewinds == VERDICTS_MAX + 3
     assert lab.answers(lab.send(1, "b:0,"))[0].startswith("CLUSTERDOWN log entry")
 
 

@@ -11,9 +11,9 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from balsadb.errors import UsageError
-from balsadb.sim.faults import draw_for_proxy
+from balsadb.sim.faults import draw_for_leases, draw_for_proxy
 from balsadb.sim.members import MemberCounts
-from balsadb.sim.runs import Kind, Outcome, describe, run_many, run_seed
+from balsadb.sim.runs import Draw, Kind, Outcome, describe, run_many, run_seed
 
 STATUS = {Kind.PASSED: 0, Kind.SAFETY: 10, Kind.LIVENESS: 11, Kind.CRASH: 12}
 """The exit status for each outcome. With several runs, the most severe outcome decides (`SEVERITY`)."""
@@ -23,24 +23,33 @@ REPORTED_MAX = 5
 
 
 def sim(
-    seed: int | None, runs: int | None, minutes: float | None, trace: bool, jobs: int | None, proxy: bool
+    seed: int | None,
+    runs: int | None,
+    minutes: float | None,
+    trace: bool,
+    jobs: int | None,
+    proxy: bool,
+    leases: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
+    if proxy and leases:
+        raise UsageError("--proxy and --leases both say what to run; give one of them")
+    draw = draw_for_proxy if proxy else draw_for_leases if leases else None
     if runs is None and minutes is None:
         if seed is None:
             raise UsageError("say what to run: --seed N for one seed, --runs M or --minutes T for many")
-        _one(seed, trace, proxy)
+        _one(seed, trace, draw)
     elif trace:
         raise UsageError("--trace shows one run; give --seed N and neither --runs nor --minutes")
     else:
         first = random.SystemRandom().randrange(2**40) if seed is None else seed
-        _many(first, runs, minutes, jobs or os.cpu_count() or 1, proxy)
+        _many(first, runs, minutes, jobs or os.cpu_count() or 1, draw)
 
 
-def _one(seed: int, trace: bool, proxy: bool) -> None:
-    outcome, world = run_seed(seed, draw_for_proxy(seed) if proxy else None)
+def _one(seed: int, trace: bool, draw: Draw | None) -> None:
+    outcome, world = run_seed(seed, draw(seed) if draw else None)
     if trace:
         for event in world.events:
             print(event)
@@ -55,7 +64,7 @@ def _one(seed: int, trace: bool, proxy: bool) -> None:
     raise SystemExit(STATUS[outcome.kind])
 
 
-def _many(first: int, runs: int | None, minutes: float | None, jobs: int, proxy: bool) -> None:
+def _many(first: int, runs: int | None, minutes: float | None, jobs: int, draw: Draw | None) -> None:
     began = time.monotonic()
     print(f"seeds from {first} on, {jobs} at a time")
     failed: list[Outcome] = []
@@ -70,7 +79,7 @@ def _many(first: int, runs: int | None, minutes: float | None, jobs: int, proxy:
     )
     with Progress(*columns, console=Console(stderr=True), disable=not sys.stderr.isatty()) as progress:
         task = progress.add_task("simulating", total=runs)
-        for outcome in run_many(first, runs, None if minutes is None else minutes * 60, jobs, proxy):
+        for outcome in run_many(first, runs, None if minutes is None else minutes * 60, jobs, draw):
             count += 1
             simulated_us += outcome.simulated_us
             operations += outcome.operations

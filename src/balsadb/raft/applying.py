@@ -15,9 +15,7 @@ from balsadb.raft.types import Entry, Index
 
 
 def has_work(core: Core) -> bool:
-    """Tell whether `take` would return committed entries or request a WAL read for them."""
-    if core.handed_index >= core.log.commit_index:
-        return False
+    """Tell whether `take` would return the entries that are committed, or request a WAL read for them."""
     return core.apply_fetch is None or bool(core.apply_fetched)
 
 
@@ -83,4 +81,4 @@ def rewind(core: Core, index: Index) -> None:
         )
     log.applied_index = core.handed_index = index
     core.apply_fetch, core.apply_fetched = None, ()
-    core.rewinds += 1
+    core.log.rewinds += 1

@@ -13,6 +13,7 @@ from balsadb.raft.clock import HeardTime
 from balsadb.raft.configuration import ConfigurationLog, decode_configuration
 from balsadb.raft.durability import Durability
 from balsadb.raft.entry import payload_of
+from balsadb.raft.lease import Promise
 from balsadb.raft.log import Log
 from balsadb.raft.messages import ChangeResponse, Message
 from balsadb.raft.options import Options, Recovered
@@ -83,6 +84,7 @@ class Core:
         """Log time minus the voters' median wall clock, as recorded in the applied log (rule S6)."""
         self.clients_wait = False
         """True while this node has subscribers, tracking clients or blocked clients (rule P7)."""
+        self.promise = Promise(options.promise_ms, self.term > 0)
         self.outbox: list[Message] = []
         self.reads_ready: list[ReadState] = []
         self.reads_dropped: list[int] = []
@@ -95,8 +97,6 @@ class Core:
         """Counter of this node's ReadIndex requests; a value is never reused within a boot (rule R3)."""
         self.handed_index: Index = self.log.applied_index
         """Index of the last committed entry that was handed to the driver to be applied."""
-        self.rewinds = 0
-        """How often the state machine has been rolled back to a checkpoint."""
         self.wanted_index: Index = 0
         """Minimum index of the snapshot that this node wants to replace its faulty state; 0 for none."""
         self.apply_fetch: Fetch | None = None

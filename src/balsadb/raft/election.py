@@ -23,7 +23,7 @@ from balsadb.raft.types import NO_NODE, EntryKind, NodeId, Term
 def tick(core: Core, state: Follower | PreCandidate | Candidate) -> None:
     """Advance a non-leader by one tick, and campaign when its election timeout expires."""
     state.elapsed += 1
-    if state.elapsed < state.deadline:
+    if core.promise.binds(core.steady_ms) or state.elapsed < state.deadline:
         return
     if core.may_campaign():
         campaign(core, state.hurry_until)
@@ -51,6 +51,11 @@ def hears_leader(core: Core) -> bool:
     if isinstance(state, Follower):
         return state.leader != NO_NODE and state.elapsed < core.options.election_ticks
     return isinstance(state, Leader)
+
+
+def _is_bound(core: Core, message: VoteRequest) -> bool:
+    """Tell whether a promise forbids a vote. In a transfer, the leader has given up its lease (rule R7)."""
+    return core.promise.binds(core.steady_ms) and not message.transfer
 
 
 def _hurry(core: Core, state: Follower | PreCandidate | Candidate, patience: int) -> None:
@@ -118,6 +123,9 @@ def _count(core: Core, state: PreCandidate | Candidate) -> None:
 
 def handle_vote_request(core: Core, message: VoteRequest) -> None:
     """Answer a vote or pre-vote request, even from a node outside this node's configuration (rule M1)."""
+    if _is_bound(core, message):
+        _refuse(core, message)
+        return
     if message.pre:
         _handle_pre_vote_request(core, message)
         return

@@ -215,6 +215,9 @@ def flush(core: Core, follower: Follower) -> None:
         core.outbox.append(AppendResponse(core.id, leader, core.term, match, False, 0, 0, 0, core.wall_ms))
     if follower.round_due:
         follower.round_due = False
+        promises = core.promise.leases_on and follower.round_seen > follower.round_acked
+        if promises:
+            core.promise.make(core.steady_ms)
         follower.round_acked = number = follower.round_seen
         match = _match(core, follower)
         core.outbox.append(
@@ -228,6 +231,7 @@ def flush(core: Core, follower: Follower) -> None:
                 follower.round_echo,
                 core.wall_ms,
                 core.clients_wait,
+                promises,
             )
         )
         follower.round_echo = 0

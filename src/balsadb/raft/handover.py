@@ -47,6 +47,7 @@ def advance(core: Core, leader: Leader) -> None:
     if peer is None:
         leader.transfer_to = NO_NODE
     elif peer.match == core.log.last_index:
+        leader.lease.give_up()
         core.outbox.append(TimeoutNow(core.id, peer.id, core.term))
 
 

@@ -29,7 +29,7 @@ class Observation:
         self.commit_index = log.commit_index
         self.applied_index = log.applied_index
         self.handed_index = core.handed_index
-        self.rewinds = core.rewinds
+        self.rewinds = core.log.rewinds
         self.last_index = log.last_index
         self.commit_term = log.term_at(log.commit_index)
         self.last_term = log.last_term

@@ -46,6 +46,7 @@ class Log:
         "last_index",
         "last_term",
         "last_time_ms",
+        "rewinds",
         "written_index",
     )
 
@@ -73,6 +74,8 @@ class Log:
         """Entries up to this index were handed to the driver for writing, but may not be durable yet."""
         self.commit_index: Index = max(recovered.hard_state.commit, self.base_index, applied)
         self.applied_index: Index = applied
+        self.rewinds = 0
+        """How often the state machine has been rolled back to a checkpoint."""
         self.appliers: list[Entry] = list(recovered.appliers)
         """The log's `Appliers` entries, which list the processes that may apply entries. They are kept
         separately because they take effect on commit, before earlier entries are applied (rule S9)."""

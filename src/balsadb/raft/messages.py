@@ -131,6 +131,8 @@ class RoundAck(Addressed, frozen=True, tag=6):
     waits: bool = False
     """True if the sender has subscribed, tracking or blocked clients, and so must be told of each commit at
     once (rule P7)."""
+    promises: bool = False
+    """True if the sender will help to elect no other leader for `Options.promise_ms` (rule R7)."""
 
 
 class Propose(Addressed, frozen=True, tag=7):

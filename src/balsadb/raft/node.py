@@ -14,7 +14,6 @@ from typing import Any, Final
 from balsadb.errors import InvariantError, ProtocolError
 from balsadb.raft import applying, election, following, handover, membership, reads, replication
 from balsadb.raft.core import Core
-from balsadb.raft.log import Log
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
@@ -63,79 +62,67 @@ class Node:
         applied index; if it is before the start of the log, the node needs a snapshot (rule W5). `boot` must
         never have been used before with this node id (rule R3).
         """
-        self._core = Core(node_id, initial, recovered, options, random, wall_ms, applied, boot)
-        self._log = self._core.log
+        self.core = Core(node_id, initial, recovered, options, random, wall_ms, applied, boot)
+        """The internal state, read-only, for `invariants.py`, tests, status pages and a turn's hot path."""
+        self.id = node_id
+        self.log = self.core.log
+        """The log; callers must not modify it."""
 
     # ------------------------------------------------------------------- facts
 
     @property
-    def core(self) -> Core:
-        """The internal state, read-only, for `invariants.py`, tests and status pages."""
-        return self._core
-
-    @property
-    def id(self) -> NodeId:
-        """This node's id."""
-        return self._core.id
-
-    @property
     def term(self) -> Term:
         """Latest term seen."""
-        return self._core.term
+        return self.core.term
 
     @property
     def role(self) -> Role:
         """This node's current role."""
-        return self._core.state.role
+        return self.core.state.role
 
     @property
     def leader(self) -> NodeId:
         """The leader of the term as far as this node knows, or `NO_NODE`."""
-        return self._core.state.leader
+        return self.core.state.leader
 
     @property
     def ticks_without_contact(self) -> int:
         """Ticks since messages passed both ways between this node and a leader or, as leader, a quorum."""
-        return self._core.now - self._core.contact
-
-    @property
-    def log(self) -> Log:
-        """The log; callers must not modify it."""
-        return self._log
+        return self.core.now - self.core.contact
 
     @property
     def commit_index(self) -> Index:
         """Index of the last entry that this node knows to be committed."""
-        return self._log.commit_index
+        return self.log.commit_index
 
     @property
     def applied_index(self) -> Index:
         """Index of the last entry that the state machine has applied."""
-        return self._log.applied_index
+        return self.log.applied_index
 
     @property
     def first_index(self) -> Index:
         """First index present in the log."""
-        return self._log.first_index
+        return self.log.first_index
 
     @property
     def last_index(self) -> Index:
         """Last index of the log, durable or not."""
-        return self._log.last_index
+        return self.log.last_index
 
     @property
     def durable_index(self) -> Index:
         """Index of the last entry that is durable on this node's disk."""
-        return self._log.durable_index
+        return self.log.durable_index
 
     def matches(self) -> Mapping[NodeId, Index]:
         """Return each other member's match index if this node leads; otherwise an empty mapping."""
-        state = self._core.state
+        state = self.core.state
         return {peer.id: peer.match for peer in state.peers} if isinstance(state, Leader) else {}
 
     def others_with(self, index: Index) -> int:
         """Return how many other nodes are known to have the log on disk up to `index`."""
-        core = self._core
+        core = self.core
         state = core.state
         if isinstance(state, Leader):
             known = sum([peer.match >= index for peer in state.peers])
@@ -144,19 +131,19 @@ class Node:
         else:
             known = 0
         # A committed entry is durable on a majority, even if this node has not heard on which nodes.
-        return max(known, len(core.configuration.voters) // 2) if index <= self._log.commit_index else known
+        return max(known, len(core.configuration.voters) // 2) if index <= self.log.commit_index else known
 
     @property
     def stamp_ms(self) -> Millis:
         """On a leader, the log time that a new entry would get; on other nodes, that of the last entry."""
-        core = self._core
+        core = self.core
         state = core.state
         return replication.stamp_now(core, state) if isinstance(state, Leader) else core.log.last_time_ms
 
     @property
     def time_ms(self) -> Millis:
         """The current log time: a leader's own, or another node's estimate from the heartbeats."""
-        core = self._core
+        core = self.core
         if isinstance(core.state, Leader):
             return self.stamp_ms
         return core.heard_time.now_ms(core.steady_ms)
@@ -164,7 +151,7 @@ class Node:
     @property
     def ahead_ms(self) -> int:
         """On a leader, log time minus the voters' median wall clock (rule S6); 0 on other nodes."""
-        state = self._core.state
+        state = self.core.state
         return state.clock.offset - state.clock.true_offset if isinstance(state, Leader) else 0
 
     def note_ahead(self, ahead_ms: int) -> None:
@@ -172,58 +159,62 @@ class Node:
 
         After an outage of all nodes, the new leader resumes log time at the wall clock plus `ahead_ms`.
         """
-        self._core.ahead_ms = ahead_ms
+        self.core.ahead_ms = ahead_ms
 
     def note_waiting(self, waiting: bool) -> None:
         """Record whether this node has subscribers, tracking clients or blocked clients (rule P7)."""
-        self._core.clients_wait = waiting
+        self.core.clients_wait = waiting
+
+    def use_leases(self, is_on: bool) -> None:
+        """Turn read leases on or off, at any time (rule R7)."""
+        self.core.promise.leases_on = is_on
 
     def settle_time(self) -> None:
         """On a leader, step log time to the voters' median wall clock, unless that precedes the last entry.
 
         The step would change every TTL, so the driver calls this only while nothing has an expiry time.
         """
-        core, state = self._core, self._core.state
+        core, state = self.core, self.core.state
         if isinstance(state, Leader) and core.steady_ms + state.clock.true_offset >= core.log.last_time_ms:
             state.clock.offset = state.clock.true_offset
 
     @property
     def configuration(self) -> Configuration:
         """The configuration in force: the newest in the log, committed or not."""
-        return self._core.configuration
+        return self.core.configuration
 
     @property
     def removed(self) -> bool:
         """True when this node's removal is committed: it neither votes nor campaigns (rule M1)."""
-        return self._core.removed
+        return self.core.removed
 
     @property
     def gone(self) -> tuple[NodeId, ...]:
         """Node ids whose removal is committed."""
-        return self._core.configurations.gone
+        return self.core.configurations.gone
 
     def note_removed(self) -> None:
         """Note that another member has said that this node was removed."""
-        self._core.told_removed = True
+        self.core.told_removed = True
 
     @property
     def settled_configuration(self) -> Configuration:
         """The newest configuration that is known to be committed."""
-        return self._core.configurations.settled
+        return self.core.configurations.settled
 
     @property
     def stateless(self) -> bool:
         """True while this node has lost its state and waits for a snapshot (rule W5)."""
-        return self._core.stateless
+        return self.core.stateless
 
     @property
     def eligible(self) -> bool:
         """False if the node may have lost data, and so must not vote, campaign or acknowledge (rule W5)."""
-        return self._core.eligible
+        return self.core.eligible
 
     @eligible.setter
     def eligible(self, eligible: bool) -> None:
-        self._core.eligible = eligible
+        self.core.eligible = eligible
 
     # ------------------------------------------------------------------ inputs
 
@@ -233,7 +224,7 @@ class Node:
         `steady_ms` is a monotonic clock with an arbitrary zero. It keeps wall clock jumps out of log time
         (rule S6).
         """
-        core = self._core
+        core = self.core
         core.tell_time(wall_ms, steady_ms)
         core.now += 1
         state = core.state
@@ -255,11 +246,11 @@ class Node:
 
     def tell_time(self, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
         """Update the wall and monotonic clocks between ticks, for timestamping entries and reads."""
-        self._core.tell_time(wall_ms, steady_ms)
+        self.core.tell_time(wall_ms, steady_ms)
 
     def step(self, message: Message, wall_ms: Millis, steady_ms: Millis | None = None) -> None:
         """Take a message from another node. Raises ProtocolError when it is malformed."""
-        core = self._core
+        core = self.core
         core.tell_time(wall_ms, steady_ms)
         handler = _HANDLERS[type(message)]
         if message.target != core.id:
@@ -279,7 +270,7 @@ class Node:
         Returns True if the payload was appended here or forwarded to the leader of `term`; False if it was
         dropped.
         """
-        core = self._core
+        core = self.core
         state = core.state
         if term != core.term:
             return False
@@ -292,7 +283,7 @@ class Node:
 
     def propose_again(self, payloads: Sequence[bytes], term: Term) -> None:
         """Resend payloads that were forwarded to the leader of `term`, in order (rule P3)."""
-        core = self._core
+        core = self.core
         state = core.state
         if term == core.term and not isinstance(state, Leader) and state.leader != NO_NODE:
             core.outbox.append(Propose(core.id, state.leader, term, tuple(payloads)))
@@ -303,7 +294,7 @@ class Node:
         A MEMBERSHIP entry is refused while another is uncommitted, and until the leader has committed in its
         term (rule M2). All these entries are exempt from the limit on uncommitted bytes (rule B1).
         """
-        core = self._core
+        core = self.core
         leader = core.state
         if not isinstance(leader, Leader) or leader.transfer_to != NO_NODE:
             return None
@@ -317,9 +308,10 @@ class Node:
         """Ask for an index at which a linearizable read may be served.
 
         `context` identifies the read and must be unique per call. If this returns True, `context` later
-        appears in `Ready.reads` or `Ready.dropped_reads`.
+        appears in `Ready.reads` or `Ready.dropped_reads`. With leases, the last time that this node was told
+        must have been read after the read arrived.
         """
-        return reads.read_index(self._core, context)
+        return reads.read_index(self.core, context)
 
     def transfer_leadership(self, to: NodeId = NO_NODE) -> NodeId:
         """Transfer leadership to `to`, or to the most up-to-date follower (thesis 3.10).
@@ -327,7 +319,7 @@ class Node:
         Returns the target, or `NO_NODE` if none can take over or this node does not lead. A transfer that has
         not succeeded after an election timeout is aborted.
         """
-        core = self._core
+        core = self.core
         return handover.begin(core, core.state, to) if isinstance(core.state, Leader) else NO_NODE
 
     def request_change(
@@ -346,7 +338,7 @@ class Node:
         `Ready.answers`; it can be lost, so the caller retries. `based_on` is the `fingerprint` of the
         configuration to be changed, and ensures that the change takes effect at most once (rule M2).
         """
-        core = self._core
+        core = self.core
         leader = core.state.leader
         if leader == NO_NODE:
             return False
@@ -361,7 +353,7 @@ class Node:
 
     def peer_lost(self, peer: NodeId) -> None:
         """Note that the last connection with `peer` closed (rule M3)."""
-        core = self._core
+        core = self.core
         state = core.state
         if isinstance(state, Leader):
             replication.peer_changed(state, peer)
@@ -370,7 +362,7 @@ class Node:
 
     def peer_up(self, peer: NodeId) -> None:
         """Note that a connection to `peer` has opened. A leader probes that peer's log at once."""
-        state = self._core.state
+        state = self.core.state
         if isinstance(state, Leader):
             replication.peer_changed(state, peer)
 
@@ -378,7 +370,7 @@ class Node:
 
     def persisted(self, number: int) -> None:
         """Note that write `number` is on disk."""
-        core = self._core
+        core = self.core
         for message in core.disk.persisted(number):
             if message.target != core.id:
                 core.outbox.append(message)
@@ -392,27 +384,27 @@ class Node:
 
     def applied(self, index: Index) -> None:
         """Note that the state machine has applied everything up to `index`."""
-        applying.applied(self._core, index)
+        applying.applied(self.core, index)
 
     def rewind(self, index: Index) -> None:
         """Record a rollback of the state machine to `index`, so that later entries are handed out again."""
-        applying.rewind(self._core, index)
+        applying.rewind(self.core, index)
 
     def want_state(self, index: Index) -> None:
         """Allow a snapshot at `index` or later to replace this node's faulty state; 0 cancels the repair.
 
         Such a snapshot is accepted even if its index equals the applied index.
         """
-        self._core.wanted_index = index
+        self.core.wanted_index = index
 
     def compact(self, index: Index) -> None:
         """Compact the log up to `index`, which a durable checkpoint covers; a no-op if already done."""
-        if index > self._log.base_index:
-            self._core.compact(index)
+        if index > self.log.base_index:
+            self.core.compact(index)
 
     def begin_restore(self, index: Index) -> bool:
         """Stop campaigning until `restore` installs the snapshot at `index`; False if it is declined."""
-        core = self._core
+        core = self.core
         core.installing = isinstance(core.state, Follower) and core.wants(index)
         return core.installing
 
@@ -422,7 +414,7 @@ class Node:
         `index`, `term`, `time_ms` and `configuration` come from the snapshot (rule C2). Returns False,
         ignoring the snapshot, if this node leads or has already applied that far.
         """
-        core = self._core
+        core = self.core
         if isinstance(core.state, Leader) or not core.wants(index):
             return False
         if term > core.term:
@@ -442,7 +434,7 @@ class Node:
 
     def _contradicts_leader(self, index: Index, term: Term) -> bool:
         """Tell whether the current leader's entry at `index` is known to have a term other than `term`."""
-        core, state = self._core, self._core.state
+        core, state = self.core, self.core.state
         here = core.log.term_at(index)
         if index > core.log.last_index or here == term:
             return False
@@ -450,13 +442,13 @@ class Node:
 
     def snapshot_ended(self, follower: NodeId, index: Index) -> None:
         """Record that `follower` was sent the snapshot at `index`; 0 means that the transfer failed."""
-        core = self._core
+        core = self.core
         if isinstance(core.state, Leader):
             replication.snapshot_ended(core, core.state, follower, index)
 
     def fetched(self, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
         """Accept the result of a `Fetch`: at least one entry from the WAL, starting at `fetch.first`."""
-        core = self._core
+        core = self.core
         if fetch.reader == core.id:
             applying.fetched(core, fetch, entries)
         elif isinstance(core.state, Leader):
@@ -466,18 +458,18 @@ class Node:
 
     def has_ready(self, disk_idle: bool, apply: bool = True) -> bool:
         """Tell cheaply whether `ready` would return anything to do."""
-        core = self._core
-        if core.outbox or core.reads_ready or core.reads_dropped or core.fetches or core.snapshots:
-            return True
-        if core.answers:
-            return True
+        core, log = self.core, self.log
         state = core.state
         if isinstance(state, Leader):
             if state.dirty:
                 return True
         elif isinstance(state, Follower) and following.owes(state) and core.may_acknowledge():
             return True
-        if apply and applying.has_work(core):
+        if apply and core.handed_index < log.commit_index and applying.has_work(core):
+            return True
+        if core.outbox or core.reads_ready or core.reads_dropped or core.fetches or core.snapshots:
+            return True
+        if core.answers:
             return True
         return disk_idle and not core.disk.inflight and core.disk.has_write(core.term, core.vote)
 
@@ -487,7 +479,7 @@ class Node:
         If `disk_idle` is False, the result has no WAL write. If `apply` is False, it has no committed
         entries.
         """
-        core = self._core
+        core = self.core
         state = core.state
         if isinstance(state, Leader):
             if state.dirty:
@@ -498,23 +490,13 @@ class Node:
             following.flush(core, state)
         write = core.disk.next_write(core.term, core.vote) if disk_idle else None
         committed = applying.take(core) if apply and core.handed_index < core.log.commit_index else ()
-        ready = Ready(
-            write,
-            tuple(core.outbox),
-            committed,
-            tuple(core.reads_ready),
-            tuple(core.fetches),
-            tuple(core.reads_dropped),
-            tuple(core.snapshots),
-            tuple(core.answers),
-        )
-        core.answers.clear()
-        core.snapshots.clear()
-        core.outbox.clear()
-        core.reads_ready.clear()
-        core.fetches.clear()
-        core.reads_dropped.clear()
-        return ready
+        messages, confirmed = tuple(core.outbox), tuple(core.reads_ready)
+        core.outbox, core.reads_ready = [], []
+        if not (core.fetches or core.reads_dropped or core.snapshots or core.answers):
+            return Ready(write, messages, committed, confirmed)
+        rare = tuple(core.fetches), tuple(core.reads_dropped), tuple(core.snapshots), tuple(core.answers)
+        core.fetches, core.reads_dropped, core.snapshots, core.answers = [], [], [], []
+        return Ready(write, messages, committed, confirmed, *rare)
 
 
 def _ignore(core: Core, message: Message) -> None:

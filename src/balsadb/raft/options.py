@@ -1,6 +1,7 @@
 """The limits and timeouts of a Raft node, and the state that it starts from.
 
-Times are in ticks. The driver chooses the length of a tick, since the Raft core reads no clock.
+Times are in ticks, except for leases. The driver chooses the length of a tick, since the Raft core reads no
+clock.
 """
 
 from __future__ import annotations
@@ -10,6 +11,9 @@ import msgspec
 from balsadb.raft.types import Entry, HardState, Index, Millis, Term
 
 MIB = 1024 * 1024
+LEASE_MS = 50
+"""The `lease_ms` of all servers. It is part of the protocol: a leader relies on its followers'
+`promise_ms`."""
 
 
 class Options(msgspec.Struct, frozen=True):
@@ -48,6 +52,14 @@ class Options(msgspec.Struct, frozen=True):
     """Limit on the uncommitted entries whose origin the leader remembers, to notify that node as soon as
     the entry commits (rule P7). Origins of older entries learn of the commit with the next message."""
 
+    lease_ms: int = 0
+    """How long a read lease holds after its round began (rule R7); 0 if this cluster never has leases."""
+
+    @property
+    def promise_ms(self) -> int:
+        """How long a follower's promise binds. The margin covers clocks whose rates differ by up to 15 %."""
+        return self.lease_ms + self.lease_ms // 5
+
     def validate(self) -> None:
         """Raise ValueError when the values make no sense together."""
         if not 0 < self.heartbeat_ticks < self.election_ticks:
@@ -55,7 +67,7 @@ class Options(msgspec.Struct, frozen=True):
                 f"heartbeat_ticks {self.heartbeat_ticks} is not below election_ticks {self.election_ticks}"
             )
         for name in self.__struct_fields__:
-            if getattr(self, name) < 1:
+            if getattr(self, name) < 1 and name != "lease_ms":
                 raise ValueError(f"{name} is {getattr(self, name)} and must be at least 1")
 
 

@@ -31,12 +31,15 @@ def agreed_number(halves: Halves, numbers: dict[NodeId, int]) -> int:
     """
     agreed = -1
     for half in halves:
-        reached = sorted([numbers.get(voter, 0) for voter in half])
+        reached = []
+        for voter in half:
+            reached.append(numbers.get(voter, 0))  # noqa: PERF401 - a comprehension is a call in Python 3.11
+        reached.sort()
         # The lower median is the highest number that a majority of these voters has reached.
         number = reached[(len(reached) - 1) // 2]
         if agreed < 0 or number < agreed:
             agreed = number
-    return max(agreed, 0)
+    return agreed if agreed > 0 else 0
 
 
 def is_quorum(halves: Halves, agrees: Callable[[NodeId], bool]) -> bool:
@@ -47,7 +50,10 @@ def is_quorum(halves: Halves, agrees: Callable[[NodeId], bool]) -> bool:
 def is_quorum_of(halves: Halves, nodes: Iterable[NodeId]) -> bool:
     """Tell whether `nodes` contains a majority of each voter set in `halves`."""
     present = frozenset(nodes)
-    return is_quorum(halves, present.__contains__)
+    for half in halves:  # noqa: SIM110 - faster than a generator
+        if 2 * len(present.intersection(half)) <= len(half):
+            return False
+    return True
 
 
 def lower_median(values: Iterable[int]) -> int:

@@ -6,7 +6,7 @@ waiting, and only when the next messages are built. So all reads of a turn share
 on appends.
 
 A follower sends the leader a ReadIndex request, which counts as that follower's acknowledgement. With three
-nodes the leader can therefore answer at once.
+nodes the leader can therefore answer at once. So can a leader with a lease (`lease.py`).
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ def read_index(core: Core, context: int) -> bool:
         return _arrive(core, state, PendingRead(core.id, core.boot, context, _fixed_index(core, state)))
     if not isinstance(state, Follower) or state.leader == NO_NODE:
         return False
-    if len(state.reads_unsent) + sum(len(c) for _, c in state.reads_sent.values()) >= core.options.reads_max:
+    sent = sum(len(contexts) for _, contexts in state.reads_sent.values()) if state.reads_sent else 0
+    if len(state.reads_unsent) + sent >= core.options.reads_max:
         return False
     state.reads_unsent.append(context)
     return True
@@ -55,10 +56,20 @@ def _fixed_index(core: Core, leader: Leader) -> int:
 
 
 def _arrive(core: Core, leader: Leader, read: PendingRead) -> bool:
-    """Confirm a read at once if leader and requester form a quorum; else queue it for the next round."""
+    """Confirm a read at once under a lease, or if leader and requester form a quorum; else queue it."""
+    if core.promise.leases_on and core.steady_ms < leader.lease.until_ms:
+        _answer(core, leader, read)
+        if not leader.reads_count and 2 * (leader.lease.until_ms - core.steady_ms) < core.options.lease_ms:
+            _queue(core, leader, PendingRead(NO_NODE, 0, 0, 0))  # nobody's read, whose round renews the lease
+        return True
     if is_quorum_of(core.halves, (core.id, read.source)):
         _answer(core, leader, read)
         return True
+    return _queue(core, leader, read)
+
+
+def _queue(core: Core, leader: Leader, read: PendingRead) -> bool:
+    """Let a read wait for the next round, unless too many wait."""
     if leader.reads_count >= core.options.reads_max:
         return False
     leader.reads_unsent.append(read)
@@ -81,11 +92,13 @@ def handle_request(core: Core, message: ReadIndexRequest) -> None:
     _arrive(core, leader, PendingRead(message.source, message.boot, message.counter, index))
 
 
-def begin_round(leader: Leader) -> None:
+def begin_round(core: Core, leader: Leader) -> None:
     """Start a new ReadIndex round for the waiting reads, so no earlier message can confirm them (rule R2)."""
     leader.round += 1
     leader.reads_pending.append((leader.round, leader.reads_unsent))
     leader.reads_unsent = []
+    if core.promise.leases_on:
+        leader.lease.ask(core.id, leader.round, core.steady_ms, core.options.lease_ms)
 
 
 def acknowledge_round(core: Core, leader: Leader, source: NodeId, number: Round) -> None:
@@ -127,6 +140,8 @@ def _confirmed_with(core: Core, leader: Leader, number: Round, asker: NodeId) ->
 
 
 def _answer(core: Core, leader: Leader, read: PendingRead) -> None:
+    if read.source == NO_NODE:
+        return
     time_ms = leader.clock.now_ms(core.steady_ms)
     if read.source == core.id:
         core.reads_ready.append(ReadState(read.counter, read.index, time_ms, core.term))

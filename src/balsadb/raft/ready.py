@@ -72,14 +72,14 @@ class Fetch(msgspec.Struct, frozen=True):
     """Last index to read, inclusive. The driver may stop earlier, but returns at least one entry."""
 
 
-class Ready(msgspec.Struct, frozen=True):
+class Ready(msgspec.Struct, frozen=True, gc=False):
     """The work that the driver must do now: what to write, send, apply and read."""
 
     write: WriteBatch | None
     messages: tuple[Message, ...]
     committed: tuple[Entry, ...]
     reads: tuple[ReadState, ...]
-    fetches: tuple[Fetch, ...]
+    fetches: tuple[Fetch, ...] = ()
     dropped_reads: tuple[int, ...] = ()
     snapshots: tuple[tuple[NodeId, Index], ...] = ()
     """Snapshots to send, as (follower, minimum index)."""

@@ -182,7 +182,7 @@ def flush(core: Core, leader: Leader) -> None:
     """Send the pending appends, the heartbeats that reads wait for, and the `CommitAdvance` messages."""
     to_spared, leader.to_spared, leader.dirty = leader.to_spared, False, False
     if leader.reads_unsent:
-        reads.begin_round(leader)
+        reads.begin_round(core, leader)
     log = core.log
     last, commit, round_ = log.last_index, log.commit_index, leader.round
     # Followers with the same next index share one tuple of entries.
@@ -221,7 +221,7 @@ def _send_appends(
             if chunk is None:
                 entries = log.cached(first, log.last_index, options.append_bytes_max)
                 encoded = tuple([entry.encoded for entry in entries])
-                chunk = shared[first] = (encoded, sum(len(one) for one in encoded))
+                chunk = shared[first] = (encoded, sum(map(len, encoded)))
         else:
             found = _from_disk(core, peer, first)
             if found is None:
@@ -365,6 +365,8 @@ def handle_round_ack(core: Core, message: RoundAck) -> None:
             return  # this node stepped down, having committed its own removal
     if message.sent:
         _notice_loss(leader, peer, message.verified, message.sent)
+    if message.promises:
+        leader.lease.take_promise(message.source, message.round, core.halves, core.options.lease_ms)
     if message.round:
         reads.acknowledge_round(core, leader, message.source, message.round)
 

@@ -13,6 +13,7 @@ from collections import deque
 from enum import Enum
 
 from balsadb.raft.clock import LogClock
+from balsadb.raft.lease import Lease
 from balsadb.raft.progress import Progress
 from balsadb.raft.types import NO_NODE, NUMBER_MAX, Configuration, Index, NodeId, Round
 
@@ -143,7 +144,6 @@ class Leader:
     """The state of a leader, which replicates its log and confirms reads."""
 
     __slots__ = (
-        "_id",
         "clock",
         "dirty",
         "elapsed",
@@ -152,6 +152,7 @@ class Leader:
         "late_index",
         "late_round",
         "leader",
+        "lease",
         "matches",
         "notify",
         "origins",
@@ -174,7 +175,6 @@ class Leader:
 
     def __init__(self, node: NodeId, first_index: Index, origins_max: int) -> None:
         """Start leading a term whose first entry, the no-op, will be at `first_index`."""
-        self._id = node
         self.leader = node
         self.first_index = first_index
         """Index of the no-op that begins this term. No read index is below it (rule R1)."""
@@ -224,10 +224,11 @@ class Leader:
         self.handovers = 0
         """Leadership transfers attempted because this leader is being removed."""
         self.clock = LogClock(0, 0, 0)
+        self.lease = Lease()
 
     def adopt(self, configuration: Configuration, next_index: Index, now: int) -> None:
         """Track progress for exactly the members of `configuration`; probe new ones at `next_index`."""
-        members = [node for node in configuration.everyone() if node != self._id]
+        members = [node for node in configuration.everyone() if node != self.leader]
         progress: dict[NodeId, Progress] = {}
         for node in members:
             known = self.progress.get(node) or Progress(node, next_index, now, False)
@@ -236,8 +237,9 @@ class Leader:
         self.progress = progress
         self.peers = list(progress.values())
         for numbers in (self.matches, self.rounds):
-            for node in set(numbers) - {self._id, *members}:
+            for node in set(numbers) - {self.leader, *members}:
                 del numbers[node]
+        self.lease.until_ms = 0  # those who promised may be no quorum of the new members
         self.dirty = True
 
     def release(self, floor: Index) -> None:

@@ -16,25 +16,31 @@ from balsadb.replica.requests.request import Request
 
 
 class Effects:
-    """The I/O that the driver must do after one turn; like Raft's `Ready`, but for a whole server."""
+    """The I/O that the driver must do after one turn; like Raft's `Ready`, but for a whole server.
 
-    __slots__ = (
-        "again",
-        "checkpoints",
-        "fetches",
-        "finished",
-        "incidents",
-        "logged",
-        "messages",
-        "missed",
-        "prefetch",
-        "published",
-        "rolled_back",
-        "snapshots",
-        "soon",
-        "touched",
-        "write",
-    )
+    What few turns have is a default of the class, so that the others don't pay for it.
+    """
+
+    fetches: tuple[Fetch, ...] = ()
+    """Entries to read back from the WAL; then call `Replica.fetched`."""
+    checkpoints: tuple[Checkpoint, ...] = ()
+    """Checkpoints to write to disk, in order; then call `Replica.checkpoint_written`."""
+    snapshots: tuple[tuple[NodeId, Index], ...] = ()
+    """Snapshots to send, as (follower, minimum index); then call `Replica.snapshot_ended`."""
+    missed = False
+    """True if this node has missed Pub/Sub messages. Tell subscribers before delivering `published`."""
+    published: Sequence[Publication] = ()
+    """Pub/Sub messages to deliver to subscribers, before the replies."""
+    logged: Sequence[tuple[int, bytes]] = ()
+    """Lines that scripts passed to `redis.log`, as (level, line), to be written to the event log."""
+    incidents: tuple[Incident, ...] = ()
+    """Command failures, state divergences and repairs, to be written to the event log."""
+    rolled_back = False
+    """True if the state was rolled back to its newest checkpoint, which emptied the cache."""
+    touched: Sequence[Touched] = ()
+    """Invalidations for client-side caching, to be sent after the replies."""
+    prefetch: Prefetch | None = None
+    """Keys to read from disk; then call `Replica.prefetched`."""
 
     def __init__(self, finished: list[Request]) -> None:
         """Start with no I/O to do, except to send the replies of the `finished` requests."""
@@ -42,28 +48,8 @@ class Effects:
         """Raft messages to send at once."""
         self.write: WriteBatch | None = None
         """Log write to make durable; then call `Replica.persisted`."""
-        self.fetches: list[Fetch] = []
-        """Entries to read back from the WAL; then call `Replica.fetched`."""
         self.finished = finished
         """Answered requests, in the order answered."""
-        self.checkpoints: list[Checkpoint] = []
-        """Checkpoints to write to disk, in order; then call `Replica.checkpoint_written`."""
-        self.snapshots: list[tuple[NodeId, Index]] = []
-        """Snapshots to send, as (follower, minimum index); then call `Replica.snapshot_ended`."""
-        self.missed = False
-        """True if this node has missed Pub/Sub messages. Tell subscribers before delivering `published`."""
-        self.published: list[Publication] = []
-        """Pub/Sub messages to deliver to subscribers, before the replies."""
-        self.logged: Sequence[tuple[int, bytes]] = ()
-        """Lines that scripts passed to `redis.log`, as (level, line), to be written to the event log."""
-        self.incidents: list[Incident] = []
-        """Command failures, state divergences and repairs, to be written to the event log."""
-        self.rolled_back = False
-        """True if the state was rolled back to its newest checkpoint, which emptied the cache."""
-        self.touched: list[Touched] = []
-        """Invalidations for client-side caching, to be sent after the replies."""
-        self.prefetch: Prefetch | None = None
-        """Keys to read from disk; then call `Replica.prefetched`."""
         self.again = False
         """True if work remains: yield to the event loop, then run another turn."""
         self.soon = False

@@ -23,7 +23,7 @@ from balsadb.replica.applying.turn import Turn
 from balsadb.replica.batching.applying import ApplyBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.cluster.contact import Contact
-from balsadb.replica.cluster.disk import DiskPace
+from balsadb.replica.cluster.disk import DiskPace, leave_slow_disk
 from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.effects import Effects
 from balsadb.replica.limits import ReplicaOptions
@@ -108,15 +108,14 @@ class Replica:
             fresh_cluster_id,
             options.cluster_settings,
         )
-        self._evictor = Evictor(node, machine, self._own_entries, options.eviction_bytes_max)
-        self._evicted = 0
+        self._evictor = Evictor(node, machine, self._own_entries, queues.proposals, self._deadlines, options)
         self.gate = gate = ApplyGate(node, machine, boot)
         checksums = Checksums(machine.applied_index, machine.checksum)
         reports = Reports(node, machine, boot, gate, checksums, queues.levels.by_node)
         self.repair = repair = Repair(node, machine, options, gate, checksums, checkpoints, reports)
         self._room = room = Room(node, machine, reports)
         self._status = status = MachineStatus(machine, gate, node.commit_index)
-        self._turn = turn = Turn(machine, status)
+        self._turn = turn = Turn(machine, status, self._deadlines)
         self.slices = turn.slices
         self._prefetcher = prefetcher = Prefetcher(machine, queues.proposals, options)
         long_reads = LongReads(machine, checkpoints, requests, options)
@@ -214,12 +213,13 @@ class Replica:
     def has_work(self) -> bool:
         """Tell whether a turn with an idle disk would do anything. Cheap, and True when in doubt."""
         return (
-            self._status.is_busy
+            self.node.has_ready(True, self._takes_committed())
+            or self._status.is_busy
             or len(self._executor.handed) > 0
+            or len(self.requests.finished) > 0
             or self.queues.have_work()
             or self.repair.has_work
             or self._checkpoints.urgent
-            or self.node.has_ready(True, not (self._status.is_installing or self.node.stateless))
         )
 
     @property
@@ -273,12 +273,12 @@ class Replica:
 
     def step(self, message: PeerMessage) -> None:
         """Handle a peer's message. Raises ProtocolError, changing nothing, if it is malformed."""
-        if isinstance(message, ApplyReport):
+        if not isinstance(message, (ApplyReport, KeyUses, SubscriberReport)):  # the server takes the last
+            self.node.step(message, self.wall_ms, self._deadlines.now_ms)
+        elif isinstance(message, ApplyReport):
             self.repair.due |= self.repair.reports.take(message)
         elif isinstance(message, KeyUses):
             self._evictor.take(message)
-        elif not isinstance(message, SubscriberReport):  # which the server takes
-            self.node.step(message, self.wall_ms, self.now_ms)
 
     def tell_time(self, now_ms: int, wall_ms: int) -> None:
         """Update the monotonic and wall clocks before messages are processed.
@@ -286,11 +286,13 @@ class Replica:
         A peer's clock is compared with ours on receipt. After a process pause, the stale time of the last
         turn would make the peer's clock look fast.
         """
-        self._deadlines.now_ms, self.wall_ms = max(self.now_ms, now_ms), wall_ms
+        self.wall_ms = wall_ms
+        if now_ms > self._deadlines.now_ms:
+            self._deadlines.now_ms = now_ms
 
     def persisted(self, number: int) -> None:
         """Tell Raft that the log write with this `number` is on disk."""
-        self._disk.finished(self.now_ms)
+        self._disk.finished(self._deadlines.now_ms)
         self.node.persisted(number)
 
     def fetched(self, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
@@ -389,7 +391,7 @@ class Replica:
         node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
         node.tick(wall_ms, now_ms)
         self._checkpoints.tick()
-        self._applying.waits = False
+        self._applying.tick()
         if node.removed and not self.removed:  # it gets no more entries (rule P5)
             self._responder.missed = True
             queues.end(Ending(self.membership.leave(), UNKNOWN, removed=node.id))
@@ -398,31 +400,25 @@ class Replica:
             queues.end(Ending(CUT_OFF, CUT_OFF_OPEN, lambda request: request.order.gapless))
         queues.tick(now_ms, deadlines.late_ms, node.leader != NO_NODE)
         queues.proposals.is_paused = self._room.tick()
+        queues.reads.flush(now_ms)  # the staleness probe is due without any request
         self.repair.tick()
         if is_usable:
             self._tick_state(now_ms)
         if self._disk.slow(now_ms) and node.role is Role.LEADER:
-            self._leave_slow_disk()
+            leave_slow_disk(node)
 
     def _tick_state(self, now_ms: int) -> None:
         """Do the periodic work that reads the state."""
         self._own_entries.tick()
         self._evictor.has_ticked = True
         self._intake.disks_full = self.machine.state.settings.disks_full
+        self.node.use_leases(self.machine.state.settings.read_leases)
         if self.node.role is Role.LEADER:
             self._own_entries.say_full(self._room.is_exhausted())
         blocked = self.queues.blocked
         blocked.wake_passed()
         blocked.wake_timed(now_ms)
         blocked.keep_sessions(now_ms)
-
-    def _leave_slow_disk(self) -> None:
-        """Transfer leadership to a follower whose durable log is ahead of this node's, if any."""
-        ahead = {
-            peer: match for peer, match in self.node.matches().items() if match > self.node.durable_index
-        }
-        if ahead:
-            self.node.transfer_leadership(max(ahead, key=lambda peer: (ahead[peer], -peer)))
 
     # ----------------------------------------------------------------- the turn
 
@@ -436,15 +432,15 @@ class Replica:
         machine = self.machine
         self.node.tell_time(wall_ms, now_ms)
         effects = Effects(self.requests.finished)
-        self._turn.begin(effects, now_ms, self._deadlines.next_ms)
+        self._turn.begin(effects, now_ms)
         acknowledges, applied_index = disk_idle and self._applying.waits, machine.applied_index
         if self._status.is_busy:
             self._resume()
-        for _ in range(READY_ROUNDS_MAX):
-            if not self._run_round(effects, disk_idle and effects.write is None):
+        rounds = 1
+        while self._run_round(effects, disk_idle and effects.write is None):
+            if (rounds := rounds + 1) > READY_ROUNDS_MAX:
+                effects.again = True
                 break
-        else:
-            effects.again = True
         if self._runner.long_reads.jobs:
             self._runner.advance_long_reads()
             may_freeze = self._checkpoints.wanted and machine.applied_index <= self.node.durable_index
@@ -453,19 +449,24 @@ class Replica:
         if acknowledges:
             self._applying.waits, effects.again = False, True
         elif machine.applied_index > applied_index:
-            self._applying.applied(self._turn.spent_bytes)
+            self._applying.applied(self._turn.spent_bytes, self._may_apply_later)
         self._complete(effects)
         return effects
 
     def _run_round(self, effects: Effects, disk_idle: bool) -> bool:
         """Pass requests to Raft, apply, and take Raft's output; tell whether another round is needed."""
         node, machine, executor, status = self.node, self.machine, self._executor, self._status
-        self._recover(effects)
-        if machine.applied_index == 1 and not status.is_busy:
-            self._own_entries.begin_cluster()
-        self._evict(effects)
-        self._pass_requests(disk_idle)
+        self.gate.follow()
+        if self.repair.has_work or not status.is_idle:
+            self._recover(effects)
         before = machine.applied_index
+        if before == 1 and not status.is_busy:
+            self._own_entries.begin_cluster()
+        evicts = self._observed.uses is not None or len(machine.state.settings.memory.pools) > 0
+        if evicts and status.is_usable:
+            self._evictor.turn(effects)
+        if self.requests.count or self.requests.has_gaps or self.queues.large.waiting:
+            self._intake.pass_on(disk_idle)
         if executor.handed:
             if not self._applying.waits:
                 executor.apply()
@@ -474,12 +475,13 @@ class Replica:
         has_applied = machine.applied_index > before
         if has_applied or self.requests.due:
             self._answer_reads()
-        self._evict(effects)
-        take_committed = not (executor.handed or status.is_installing or node.stateless)
+        if evicts and status.is_usable:
+            self._evictor.turn(effects)
+        take_committed = self._takes_committed()
         if not node.has_ready(disk_idle, take_committed):
-            return self._has_more(has_applied)
+            return self._has_more(has_applied, False)
         ready = node.ready(disk_idle, take_committed)
-        self._take(ready, effects)
+        is_news = self._take(ready, effects)
         if ready.committed:
             executor.handed.extend(ready.committed)
             if effects.messages or effects.write is not None:
@@ -489,23 +491,44 @@ class Replica:
                 self.requests.due.extend(self.queues.reads.runnable(machine.applied_index))
                 return False
             executor.apply()
+        elif not is_news:
+            return self._has_more(has_applied, False)
         self._answer_reads()
-        return True
+        return evicts or self._has_more(machine.applied_index > before, True)
 
-    def _has_more(self, has_applied: bool) -> bool:
-        """Tell whether another round has work although Raft has none."""
+    def _takes_committed(self) -> bool:
+        """Tell whether Raft may hand out committed entries now."""
+        if self._applying.room > 0 and not self.requests.count:
+            log = self.node.log
+            if log.commit_index < log.last_index:
+                return False
+        return not (self._executor.handed or self._status.is_installing or self.node.core.stateless)
+
+    def _has_more(self, has_applied: bool, is_news: bool) -> bool:
+        """Tell whether another round has work. `is_news` says that requests may have moved on in this one."""
         queues, requests = self.queues, self.requests
-        # Commands may have queued behind a payload that was just applied, and no other event may come.
-        if has_applied and (queues.proposals.has_work() or queues.large.waiting):
-            return True
-        if requests.ready_backlogs or requests.has_gaps:
-            return True
-        return self.repair.has_work and not self._status.is_busy
+        if has_applied or is_news:
+            # Commands may have queued behind a payload that was just applied, and no other event may come.
+            if (
+                queues.have_work()
+                or queues.large.waiting
+                or self.node.has_ready(False, self._takes_committed())
+            ):
+                return True
+            if self._status.is_broken or self._checkpoints.urgent or self.machine.applied_index == 1:
+                return True
+            return self.repair.has_work and not self._status.is_busy
+        return (
+            len(requests.ready_backlogs) > 0
+            or requests.has_gaps
+            or (self.gate.changed and not self._status.is_busy)
+        )
 
     def _answer_reads(self) -> None:
         """Run the reads whose read index is applied."""
-        due = self.requests.due
-        due.extend(self.queues.reads.runnable(self.machine.applied_index))
+        due, reads = self.requests.due, self.queues.reads
+        if reads.confirmed:
+            due.extend(reads.runnable(self.machine.applied_index))
         if due:
             self._runner.answer()
 
@@ -519,67 +542,33 @@ class Replica:
     @property
     def _may_apply_later(self) -> bool:
         """Tell whether this node is a follower with no client that waits for an entry to be applied."""
-        return self.node.role is not Role.LEADER and self.idle and self.now_ms - self._waited_ms >= WAITING_MS
+        is_idle = not self.requests.count and self._deadlines.now_ms - self._waited_ms >= WAITING_MS
+        return is_idle and self.node.core.state.leader != self.node.id
 
     def _recover(self, effects: Effects) -> None:
         """Handle failed entries and diverged states, here or on other nodes (rules S9, S10)."""
         executor, repair = self._executor, self.repair
         if self._status.is_broken:
             executor.roll_back()
-        self.gate.follow()
         if self._status.is_busy:
             repair.report(effects)
         elif repair.has_work:
             repair.review(effects, self.now_ms)
             executor.suspects.clear_up_to(repair.applied_elsewhere)
 
-    def _evict(self, effects: Effects) -> None:
-        """Pass on which keys were used, hold back writes that outrun eviction and, as leader, evict."""
-        machine, held = self.machine, self.queues.proposals.held
-        is_needed = self._observed.uses is not None or len(machine.state.settings.memory.pools) > 0
-        if not is_needed or not self._status.is_usable:
-            return
-        if released := held.follow(machine.state.settings.memory, machine.databases):
-            self.queues.proposals.release(released)
-        if self._observed.evicted != self._evicted:
-            self._evicted = self._observed.evicted
-            for request in held.requests:  # they time out only if eviction stalls
-                request.extend(self._deadlines.next_ms)
-        report = self._evictor.turn(
-            self.now_ms, len(effects.finished) > 0 or self.queues.proposals.has_work()
-        )
-        if report is not None:
-            effects.messages.append(report)
-
-    def _pass_requests(self, disk_idle: bool) -> None:
-        """Pass the queued requests to Raft, and answer those whose wait is over."""
-        now_ms, requests, queues = self._deadlines.now_ms, self.requests, self.queues
-        if requests.has_gaps:
-            queues.close_gaps()
-        if requests.ready_backlogs:
-            self._intake.move_backlogs()
-        if not queues.changes.is_idle():
-            for request, reply in queues.changes.poll(self._deadlines.late_ms, self.configuration):
-                requests.finish(request, [reply])
-        if len(queues.waits):
-            for request, reply in queues.waits.poll(now_ms):
-                requests.finish(request, [reply])
-        queues.reads.flush(now_ms)
-        if queues.long.waiting and queues.long.ready:
-            for request in queues.long.go():
-                queues.proposals.add(request)
-        if queues.large.waiting and not self.removed:
-            queues.large.advance(self._deadlines.next_ms, self._intake.find_no_room)
-        queues.proposals.flush(now_ms, disk_idle)
-
-    def _take(self, ready: Ready, effects: Effects) -> None:
-        """Process Raft's output (a `Ready`), except for its committed entries."""
+    def _take(self, ready: Ready, effects: Effects) -> bool:
+        """Process Raft's output, except for its committed entries. Tell whether it is more than I/O."""
         if ready.write is not None:
             effects.write = ready.write
-            self._disk.began(self.now_ms)
-            self._room.logged(ready.write, self._checkpoints.logged(ready.write))
+            self._disk.began(self._deadlines.now_ms)
+            size = self._checkpoints.logged(ready.write)
+            self._room.logged(ready.write, size)
+            self._applying.room -= size
         effects.messages += ready.messages
-        effects.fetches += ready.fetches
+        if not (ready.reads or ready.fetches or ready.snapshots or ready.answers or ready.dropped_reads):
+            return False
+        if ready.fetches:
+            effects.fetches += ready.fetches
         for follower, least in ready.snapshots:
             self.repair.send_snapshot(follower, least, effects)
         for response in ready.answers:
@@ -588,25 +577,28 @@ class Replica:
                 self.requests.finish(outcome[0], [outcome[1]])
         if ready.dropped_reads:
             self.queues.reads.drop(ready.dropped_reads)
-        if ready.reads:
-            for request, ahead_ms in self.queues.reads.confirm(ready.reads):
-                self.requests.finish(request, [ahead_ms])
+        for request, ahead_ms in self.queues.reads.confirm(ready.reads):
+            self.requests.finish(request, [ahead_ms])
+        return True
 
     def _complete(self, effects: Effects) -> None:
         """Add the output accumulated during the turn to `effects`, and say when the next turn must run."""
-        executor, prefetcher = self._executor, self._prefetcher
+        executor, responder, observed = self._executor, self._responder, self._observed
         self.requests.finished = []
-        effects.touched, self._responder.touched = self._responder.touched, []
-        effects.prefetch, prefetcher.wanted = prefetcher.wanted, None
-        effects.missed, self._responder.missed = self._responder.missed, False
-        if executor.incidents or self._observed.failed_reads:
-            effects.incidents += [*executor.incidents, *self._observed.failed_reads]
-            executor.incidents, self._observed.failed_reads = [], []
-        if self._observed.messages:
+        if responder.touched or responder.missed:
+            effects.touched, effects.missed = responder.touched, responder.missed
+            responder.touched, responder.missed = [], False
+        if self._prefetcher.wanted is not None:
+            effects.prefetch, self._prefetcher.wanted = self._prefetcher.wanted, None
+        if executor.incidents or observed.failed_reads:
+            effects.incidents += (*executor.incidents, *observed.failed_reads)
+            executor.incidents, observed.failed_reads = [], []
+        if observed.messages:
             effects.published = executor.take_messages()
-        waits = self.queues.proposals.wait, self.queues.reads.wait
-        effects.soon = Wait.BRIEFLY in waits
-        effects.again |= Wait.LOOK in waits
+        if self.requests.count and (self.queues.proposals.wait or self.queues.reads.wait):
+            waits = self.queues.proposals.wait, self.queues.reads.wait
+            effects.soon = Wait.BRIEFLY in waits
+            effects.again |= Wait.LOOK in waits
 
     def awaits(self, prefetch: Prefetch) -> bool:
         """Tell whether the results of `prefetch` are still needed."""

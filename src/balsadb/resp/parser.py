@@ -1,7 +1,10 @@
 """The server's RESP parser: turns the bytes of a client connection into argument lists.
 
-It has two paths.
+It has three paths.
 
+* **The split path** cuts the input at every CRLF, and takes the commands whose headers all match the lengths
+  of their pieces. Only interpreted code uses it: there it is three times as fast as the fast path, and
+  compiled it is slower.
 * **The fast path** takes headers and arguments that are complete, well-formed and within the limits. It reads
   a header's digits and skips over the argument, so its time does not depend on the value's content. At
   anything else (an inline command, a partial argument, malformed input) it stops and leaves that input to the
@@ -28,6 +31,7 @@ from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.resp.header import CRLF_BYTES, parse_number
 from balsadb.resp.inline import split_arguments
 from balsadb.util.pieces import Pieces
+from balsadb.version import is_compiled
 
 ARGUMENTS_MAX: Final = 2_097_152
 """Maximum number of arguments of one command. Redis allows 2^31."""
@@ -65,6 +69,12 @@ _LF: Final = 0x0A
 _ATTACKS: Final = (b"post", b"host:")
 """First words of lines in an HTTP request, by which a browser's cross-protocol attack is detected (bad input
 24 in docs/bad-inputs.md)."""
+_SPLIT_BYTES_MAX: Final = 32 * 1024
+"""Longer input is not split, since it probably has a large value."""
+_COUNTS: Final = {b"*%d" % count: count for count in range(1, 256)}
+_LENGTH_OF: Final = {b"$%d" % length: length for length in range(2048)}.get
+"""The headers that the split path knows."""
+_IS_INTERPRETED: Final = not is_compiled()
 
 
 class CommandParser:
@@ -85,6 +95,7 @@ class CommandParser:
         "_discards",
         "_held",
         "_size",
+        "_split_bytes_max",
         "at_boundary",
         "bulk_left",
         "error",
@@ -105,6 +116,9 @@ class CommandParser:
         self._arguments_max = arguments_max
         self._bulk_bytes_max = bulk_bytes_max
         self._command_bytes_max = command_bytes_max
+        fits = arguments_max >= len(_COUNTS) and min(bulk_bytes_max, command_bytes_max) >= _SPLIT_BYTES_MAX
+        self._split_bytes_max = _SPLIT_BYTES_MAX if fits and _IS_INTERPRETED else 0
+        """The longest input that takes the split path, which checks no limit."""
         self.at_boundary = True
         """True between commands, when no partial input is buffered and there is no error."""
         self._argv: list[bytes] = []
@@ -167,7 +181,8 @@ class CommandParser:
     def feed(self, data: bytes) -> list[list[bytes]]:
         """Take a piece of input and return the commands that it completes, each a non-empty list of bytes."""
         commands: list[list[bytes]] = []
-        position, end = 0, len(data)
+        end = len(data)
+        position = _take_split(data, commands) if end <= self._split_bytes_max and self.at_boundary else 0
         while position < end and self.error is None:
             if self.at_boundary or not (self.bulk_left or self._held or self._discarding):
                 position = self._take_whole(data, position, commands)
@@ -349,6 +364,20 @@ class CommandParser:
             self.hostile = True
         elif argv:
             commands.append(argv)
+
+
+def _take_split(data: bytes, commands: list[list[bytes]]) -> int:
+    """Parse whole commands with short arguments that contain no CRLF; return the position after them."""
+    pieces, at = data.split(b"\r\n"), 0
+    last = len(pieces) - 1
+    while at < last and (count := _COUNTS.get(pieces[at])):
+        stop = at + 1 + 2 * count
+        argv = pieces[at + 2 : stop : 2]
+        if stop > last or [*map(_LENGTH_OF, pieces[at + 1 : stop : 2])] != [*map(len, argv)]:
+            break
+        commands.append(argv)
+        at = stop
+    return len(data) - len(pieces[at]) if at == last else sum(map(len, pieces[:at])) + CRLF_BYTES * at
 
 
 def _printable(line: bytes) -> bytes:

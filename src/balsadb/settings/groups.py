@@ -15,7 +15,7 @@ _GROUPS: Final = {
     "Security": "tls-* peer-tls-* *password* dashboard-commands insecure",
     "Clients": "max-clients* client-* request-timeout-ms master-names sentinel-listen cluster-enabled",
     "Backups and storage": "backup-* maxmemory-* snapshot-*",
-    "Timing": "election-* heartbeat-* watchdog-* rejoin-after",
+    "Timing": "election-* heartbeat-* read-leases watchdog-* rejoin-after",
     "Clusters with fixed ids": "id cluster join dial",
     "Repair": "skip-entry trust-node",
     OTHER: "*",

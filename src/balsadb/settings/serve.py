@@ -277,6 +277,10 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
             check_by_database,
         ),
     ] = ""
+    read_leases: Annotated[
+        str | None,
+        choice("yes|no", "Answer reads without a round trip; trusts the clocks' rates.  [default: no]"),
+    ] = None
     watchdog_ms: Annotated[
         int,
         number(
@@ -343,6 +347,12 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
             *parse_by_database(self.maxmemory, "maxmemory"),
             *parse_by_database(self.maxmemory_policy, "maxmemory_policy"),
         )
+
+    @property
+    def cluster_settings(self) -> tuple[tuple[bytes, bytes], ...]:
+        """The flags that change settings of the whole cluster, as the names and values of CONFIG SET."""
+        leases = () if self.read_leases is None else ((b"read-leases", self.read_leases.encode()),)
+        return *self.memory_settings, *leases
 
     @property
     def cluster_text(self) -> str:

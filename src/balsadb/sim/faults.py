@@ -10,6 +10,9 @@ import random
 
 import msgspec
 
+DRIFT_MAX = 0.07
+"""A slow clock and a fast one then differ by the 15 % that leases allow for."""
+
 
 class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The faults of one run. Probabilities are per message or per write; rates are per simulated minute."""
@@ -63,6 +66,14 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """
     clock_jumps: float = 0.0
     """Wall clock jumps per minute, of up to an hour in either direction."""
+    leases: bool = False
+    """Turns `read-leases` on."""
+    lease_switches: float = 0.0
+    """Times per minute that `read-leases` is turned off, and soon on again."""
+    ambushes: float = 0.0
+    """Times per minute that a leader is replaced as quickly as promises allow, while it has a lease."""
+    clock_drift: float = 0.0
+    """The fraction by which a machine's clocks run fast or slow."""
     raises: float = 0.0
     """Probability that a command of `workloads.prober` raises: on all servers, on some, or intermittently."""
     drifts: float = 0.0
@@ -140,11 +151,10 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
     gapless = aside.random() < 0.2
     untagged_ports = tuple(aside.sample(range(1, 6), 3)) if aside.random() < 0.25 else ()
     proxy = aside.random() < 0.1
-    proxy_cuts = aside.choice((0.0, 0.02, 0.1))
-    proxy_pauses = aside.choice((0.0, 0.0, 10.0, 30.0))
+    proxy_cuts, proxy_pauses = aside.choice((0.0, 0.02, 0.1)), aside.choice((0.0, 0.0, 10.0, 30.0))
     long_reads = aside.choice((0.1, 0.5)) if aside.random() < 0.3 and not bulk else 0.0
     slow = rng.random() < 0.3
-    return FaultPlan(
+    plan = FaultPlan(
         nodes=nodes or rng.choice((1, 3, 3, 3, 3, 5, 5, 7, 2, 4)),
         delay_us_max=rng.choice((300, 1_000, 5_000, 30_000)),
         loss=some((0.01, 0.05, 0.2)),
@@ -192,6 +202,29 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         long_reads=long_reads,
         scaled_limits=True,
     )
+    return _with_leases(plan, aside) if aside.random() < 0.2 else plan
+
+
+def _with_leases(plan: FaultPlan, rng: random.Random) -> FaultPlan:
+    switches, drift = rng.choice((0.0, 30.0, 120.0)), rng.choice((0.0, DRIFT_MAX, DRIFT_MAX))
+    ambushes = rng.choice((0.0, 30.0, 120.0))
+    return msgspec.structs.replace(
+        plan, leases=True, lease_switches=switches, clock_drift=drift, ambushes=ambushes
+    )
+
+
+def read_clock(now_us: int, drift: float, seed: int, machine: int) -> int:
+    """Return the milliseconds on a machine's clock. The seed decides which machines run fast or slow."""
+    if drift:
+        now_us += int(now_us * (drift if seed >> (machine - 1) % 5 & 1 else -drift))
+    return now_us // 1_000
+
+
+def draw_for_leases(seed: int) -> FaultPlan:
+    """Return the plan of a seed, with read leases on and at least three servers."""
+    plan = draw(random.Random(seed))
+    plan = msgspec.structs.replace(plan, nodes=max(3, plan.nodes))
+    return _with_leases(plan, random.Random(f"lease plan of {seed}"))
 
 
 def draw_for_proxy(seed: int) -> FaultPlan:

@@ -6,6 +6,8 @@ import random
 from collections.abc import Callable
 from typing import Protocol
 
+from balsadb.kv.commands.config import CONFIG_SET
+from balsadb.kv.state.cluster_settings import READ_LEASES
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.sim.members import MemberWatch
 from balsadb.sim.server import Cluster, Server
@@ -20,6 +22,8 @@ PAUSE_US_MAX = 3_000_000
 CUT_US_MAX = 4_000_000
 CLOG_US_MAX = 1_500_000
 CLOCK_JUMP_MS_MAX = 3_600_000
+AMBUSH_US = 100_000
+LEASES_OFF_US_MAX = 200_000
 NEWCOMERS_MAX = 4
 """Maximum number of servers that join during one run."""
 
@@ -70,6 +74,8 @@ class Nemesis:
             (plan.state_losses, self._lose_state),
             (plan.changes, self._change),
             (plan.clock_jumps, self._clock_jump),
+            (plan.lease_switches, self._switch_leases),
+            (plan.ambushes, self._ambush),
         ):
             if rate:
                 self._plan_next(rate, strike)
@@ -317,3 +323,47 @@ class Nemesis:
         server.wall_offset_ms = self._rng.choice(
             (0, self._rng.randint(-CLOCK_JUMP_MS_MAX, CLOCK_JUMP_MS_MAX), self._rng.randint(-500, 500))
         )
+
+    # -------------------------------------------------------------------- leases
+
+    def _ambush(self) -> None:
+        """Delay the messages to a leader, or to one follower, and soon afterwards cut the leader off."""
+        rng, network = self._rng, self._world.network
+        if len(self._world.servers) < 2 or not self._world.leaders:
+            return
+        leader = rng.choice(self._world.leaders)
+        others = [node for node in sorted(self._world.servers) if node != leader]
+        deaf = rng.choice(others)
+        for link in rng.choice(
+            ([(other, leader) for other in others], [(leader, deaf)], [(leader, deaf)], [])
+        ):
+            network.clog(link)
+            self._world.scheduler.after(AMBUSH_US + rng.randrange(2 * AMBUSH_US), network.unclog, link)
+        if rng.random() < 0.2:
+            self._transfer()
+        self._later(AMBUSH_US, self._spring, leader, [node for node in others if node != deaf])
+
+    def _spring(self, leader: NodeId, voters: list[NodeId]) -> None:
+        """Silence a leader, tell the others, and perhaps restart some whose promises it has."""
+        if self._stopped:
+            return
+        links = [(leader, other) for other in sorted(self._world.servers)]
+        self._world.network.cut(links)
+        self._world.scheduler.after(2 * AMBUSH_US, self._world.network.mend, links)
+        restarts = self._rng.random() < 0.4
+        for server in self._servers():
+            if restarts and server.id in voters and server.replica is not None:
+                server.end(power_loss=False)
+                self._restart(server)
+            elif server.id != leader:
+                server.lost(leader)
+
+    def _switch_leases(self, value: bytes = b"no") -> None:
+        server = self._any_up()
+        if server is not None and not self._stopped:
+            self._world.ask(server, [CONFIG_SET, READ_LEASES, value])
+        if value == b"no":
+            self._later(LEASES_OFF_US_MAX, self._switch_leases, b"yes")
+        elif self._world.plan.ambushes and self._world.leaders:
+            # The leader has applied the setting by then, and its followers perhaps have not.
+            self._later(AMBUSH_US, self._spring, self._rng.choice(self._world.leaders), [])

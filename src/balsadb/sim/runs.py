@@ -7,7 +7,7 @@ import itertools
 import multiprocessing
 import time
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from enum import Enum
 
@@ -16,7 +16,7 @@ import msgspec
 from balsadb.sim.checkers.reduction import explain
 from balsadb.sim.env.hangs import Hang, ending_hangs
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
-from balsadb.sim.faults import FaultPlan, draw_for_proxy
+from balsadb.sim.faults import FaultPlan, draw_for_leases
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.trace import explaining
@@ -29,6 +29,8 @@ HANG_FRAMES = 12
 """Number of stack frames shown when a run hangs."""
 SEEDS_PER_JOB = 8
 """Seeds that a worker process runs before it reports."""
+Draw = Callable[[int], FaultPlan]
+"""Returns the plan of a seed."""
 
 
 class Kind(Enum):
@@ -105,19 +107,19 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
     return outcome, world
 
 
-def _run_seeds(seeds: list[int], proxy: bool) -> list[Outcome]:
+def _run_seeds(seeds: list[int], draw: Draw | None) -> list[Outcome]:
     # Runs create much garbage but few cycles. With the default threshold, the collector took a tenth of the
     # time.
     gc.set_threshold(GARBAGE_OBJECTS)
-    return [run_seed(seed, draw_for_proxy(seed) if proxy else None)[0] for seed in seeds]
+    return [run_seed(seed, draw(seed) if draw else None)[0] for seed in seeds]
 
 
 def run_many(
-    first: int, runs: int | None, seconds: float | None, jobs: int, proxy: bool = False
+    first: int, runs: int | None, seconds: float | None, jobs: int, draw: Draw | None = None
 ) -> Iterator[Outcome]:
     """Run `runs` seeds from `first` on, or as many as begin within `seconds`, on `jobs` processes.
 
-    With `proxy` their only workload is the proxy.
+    `draw` replaces the usual plans.
     """
     seeds = itertools.count(first) if runs is None else iter(range(first, first + runs))
     deadline = None if seconds is None else time.monotonic() + seconds
@@ -129,7 +131,7 @@ def run_many(
                 batch = list(itertools.islice(seeds, SEEDS_PER_JOB))
                 if not batch:
                     break
-                in_flight.add(pool.submit(_run_seeds, batch, proxy))
+                in_flight.add(pool.submit(_run_seeds, batch, draw))
             if not in_flight:
                 return
             done, in_flight = wait(in_flight, return_when=FIRST_COMPLETED)
@@ -141,6 +143,8 @@ def describe(outcome: Outcome) -> str:
     """Return a report with everything needed to understand and reproduce a failure."""
     plan = msgspec.structs.asdict(outcome.plan)
     again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * outcome.plan.proxy_only
+    if outcome.plan == draw_for_leases(outcome.seed):
+        again += " --leases"
     after = f"after {outcome.simulated_us / 1e6:.3f} simulated s"
     lines = [
         f"seed {outcome.seed} failed ({outcome.kind.value}) {after}",

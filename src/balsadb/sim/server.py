@@ -19,12 +19,13 @@ from msgspec import structs
 from balsadb.errors import DataError, EntriesLost, LocalFault
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.state.cluster_settings import READ_LEASES
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry
 from balsadb.raft.invariants import Observation, check_step
 from balsadb.raft.node import Node, Options
-from balsadb.raft.options import Recovered
+from balsadb.raft.options import LEASE_MS, Recovered
 from balsadb.raft.types import Configuration, Entry, HardState, Index, NodeId
 from balsadb.replica.limits import ReplicaOptions, staggered
 from balsadb.replica.messages import PeerMessage
@@ -50,7 +51,7 @@ from balsadb.sim.env.slow_reads import SlowReads
 from balsadb.sim.env.snapshots import Received, SimulatedIncoming, SimulatedOutgoing
 from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.sim.failures import SafetyViolation
-from balsadb.sim.faults import FaultPlan
+from balsadb.sim.faults import FaultPlan, read_clock
 from balsadb.sim.scaling import collected, scale_options
 from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.long_reads import LongReadClient
@@ -85,6 +86,7 @@ SMALL = Options(
 class Cluster(Protocol):
     """What a server needs from a `sim.world.World`, and the callbacks through which it reports."""
 
+    seed: int
     plan: FaultPlan
     healthy: bool
     configuration: Configuration
@@ -113,6 +115,19 @@ class Cluster(Protocol):
     def logged(self, server: Server, incidents: Sequence[Incident]) -> None: ...
 
     def ended(self, server: Server, *, was_up: bool) -> None: ...
+
+
+def _draw_batching(plan: FaultPlan, rng: random.Random) -> ReplicaOptions:
+    """Return options for the way that requests are batched and confirmed."""
+    options = ReplicaOptions(payload_commands_max=3) if plan.small_caches else ReplicaOptions()
+    if plan.leases:
+        options = structs.replace(options, cluster_settings=((READ_LEASES, b"yes"),))
+    enough = rng.choice((1, 1, 4, 64))
+    options = structs.replace(options, collect_commands_min=enough if plan.collecting else 1)
+    # In some runs, delay reads to batch them even if only a few reads are pending.
+    if plan.collecting and enough == 4:
+        options = structs.replace(options, collect_reads_min=1, answer_ms_max=40)
+    return options
 
 
 class Server:
@@ -244,6 +259,7 @@ class Server:
                 SMALL if world.plan.small_caches else OPTIONS,
                 election_ticks=world.plan.election_ticks,
                 heartbeat_ticks=max(1, world.plan.election_ticks // 10),
+                lease_ms=LEASE_MS,
             ),
             random.Random(self._rng.getrandbits(64)),
             self.wall_ms(),
@@ -361,12 +377,7 @@ class Server:
 
     def _draw_options(self) -> ReplicaOptions:
         plan, rng = self._world.plan, self._rng
-        options = ReplicaOptions(payload_commands_max=3) if plan.small_caches else ReplicaOptions()
-        enough = rng.choice((1, 1, 4, 64))
-        options = structs.replace(options, collect_commands_min=enough if plan.collecting else 1)
-        # In some runs, delay reads to batch them even if only a few reads are pending.
-        if plan.collecting and enough == 4:
-            options = structs.replace(options, collect_reads_min=1, answer_ms_max=40)
+        options = _draw_batching(plan, rng)
         self._tail_bytes = rng.choice((0, 500, 5_000))
         if plan.log_bytes_max:
             self._tail_bytes = plan.log_bytes_max // 2
@@ -445,11 +456,13 @@ class Server:
 
     def wall_ms(self) -> int:
         """Return what this machine's wall clock shows."""
-        return START_MS + self._world.scheduler.now_ms + self.wall_offset_ms
+        return START_MS + self.monotonic_ms() + self.wall_offset_ms
 
     def monotonic_ms(self) -> int:
         """Return the time of this machine's monotonic clock."""
-        return self._world.scheduler.now_ms
+        return read_clock(
+            self._world.scheduler.now_us, self._world.plan.clock_drift, self._world.seed, self.id
+        )
 
     def seconds(self) -> float:
         """Return the clock for measuring durations. It sometimes jumps ahead to simulate preemption."""

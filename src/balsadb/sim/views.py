@@ -24,6 +24,8 @@ class ServerView(Protocol):
 
     def wake(self) -> None: ...
 
+    def monotonic_ms(self) -> int: ...
+
 
 class WorldView(Protocol):
     """The part of a `sim.world.World` that workloads and connections use."""

@@ -22,6 +22,7 @@ from balsadb.replica.recovery.incidents import Incident
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.bounds import check_bounds
 from balsadb.sim.checkers.digests import EqualDigests
+from balsadb.sim.checkers.leases import check_leases
 from balsadb.sim.checkers.ledger import check_ledger
 from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.checkers.log import LogChecker
@@ -43,6 +44,7 @@ from balsadb.sim.server import Server
 from balsadb.sim.trace import Event, message_event
 from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.any_command import AnyCommandClient
+from balsadb.sim.workloads.background import keep_leases, pad
 from balsadb.sim.workloads.bulk import BulkClient
 from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.workloads.clients import Client
@@ -62,8 +64,6 @@ PROXY_SAFETY_US = 4_000_000
 """Replaces it if the proxy is the only workload."""
 LIVENESS_US = 15_000_000
 """Time limit of the liveness phase: the cluster must answer all requests within it."""
-PAD_US_MAX = 50_000
-"""Maximum interval between two filler writes (see `FaultPlan.padding_bytes`)."""
 PROBE_US = 5_000
 """Minimum interval between two liveness probes of a server."""
 TYPES_CLIENTS = 3
@@ -186,11 +186,12 @@ class World:
         return self.servers[node]
 
     def ask(self, server: Server, words: list[bytes]) -> None:
-        """Ask a server for a membership change or a leadership transfer, and ignore the reply."""
+        """Ask a server for a change of members, leader or settings, and ignore the reply."""
         if server.replica is not None:
-            self.members.asked += 1
-            request = Request(ConnectionOrder(None), RequestKind.CHANGE, [words], [], 1, sum(map(len, words)))
-            server.replica.submit(request, self.scheduler.now_ms)
+            kind = RequestKind.CHANGE if words[0] == b"RAFT" else RequestKind.WRITE
+            self.members.asked += kind is RequestKind.CHANGE
+            request = Request(ConnectionOrder(None), kind, [words], [], 1, sum(map(len, words)))
+            server.replica.submit(request, server.monotonic_ms())
             server.wake()
 
     # ----------------------------------------------------------------------- run
@@ -202,7 +203,9 @@ class World:
         for client in self.clients:
             client.begin()
         if self.plan.padding_bytes:
-            self._pad()
+            pad(self, self._rng)
+        if self.plan.leases:
+            keep_leases(self, self._rng)
         self.nemesis.begin()
         try:
             self.scheduler.run(PROXY_SAFETY_US if self.plan.proxy_only else SAFETY_US)
@@ -211,23 +214,6 @@ class World:
         finally:
             for server in self.servers.values():
                 server.abandon_command()
-
-    def _pad(self) -> None:
-        """Keep writing large filler values to random servers, and ignore the replies."""
-        if self.healthy:
-            return
-        server = self._rng.choice(list(self.servers.values()))
-        if server.replica is not None:
-            size = self._rng.randint(1, self.plan.padding_bytes)
-            # Write zeros too: WAL recovery must distinguish them from sectors that a power loss left
-            # unwritten.
-            value = self._rng.choice((b"\0", b"x")) * size
-            request = Request(
-                ConnectionOrder(None), RequestKind.WRITE, [[b"SET", b"padding", value]], [], 1, size
-            )
-            server.replica.submit(request)
-            server.wake()
-        self.scheduler.after(self._rng.randrange(PAD_US_MAX), self._pad)
 
     def settle(self) -> None:
         """Stop all faults and wait until every server answers a probe, or raise LivenessViolation."""
@@ -402,11 +388,15 @@ class World:
         assert server.replica is not None
         node = server.replica.node
         self.members.look(server.replica)
-        self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
+        if not self.plan.clock_drift:
+            self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
         if self.plan.small_caches:  # only runs with small caches can reach the memory limits
             check_bounds(node)
         if self.log_checker.stepped(node):
             self.note(f"server {node.id} leads term {node.term}", node.id)
+        if self.plan.leases and node.role is Role.LEADER:
+            clocks = [(core, self.servers[core.id].monotonic_ms()) for core in self._cores()]
+            check_leases(self.log_checker.newest_term, clocks)
         if self.healthy and self.scheduler.now_us >= self._probed.get(server.id, 0) + PROBE_US:
             self._probe(server, server.id)
 

@@ -6,6 +6,7 @@ from mutants.catalogue.commands import COMMANDS
 from mutants.catalogue.driving import DRIVING
 from mutants.catalogue.election import ELECTION
 from mutants.catalogue.feeds import FEED_BUGS
+from mutants.catalogue.leases import LEASE_BUGS
 from mutants.catalogue.machine import MACHINE
 from mutants.catalogue.membership import MEMBERSHIP
 from mutants.catalogue.mutant import FOCUSES, Mutant
@@ -27,6 +28,7 @@ MUTANTS = (
     *ELECTION,
     *REPLICATION,
     *READS,
+    *LEASE_BUGS,
     *REPLICA,
     *MACHINE,
     *COLLECTIONS,

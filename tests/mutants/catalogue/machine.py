@@ -9,8 +9,8 @@ MACHINE = (
         40,
         (
             "kv.apply.execution:Execution._run",
-            "commands[position], position\n",
-            "commands[position], len(replies)\n",
+            "space.position = position\n",
+            "space.position = len(replies)\n",
         ),
     ),
     scripted(

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from balsadb.sim.faults import FaultPlan
+from balsadb.sim.faults import DRIFT_MAX, FaultPlan
 from mutants.planting import Edit
 
 
@@ -108,6 +108,8 @@ PROXY = {
 """A proxy whose connections to nodes of this release are often cut."""
 HEALTHY_PROXY = structs.asdict(FaultPlan(proxy=True, proxy_only=True, proxy_cuts=0.05, flawless=True))
 """The same on a healthy cluster, where no command may fail."""
+LEASES = structs.asdict(FaultPlan(leases=True, clock_drift=DRIFT_MAX, ambushes=120.0, election_ticks=20))
+"""Leaders with leases that are often replaced, on drifting clocks. Other faults would leave few leases."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,
@@ -124,6 +126,7 @@ FOCUSES = {
     "bulk": BULK,
     "any command": ANY_COMMAND,
     "long reads": LONG_READS,
+    "leases": LEASES,
     "proxy": PROXY,
     "healthy proxy": HEALTHY_PROXY,
 }

@@ -21,7 +21,7 @@ PRESSURE = (
         "the number of pending reads is unbounded",
         "R4",
         200,
-        ("raft.reads:_arrive", "if leader.reads_count >= core.options.reads_max:", "if False:"),
+        ("raft.reads:_queue", "if leader.reads_count >= core.options.reads_max:", "if False:"),
         first=18,
     ),
     scripted(

@@ -33,10 +33,10 @@ READS = (
         "R1",
         20,
         (
-            "replica.reads.read_index:Reads.flush",
+            "replica.reads.read_index:Reads._ask",
             "if self._node.read_index(self._context):",
             "if self._node.leader != self._node.id:\n"
-            "        self._confirmed.append((0, self._node.term, ReadIndexBatch(requests, now_ms)))\n"
+            "        self.confirmed.append((0, self._node.term, ReadIndexBatch(requests, now_ms)))\n"
             "    elif self._node.read_index(self._context):",
         ),
     ),

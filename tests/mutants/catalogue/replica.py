@@ -105,9 +105,9 @@ REPLICA = (
         "P6",
         40,
         (
-            "replica.requests.request:ConnectionOrder.admits",
-            "return not self.backlog and (self.in_flight == 0 or self.kind is kind)",
-            "return True",
+            "replica.requests.intake:Intake.submit",
+            "not order.backlog and (not order.in_flight or order.kind is request.kind)",
+            "True",
         ),
     ),
     mutant(
@@ -136,7 +136,7 @@ REPLICA = (
         "a write in flight outlives the refusal of the write before it",
         "P9",
         "replica/test_gapless.py",
-        ("replica.replica:Replica._pass_requests", "queues.close_gaps()", "requests.has_gaps = False"),
+        ("replica.requests.intake:Intake.pass_on", "queues.close_gaps()", "requests.has_gaps = False"),
     ),
     mutant(
         "a connection's writes run again after one was refused",

@@ -133,9 +133,9 @@ SNAPSHOTS = (
         "W5",
         100,
         (
-            "replica.replica:Replica._run_round",
-            "status.is_installing or node.stateless",
-            "status.is_installing",
+            "replica.replica:Replica._takes_committed",
+            " or self.node.core.stateless",
+            "",
         ),
         focus={"small_checkpoints": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},
     ),

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Status
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.replica.requests.request import ConnectionOrder, RequestKind
@@ -508,3 +509,27 @@ def test_stream_reads_stand_alone_only_with_block(dispatcher):
     assert (group.taken, group.waits) == (2, False)
     group = dispatch(dispatcher, read.format("block 5"), "GET k")
     assert (group.taken, group.waits) == (1, True)
+
+
+@pytest.mark.parametrize("before", ["", "MULTI", "SELECT 1", "READONLY", "CLIENT REPLY OFF", "SUBSCRIBE c"])
+def test_the_shortcut_for_a_lone_command_makes_the_request_of_its_group(before):
+    def prepared():
+        dispatcher = Dispatcher(ClientState(1), VIEW, CommandCounts())
+        if before:
+            dispatcher.dispatch([before.encode().split()])
+        return dispatcher
+
+    def fields(request):
+        names = "kind", "commands", "answers", "size", "asker", "waits", "scripts", "costly", "transaction"
+        return [getattr(request, name) or None for name in names]
+
+    shortcuts = 0
+    for name in COMMANDS:
+        for count in range(6):
+            argv = [name, *[b"1"] * count]
+            if (request := prepared().make_plain(argv, ConnectionOrder())) is not None:
+                group = prepared().dispatch([argv])
+                assert (group.then, group.local, group.tracker, group.silent) == (None, None, None, False)
+                assert fields(request) == fields(group.request(ConnectionOrder(), group.readonly)), argv
+                shortcuts += 1
+    assert shortcuts == 0 if before else shortcuts > 300

@@ -92,12 +92,11 @@ async def calls(
 
 
 LIMITS = [
-    pytest.param(SET, OK, 1, 50.0, 59.0, id="SET"),
-    pytest.param(SET, OK, 16, 14.0, 33.3, id="SET, 16 at a time"),
-    pytest.param(GET, ABSENT, 1, 50.5, 41.8, id="GET"),
-    pytest.param(GET, ABSENT, 16, 15.6, 20.8, id="GET, 16 at a time"),
+    pytest.param(SET, OK, 1, 38.8, 57.0, id="SET"),
+    pytest.param(SET, OK, 16, 12.8, 30.2, id="SET, 16 at a time"),
+    pytest.param(GET, ABSENT, 1, 37.9, 38.3, id="GET"),
+    pytest.param(GET, ABSENT, 16, 13.6, 19.8, id="GET, 16 at a time"),
 ]
-"""Release 0.4.0 has 5 to 9 % fewer Python calls, but as many instructions (`benchmarks/instructions.py`)."""
 
 
 @pytest.mark.alone

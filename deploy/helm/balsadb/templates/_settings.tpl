@@ -3,9 +3,9 @@
 advertise backup-dir backup-every backup-keep cache-bytes certs client-idle-ms cluster cluster-enabled
 dashboard-commands data-dir dial election-timeout-ms heartbeat-ms http-listen id insecure join listen log-format
 master-names max-clients max-clients-per-address maxmemory maxmemory-policy name password-file peer-listen
-peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers rejoin-after request-timeout-ms sentinel-listen
-skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional trust-node unix-socket
-unix-socket-mode watchdog-ms
+peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after request-timeout-ms
+sentinel-listen skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional trust-node
+unix-socket unix-socket-mode watchdog-ms
 {{- end }}
 
 {{- define "balsadb.ports" -}}
@@ -74,7 +74,7 @@ unix-socket-mode watchdog-ms
 {{- else if has $name (list "backup-every" "rejoin-after") }}
 {{- $value = include "balsadb.duration" $value }}
 {{- end }}
-{{- else if and (kindIs "bool" $value) (has $name (list "dashboard-commands" "tls-client-cert")) }}
+{{- else if and (kindIs "bool" $value) (has $name (list "dashboard-commands" "read-leases" "tls-client-cert")) }}
 {{- /* YAML has read yes or no. */}}
 {{- $value = ternary "yes" "no" $value }}
 {{- else if eq $name "unix-socket-mode" }}

@@ -189,9 +189,12 @@ class Execution:
         """Run the commands from `position` up to `stop`; return the position at which to continue."""
         space = self._space
         meter, stopwatch, skipping = space.meter, space.observed.stopwatch, len(self.skips) > 0
+        databases, pending, work_max = space.databases, space.sizes.pending, self._work_max
+        change_bytes, entry_bytes = space.features.limits.change_bytes, space.features.limits.entry_bytes
         while position < stop and position < self.stop:
-            argv, space.position = commands[position], position
-            spent, resizes = space.spent, space.databases.resizes
+            space.position = position
+            argv = commands[position]
+            spent, resizes = space.spent, databases.resizes
             runner = _LOGGED.get(argv[0]) if argv else None
             if (
                 runner is not None
@@ -211,14 +214,13 @@ class Execution:
             if type(reply) is not _STATUS:
                 reply = self._charge(reply, min(position, len(commands)))
             replies.append(reply)
-            if self._work_max:
-                limits = space.features.limits
-                space.spent_max = space.spent + limits.change_bytes
-                if space.spent > limits.entry_bytes or space.looked > self._work_max:
+            if work_max:  # the limits are then those of the newest level, which no command changes
+                space.spent_max = space.spent + change_bytes
+                if space.spent > entry_bytes or space.looked > work_max:
                     self.stop = min(position, len(commands))
-                if len(space.sizes.pending) > 0 or space.databases.resizes != resizes:
+                if pending or databases.resizes != resizes:
                     space.check_memory()
-                    if space.state.settings.memory.outruns_eviction(self._sizes, space.databases):
+                    if space.state.settings.memory.outruns_eviction(self._sizes, databases):
                         self.stop = min(position, len(commands))  # the origin holds the rest back
             meter.commands += 1  # `WorkMeter.add_command` and `Stopwatch.lap`, inlined for SET
             meter.left -= _COMMAND_UNITS + (space.spent - spent) // _UNIT_BYTES

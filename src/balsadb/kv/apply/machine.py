@@ -449,28 +449,28 @@ class StateMachine:
                 f"entry {index} of term {term} was to be applied after entry {self.applied_index} of term "
                 f"{self.applied_term}"
             )
-        self._execution.skips = skips
-        expires = len(skips) == 0 or EXPIRY not in skips
+        space, self._execution.skips = self._space, skips
+        expires, is_new_term = len(skips) == 0 or EXPIRY not in skips, term > self.applied_term
         try:
-            if expires and term > self.applied_term:
+            if expires and is_new_term:
                 # A new Raft term restarts the TTL of all sessions (rule S6). Remove the expired ones first,
                 # because their clients may already have been told that they expired.
-                self._space.state.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
+                space.state.sessions.expire(index, self.log_time_ms, SESSIONS_MAX)
             if time_ms > self.log_time_ms:
                 self.log_time_ms = time_ms
-            self._space.state.sessions.clock(self.log_time_ms, term > self.applied_term)
-            self.applied_term = term
-            self._space.index, self._space.position = index, 0
+            space.state.sessions.clock(self.log_time_ms, is_new_term)
+            self.applied_term, space.index, space.position = term, index, 0
             # Expired keys are removed only here: at the start of every log entry, before its commands.
             if not expires:
                 self.safeguards.expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS
             elif self.log_time_ms >= self.safeguards.expiry_paused_ms:
                 active_expiry.expire(self._expiring, index, self.log_time_ms)
-                if self._space.databases.counts_bytes:
-                    self._space.check_memory()
+                if space.databases.counts_bytes:
+                    space.check_memory()
         except Exception as error:
             raise self._failed(error, EXPIRY, "expiry") from error
-        self.observed.disown()
+        if self.observed.changes:
+            self.observed.disown()
         self._pass_time()
 
     def _pass_time(self) -> None:
@@ -504,7 +504,7 @@ class StateMachine:
 
         Only reported times depend on this reading: whether a key exists depends on log time alone.
         """
-        self._reader.now_ms = max(clock_ms, self.log_time_ms)
+        self._reader.now_ms = clock_ms if clock_ms > self.log_time_ms else self.log_time_ms
 
     def read(self, argv: list[bytes]) -> Reply:
         """Answer a read-only command from the current state."""

@@ -1,6 +1,6 @@
 """The settings that CONFIG SET changes for the whole cluster.
 
-They decide what commands do, so they are replicated state and change only through the log (rule S4). To add
+Most decide what commands do, so they are replicated state and change only through the log (rule S4). To add
 one, declare it in `CLUSTER_SETTINGS` and give `ClusterSettings` an attribute with its parsed value.
 """
 
@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
-from balsadb.kv.protocol.setting_types import BadSettingError, Number, Setting, default_of
+from balsadb.kv.protocol.setting_types import BadSettingError, Choice, Number, Setting, default_of
 from balsadb.kv.state.memory_limits import MEMORY_SETTINGS, MemoryLimits
 from balsadb.lua.runtime.limits import (
     SCRIPT_MEMORY,
@@ -24,9 +24,11 @@ from balsadb.lua.runtime.limits import (
 FLAGS_APPLIED: Final = b"flags-applied"
 """A checksum of the settings that a leader last took from its flags. Clients can't see or change it."""
 _SCRIPT_MEMORY: Final = b"script-max-memory"
+READ_LEASES: Final = b"read-leases"
 CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
     b"script-max-steps": Number(SCRIPT_STEPS, SCRIPT_STEPS_MIN, SCRIPT_STEPS_MAX),
     _SCRIPT_MEMORY: Number(SCRIPT_MEMORY, SCRIPT_MEMORY_MIN, UNLIMITED_MEMORY, memory=True),
+    READ_LEASES: Choice(b"no"),
     FLAGS_APPLIED: Number(0),
     **MEMORY_SETTINGS,
 }
@@ -34,6 +36,7 @@ CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
 SETTING_LEVELS: Final[Mapping[bytes, int]] = {
     **dict.fromkeys(CLUSTER_SETTINGS, ROBUST),
     _SCRIPT_MEMORY: TRANSPARENT,
+    READ_LEASES: TRANSPARENT,
 }
 """The feature level from which each setting exists."""
 
@@ -53,6 +56,8 @@ class ClusterSettings:
         """The step budget of a script or function."""
         self.script_memory = int(self.shown[_SCRIPT_MEMORY])
         """The bytes that a script or function may allocate."""
+        self.read_leases = self.shown[READ_LEASES] == b"yes"
+        """True if the leader may answer reads under a lease (rule R7)."""
         self.memory = MemoryLimits(self.shown)
         self.disks_full = _DISKS_FULL in self.shown
         """True while too few voters have room on their disks, so that commands which add data are refused."""

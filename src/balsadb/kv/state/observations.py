@@ -218,8 +218,11 @@ class Observations:
 
     def found(self, name: bytes, exists: bool) -> None:
         """Record a lookup of a key's value. Unlike one of its type or TTL, that counts as a use."""
-        self.count(exists)
-        if exists and self.uses is not None:
+        if not exists:
+            self.misses += self.reading
+            return
+        self.hits += self.reading
+        if self.uses is not None:
             self.used(name)
 
     def count(self, found: bool) -> None:

@@ -99,12 +99,12 @@ def needs_no_escape(key: bytes) -> bool:
 
 def quoted(key: bytes) -> bytes:
     """Return the storage key of a user key in generation 0."""
-    return key if needs_no_escape(key) else _QUOTED + key
+    return key if len(key) == 0 or key[0] != 0xFF else _QUOTED + key
 
 
 def unquoted(name: bytes) -> bytes:
     """Return the user key of a storage key in generation 0."""
-    return name if needs_no_escape(name) or not name.startswith(_QUOTED) else name[2:]
+    return name if len(name) == 0 or name[0] != 0xFF or not name.startswith(_QUOTED) else name[2:]
 
 
 def key_of(name: bytes) -> bytes:

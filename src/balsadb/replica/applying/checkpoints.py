@@ -69,7 +69,9 @@ class Checkpoints:
 
     def logged(self, write: WriteBatch) -> int:
         """Return a WAL write's size, and add it to the logged bytes, whose growth triggers checkpoints."""
-        size = WRITE_BYTES + sum([len(e.encoded) for e in write.entries])
+        size = WRITE_BYTES
+        for entry in write.entries:
+            size += len(entry.encoded)
         self._logged_bytes += size
         return size
 
@@ -89,12 +91,14 @@ class Checkpoints:
     @property
     def due(self) -> bool:
         """Tell whether the next entry must wait for a checkpoint."""
-        machine, options = self._machine, self._options
+        machine = self._machine
+        buffer = machine.store.buffer
         return (
-            self.urgent
+            self.wanted
+            or (buffer.dropped_records > 0 and self.urgent)
             # After all keys were deleted, the cache evicts nothing until the deletion is checkpointed.
-            or machine.store.buffer.cleared
-            or machine.changed_keys >= options.checkpoint_keys_max
+            or buffer.cleared
+            or machine.changed_keys >= self._options.checkpoint_keys_max
             or machine.changed_bytes >= self._changed_bytes_max
             or self._log_due
         )

@@ -140,7 +140,7 @@ class Executor:
             gate.fail(Fault(index, ALL_COMMANDS, "", None))
         if index > gate.limit:
             return False
-        suspect = None if gate.replaying else self.suspects.before(entry)
+        suspect = None if self.suspects.are_past or gate.replaying else self.suspects.before(entry)
         if suspect is not None:
             self.incidents.append(suspect)
             self._turn.effects.again = True
@@ -158,12 +158,13 @@ class Executor:
             if entry.kind is _COMMANDS:
                 is_own = self._apply_commands(entry, skips)
                 self._turn.spent_bytes += machine.spent
-                self._turn.note_scripts(is_own)
+                if machine.state.scripts.steps:
+                    self._turn.note_scripts(is_own)
             else:
                 apply_entry(machine, entry, skips)
                 if entry.kind is EntryKind.MEMBERSHIP:
                     self._membership.take(decode_configuration(payload_of(entry)))
-            self._responder.tell_changes()  # an entry of any kind may have expired keys
+                self._responder.tell_changes()  # an entry of any kind may have expired keys
             if index <= self._status.loaded_index:
                 # The entry was committed before this process started, so don't deliver its Pub/Sub messages.
                 observed.messages.clear()
@@ -173,7 +174,7 @@ class Executor:
             if skips:
                 self.incidents.append(Skipped(index, skips))
             self._responder.proposals.discard_dead(entry.term)
-        self._checksums.own.values.append(machine.checksum)
+        self._checksums.own.values.append(machine.safeguards.checksum)
 
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
         """Replay an entry after a rollback. Clients have already seen its effects."""
@@ -248,7 +249,7 @@ class Executor:
         """Make a checkpoint of the applied state. Return False if that is not possible now."""
         checkpoint = self._checkpoints.freeze() if self._status.is_idle else None
         if checkpoint is not None:
-            self._turn.effects.checkpoints.append(checkpoint)
+            self._turn.effects.checkpoints += (checkpoint,)
         return checkpoint is not None
 
     @property

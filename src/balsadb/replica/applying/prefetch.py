@@ -120,7 +120,8 @@ class Prefetcher:
 
     def read_answered(self) -> None:
         """Note that the first read in the executor's queue has been taken off it."""
-        self._reads = max(0, self._reads - 1)
+        if self._reads:
+            self._reads -= 1
 
     def forget_reads(self) -> None:
         """Forget which queued reads were prefetched, because reads were removed from the queue."""

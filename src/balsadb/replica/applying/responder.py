@@ -45,7 +45,8 @@ class Responder:
     def answer(self, index: Index, outcome: Outcome, own: Payload | None) -> bool:
         """Handle an applied COMMANDS entry. If this process proposed it, answer it and return True."""
         self._levels.follow_log()
-        self.tell_changes(own)
+        if self._observed.changes or self._observed.database_replaced:
+            self.tell_changes(own)
         if self._machine.state.digests.in_background:
             self.long_reads.add_digest()
         if self._observed.reads:

@@ -9,6 +9,7 @@ from balsadb.kv.state.observations import Stopwatch
 from balsadb.replica.applying.phase import MachineStatus, Phase
 from balsadb.replica.applying.time_slices import TimeSlices
 from balsadb.replica.effects import Effects
+from balsadb.replica.requests.deadlines import Deadlines
 
 _STEP_BYTES: Final = 16
 """In a turn's apply cost, one Lua step counts as this many written bytes, which take about as long."""
@@ -18,10 +19,10 @@ class Turn:
     """The current turn. A suspended command resumes in a later one, so it must not keep copies of fields."""
 
     __slots__ = (
+        "_deadlines",
         "_machine",
         "_status",
         "answered_bytes",
-        "deadline_ms",
         "effects",
         "now_ms",
         "slices",
@@ -29,7 +30,8 @@ class Turn:
         "stopwatch",
     )
 
-    def __init__(self, machine: StateMachine, status: MachineStatus) -> None:
+    def __init__(self, machine: StateMachine, status: MachineStatus, deadlines: Deadlines) -> None:
+        self._deadlines = deadlines
         self._machine = machine
         self._status = status
         self.slices = TimeSlices()
@@ -37,16 +39,19 @@ class Turn:
         """Times this node's commands; None if timing is off."""
         self.effects = Effects([])
         self.now_ms = 0
-        self.deadline_ms = 0
-        """The new deadline of a request that makes progress in this turn."""
         self.spent_bytes = 0
         """Apply cost of this turn: the bytes that entries wrote, plus script steps converted to bytes."""
         self.answered_bytes = 0
         """Bytes of the replies to the reads of this turn."""
 
-    def begin(self, effects: Effects, now_ms: int, deadline_ms: int) -> None:
+    @property
+    def deadline_ms(self) -> int:
+        """The new deadline of a request that makes progress in this turn."""
+        return self._deadlines.next_ms
+
+    def begin(self, effects: Effects, now_ms: int) -> None:
         """Begin a turn, whose output goes to `effects`."""
-        self.effects, self.now_ms, self.deadline_ms = effects, now_ms, deadline_ms
+        self.effects, self.now_ms = effects, now_ms
         self.spent_bytes = self.answered_bytes = 0
 
     def offer_yield(self) -> None:

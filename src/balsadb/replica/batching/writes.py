@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.replica.batching.clients import ClientBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.requests.request import ConnectionOrder, Request
+from balsadb.replica.requests.request import Request
 
 LONE_REQUESTS: Final = 2
 """With at most this many requests queued or in flight, writes don't wait for the batch in flight. Otherwise
@@ -19,7 +19,7 @@ class WriteBatching:
 
     def __init__(self, options: ReplicaOptions) -> None:
         self._options = options
-        self._clients = ClientBatching(options)
+        self.clients = ClientBatching(options)
         self._left_ms = 0
         """When the newest batch was proposed."""
 
@@ -29,17 +29,13 @@ class WriteBatching:
         `in_flight` is the number of requests in flight.
         """
         if not in_flight:
-            return self._clients.wait(commands, now_ms)
+            return self.clients.wait(commands, now_ms)
         # While a batch is in flight, let the next one grow: larger batches lower the latency of all clients.
         options = self._options
         busy = not disk_idle or now_ms - self._left_ms < options.collect_ms_max
         if busy and commands < options.collect_commands_min and in_flight + requests > LONE_REQUESTS:
             return Wait.PROGRESS
         return Wait.NOT
-
-    def came(self, order: ConnectionOrder) -> None:
-        """Note that a connection has sent a write."""
-        self._clients.came(order)
 
     def left(self, now_ms: int) -> None:
         """Record that a batch was proposed."""
@@ -50,4 +46,4 @@ class WriteBatching:
     ) -> None:
         """Record that a batch of writes was answered; `ClientBatching.answered` explains the arguments."""
         took_ms = now_ms - self._left_ms
-        self._clients.answered(batch, newest, requests, commands, waiting, took_ms, now_ms)
+        self.clients.answered(batch, newest, requests, commands, waiting, took_ms, now_ms)

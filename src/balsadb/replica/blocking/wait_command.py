@@ -21,23 +21,23 @@ class WaitCommands(RequestQueue):
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._waiting: dict[Request, tuple[Copies, int]] = {}
+        self.waiting: dict[Request, tuple[Copies, int]] = {}
         """For each request, its arguments and its deadline (0 for none)."""
 
     def __len__(self) -> int:
         """Return the number of blocked commands."""
-        return len(self._waiting)
+        return len(self.waiting)
 
     def has(self, request: Request) -> bool:
         """Tell whether a request is blocked here."""
-        return request in self._waiting
+        return request in self.waiting
 
     def add(self, request: Request, now_ms: int) -> Reply:
         """Return the reply to `request` if it is already satisfied; otherwise block it and return None."""
         wanted = Copies(request.commands[0])
         reply = self._reply_if_satisfied(wanted, request.order.written)
         if reply is None:
-            self._waiting[request] = wanted, now_ms + wanted.timeout_ms if wanted.timeout_ms else 0
+            self.waiting[request] = wanted, now_ms + wanted.timeout_ms if wanted.timeout_ms else 0
         return reply
 
     def copies(self, index: Index) -> tuple[int, int]:
@@ -59,17 +59,17 @@ class WaitCommands(RequestQueue):
 
     def poll(self, now_ms: int) -> Iterator[tuple[Request, Reply]]:
         """Remove and yield the requests that are satisfied or have timed out, with their replies."""
-        for request, (wanted, until_ms) in list(self._waiting.items()):
+        for request, (wanted, until_ms) in list(self.waiting.items()):
             reply = self._reply_if_satisfied(wanted, request.order.written)
             if reply is None and until_ms and until_ms <= now_ms:
                 reply = self.count(request.commands[0], request.order.written)
             if reply is not None:
-                del self._waiting[request]
+                del self.waiting[request]
                 yield request, reply
 
     def forget(self, request: Request) -> Reply:
         """Remove a blocked WAIT or WAITAOF and return its timeout reply; None if `request` is not blocked."""
-        if self._waiting.pop(request, None) is None:
+        if self.waiting.pop(request, None) is None:
             return None
         return self.count(request.commands[0], request.order.written)
 
@@ -87,7 +87,5 @@ class WaitCommands(RequestQueue):
 
     def end(self, ending: Ending) -> Answers:
         """Remove the affected commands. If the ending is final, each gets the count that it has reached."""
-        ended = [
-            (request, self.forget(request)) for request in list(self._waiting) if ending.affects(request)
-        ]
+        ended = [(request, self.forget(request)) for request in list(self.waiting) if ending.affects(request)]
         return ended if ending.is_final else ending.refuse([request for request, _ in ended])

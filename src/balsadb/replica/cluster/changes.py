@@ -148,12 +148,12 @@ class Changes(RequestQueue):
     def __init__(self, node: Node, resend_ms: int) -> None:
         self._node = node
         self._resend_ms = resend_ms
-        self._pending: list[_Pending] = []
+        self.pending: list[_Pending] = []
         self._number = 0
 
     def has_work(self) -> bool:
         """Tell whether a request is pending. Each turn polls it."""
-        return len(self._pending) > 0
+        return len(self.pending) > 0
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Return nothing: `poll` finds the timeouts."""
@@ -161,24 +161,24 @@ class Changes(RequestQueue):
 
     def is_idle(self) -> bool:
         """Tell whether no membership change or leadership transfer is pending."""
-        return not self._pending
+        return not self.pending
 
     def add(self, request: Request) -> ErrorReply | None:
         """Queue a request. Return an error reply if it is malformed, else None."""
         goal = parse(request.commands[0])
         if isinstance(goal, ErrorReply):
             return goal
-        self._pending.append(_Pending(request, goal, self._node.leader))
+        self.pending.append(_Pending(request, goal, self._node.leader))
         return None
 
     def poll(self, now_ms: int, configuration: Configuration) -> Iterator[tuple[Request, Reply]]:
         """Send or resend due requests to the leader; yield the finished requests with their replies."""
-        for pending in self._pending.copy():
+        for pending in self.pending.copy():
             reply = self._poll(pending, now_ms, configuration)
             if reply is None and pending.request.deadline_ms <= now_ms:
                 reply = _timeout_reply(pending)
             if reply is not None:
-                self._pending.remove(pending)
+                self.pending.remove(pending)
                 yield pending.request, reply
 
     def _poll(self, pending: _Pending, now_ms: int, configuration: Configuration) -> Reply | None:
@@ -213,12 +213,12 @@ class Changes(RequestQueue):
     def answered(self, response: ChangeResponse, now_ms: int) -> tuple[Request, Reply] | None:
         """Handle the leader's response. If it is a final refusal, return the request and its error reply."""
         number = response.number
-        pending = next((one for one in self._pending if number in one.open), None)
+        pending = next((one for one in self.pending if number in one.open), None)
         if pending is None or response.status == ChangeStatus.BEGUN:
             return None
         pending.open.discard(number)
         if response.status == ChangeStatus.REFUSED and not pending.open:
-            self._pending.remove(pending)
+            self.pending.remove(pending)
             return pending.request, ErrorReply(b"ERR " + response.reason.encode())
         pending.reason = response.reason
         pending.next_ms = now_ms + PAUSE_MS
@@ -228,7 +228,7 @@ class Changes(RequestQueue):
         """If the ending is final, remove all requests; each reply says how far its change has got."""
         if not ending.is_final:
             return []
-        pending, self._pending = self._pending, []
+        pending, self.pending = self.pending, []
         removed = ending.removed
         return [(one.request, OK if removed in one.goal.remove else _timeout_reply(one)) for one in pending]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from balsadb.raft.node import Node
 from balsadb.replica.limits import ReplicaOptions
 
 
@@ -35,3 +36,10 @@ class DiskPace:
         if since < 0 and self._began_ms >= 0 and now_ms - self._began_ms >= self._options.slow_write_ms:
             since = self._began_ms
         return since >= 0 and now_ms - since >= self._options.slow_disk_ms
+
+
+def leave_slow_disk(node: Node) -> None:
+    """Transfer leadership to a follower whose durable log is ahead of this node's, if any."""
+    ahead = {peer: match for peer, match in node.matches().items() if match > node.durable_index}
+    if ahead:
+        node.transfer_leadership(max(ahead, key=lambda peer: (ahead[peer], -peer)))

@@ -30,6 +30,7 @@ from balsadb.replica.requests.refusals import NO_LEADER, NOT_CONFIRMED
 from balsadb.replica.requests.request import Request, RequestKind
 
 _CLOCK: Final = RequestKind.CLOCK
+_NOT: Final = Wait.NOT
 
 
 class ReadIndexBatch:
@@ -52,7 +53,7 @@ class Reads(RequestQueue):
         self._waiting: list[Request] = []
         self._asked: dict[int, ReadIndexBatch] = {}
         """ReadIndex requests in flight, keyed by their id (`context`), in the order sent."""
-        self._confirmed: deque[tuple[Index, Term, ReadIndexBatch]] = deque()
+        self.confirmed: deque[tuple[Index, Term, ReadIndexBatch]] = deque()
         """Confirmed reads that wait for their index to be applied, as (index, leader's term, reads)."""
         self._context = 0
         self._asked_last_ms: int | None = None
@@ -87,23 +88,26 @@ class Reads(RequestQueue):
 
     def flush(self, now_ms: int) -> None:
         """Send one ReadIndex request for all queued reads, or as a periodic staleness probe."""
-        if self._confirmed and self._confirmed[0][1] != self._node.term:
+        if self.confirmed and self.confirmed[0][1] != self._node.term:
             self._requeue_confirmed()
-        last = self._asked_last_ms
-        pause_ms = self._probe_ms if self.watched else self._idle_probe_ms
-        due = last is None or now_ms - last >= pause_ms
-        self.wait = Wait.NOT
-        if not (self._waiting or due):
+        last, self.wait = self._asked_last_ms, _NOT
+        is_due = last is None or now_ms - last >= (self._probe_ms if self.watched else self._idle_probe_ms)
+        if self._waiting or is_due:
+            self._ask(now_ms, is_due)
+
+    def _ask(self, now_ms: int, is_probe: bool) -> None:
+        asked = self._asked
+        if not self._node.leader or len(asked) >= self._options.read_questions_max:
             return
-        if not self._node.leader or len(self._asked) >= self._options.read_questions_max:
-            return
-        in_flight = sum(len(batch.requests) for batch in self._asked.values())
-        self.wait = self._batching.wait(len(self._waiting), in_flight, last if self._asked else None, now_ms)
-        if self.wait is not Wait.NOT:
+        in_flight = sum(len(batch.requests) for batch in asked.values()) if asked else 0
+        self.wait = self._batching.wait(
+            len(self._waiting), in_flight, self._asked_last_ms if asked else None, now_ms
+        )
+        if self.wait is not _NOT:
             return
         requests = [request for request in self._waiting if request.replies is None]
         self._waiting.clear()
-        if not (requests or due):
+        if not (requests or is_probe):
             return
         self._context += 1
         if self._node.read_index(self._context):
@@ -126,13 +130,15 @@ class Reads(RequestQueue):
             if newest not in self._asked:
                 continue
             asked_ms = self._asked[newest].asked_ms
-            for context in [c for c in self._asked if c <= newest]:
+            for context in list(self._asked):
+                if context > newest:
+                    break
                 batch = self._asked.pop(context)
                 for request in batch.requests:
                     request.clock_ms = clock_ms
                     if request.kind is _CLOCK and request.replies is None:
                         answered.append((request, clock_ms - asked_ms))
-                self._confirmed.append((state.index, state.term, batch))
+                self.confirmed.append((state.index, state.term, batch))
                 self._batching.answered(len(batch.requests), len(self._waiting))
         return answered
 
@@ -153,15 +159,15 @@ class Reads(RequestQueue):
         leader, the log may not reach that index until a client writes. Until then the confirmed reads, and
         all reads behind them, would be blocked.
         """
-        back = [request for _, _, batch in self._confirmed for request in batch.requests]
+        back = [request for _, _, batch in self.confirmed for request in batch.requests]
         back += [request for batch in self._asked.values() for request in batch.requests]
-        self._confirmed.clear()
+        self.confirmed.clear()
         self._asked.clear()
         self._waiting[:0] = back
 
     def runnable(self, applied: Index) -> list[Request]:
         """Remove and return the unanswered reads whose read index is applied, in the order confirmed."""
-        confirmed = self._confirmed
+        confirmed = self.confirmed
         requests: list[Request] = []
         while confirmed and confirmed[0][0] <= applied:
             batch = confirmed.popleft()[2]
@@ -189,7 +195,7 @@ class Reads(RequestQueue):
 
     def everything(self) -> Iterator[Request]:
         """Yield all unanswered reads."""
-        groups = [batch.requests for _, _, batch in self._confirmed]
+        groups = [batch.requests for _, _, batch in self.confirmed]
         groups += [batch.requests for batch in self._asked.values()]
         groups.append(self._waiting)
         for group in groups:

@@ -22,6 +22,7 @@ class ApplyGate:
 
     def __init__(self, node: Node, machine: StateMachine, boot: int) -> None:
         self._node = node
+        self._log = node.log
         self._machine = machine
         self._boot = boot
         self._replayed = node.commit_index
@@ -69,7 +70,7 @@ class ApplyGate:
 
     def follow(self) -> None:
         """Call `renew` if an `Appliers` entry was appended, truncated or possibly committed."""
-        log = self._node.log
+        log = self._log
         newest = log.appliers[-1] if log.appliers else None
         if newest is not self._newest or (
             newest is not None

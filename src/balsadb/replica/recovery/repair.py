@@ -91,8 +91,9 @@ class Repair:
     @property
     def has_work(self) -> bool:
         """Tell whether something has changed that may require a verdict, a repair or an `ApplyReport`."""
-        is_new = self._leader != self._node.leader or self._level != self._machine.level
-        return self.due or self._gate.changed or is_new
+        if self.due or self._gate.changed:
+            return True
+        return self._leader != self._node.core.state.leader or self._level != self._machine.features.level
 
     def review(self, effects: Effects, now_ms: int) -> None:
         """Act on all nodes' `ApplyReport`s: detect divergence, arrange repairs and append verdicts."""
@@ -144,11 +145,11 @@ class Repair:
             self._gate.diverge(index)
             # Checkpoint now, so that the copy kept in `diverged/` holds the whole diverged state.
             self._checkpoints.wanted = True
-            effects.incidents.append(Diverged(index, tuple(agreeing)))
+            effects.incidents += (Diverged(index, tuple(agreeing)),)
         elif lasts and (self.dispute is None or self.dispute.others != tuple(sorted(differing))):
             index = min([checksums.first_difference(one) for one in differing])
             self.dispute = Disputed(index, tuple(sorted(differing)))
-            effects.incidents.append(self.dispute)
+            effects.incidents += (self.dispute,)
 
     def _choose_donor(self, effects: Effects, others: dict[NodeId, ApplyReport]) -> None:
         """Choose a node to request a snapshot from, if only a snapshot can repair this one."""
@@ -173,7 +174,7 @@ class Repair:
         if donor != self.donor:
             self.donor = donor
             if donor:
-                effects.incidents.append(Repairing(donor))
+                effects.incidents += (Repairing(donor),)
         node.want_state(least if donor else 0)
 
     def _find_refusal(self, effects: Effects, now_ms: int) -> None:
@@ -186,7 +187,7 @@ class Repair:
         elif fault is not None and now_ms - self._failure[1] >= self._options.request_timeout_ms:
             refusal = unresolved(fault.index)
             if refusal != self.refusal:
-                effects.incidents.append(Unresolved(fault))
+                effects.incidents += (Unresolved(fault),)
         self.refusal = refusal
 
     # ---------------------------------------------------------------- the other nodes
@@ -205,7 +206,7 @@ class Repair:
         if not self.may_send_snapshots:
             self.held_snapshots[follower] = least
         elif self._checkpoints.durable_index >= least:
-            effects.snapshots.append((follower, least))
+            effects.snapshots += ((follower, least),)
         else:
             self._checkpoints.wanted = True  # no checkpoint is new enough; Raft will ask again
 
@@ -223,7 +224,7 @@ class Repair:
             # trusts.
             if report.donor == self._node.id and (may_send or (report.diverged and not self._gate.diverged)):
                 if self._checkpoints.durable_index >= least:
-                    effects.snapshots.append((one, least))
+                    effects.snapshots += ((one, least),)
                 elif self._machine.applied_index >= least and not self._machine.store.checkpoints:
                     self._checkpoints.wanted = effects.again = True
 

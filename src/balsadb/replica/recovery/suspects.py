@@ -24,6 +24,8 @@ class Suspects:
         self._first = node.commit_index + 1
         self._last = min(node.last_index, node.commit_index + SUSPECTS_MAX)
         self._named: Index = 0
+        self.are_past = False
+        """True once an entry beyond all suspects has come up, so that `before` has nothing more to say."""
 
     def clear_up_to(self, index: Index) -> None:
         """Stop suspecting the entries up to `index`, because some process has applied them."""
@@ -36,6 +38,7 @@ class Suspects:
     def before(self, entry: Entry) -> Suspect | None:
         """Return the `Suspect` event to log before `entry` runs; None if there is nothing new to log."""
         index = entry.index if self.has(entry.index) and entry.kind is EntryKind.COMMANDS else 0
+        self.are_past = entry.index > self._last
         if index == self._named:
             return None
         self._named = index

@@ -83,12 +83,35 @@ class Intake:
         if not requests.hold(request):  # rule B1: a request refused before it is queued never runs
             order.in_flight += 1
             requests.refuse(request, BUSY)
-        elif order.admits(request.kind):
+        elif not order.backlog and (not order.in_flight or order.kind is request.kind):
             self._dispatch(request)
         else:
             order.backlog.append(request)
 
-    def move_backlogs(self) -> None:
+    def pass_on(self, disk_idle: bool) -> None:
+        """Pass the queued requests to Raft, and answer those whose wait is over."""
+        now_ms, requests, queues = self._deadlines.now_ms, self._requests, self._queues
+        if requests.has_gaps:
+            queues.close_gaps()
+        if requests.ready_backlogs:
+            self._move_backlogs()
+        if queues.changes.pending:
+            for request, reply in queues.changes.poll(
+                self._deadlines.late_ms, self._membership.configuration
+            ):
+                requests.finish(request, [reply])
+        if queues.waits.waiting:
+            for request, reply in queues.waits.poll(now_ms):
+                requests.finish(request, [reply])
+        queues.reads.flush(now_ms)
+        if queues.long.waiting and queues.long.ready:
+            for request in queues.long.go():
+                queues.proposals.add(request)
+        if queues.large.waiting and not self._membership.removed:
+            queues.large.advance(self._deadlines.next_ms, self.find_no_room)
+        queues.proposals.flush(now_ms, disk_idle)
+
+    def _move_backlogs(self) -> None:
         """Dispatch the requests that waited for earlier ones of another kind on their connection.
 
         This loops instead of recursing, since a connection may have many such requests.

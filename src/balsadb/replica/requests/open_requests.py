@@ -23,6 +23,8 @@ class OpenRequests:
         self._queued_bytes_max = options.queued_bytes_max
         self.large_bytes = options.large_bytes
         self._waiters = waiters
+        self.count = 0
+        """Number of requests without an answer. While there is none, a turn leaves all queues alone."""
         self.held_bytes = 0
         """Bytes of all requests without an answer, except for the large ones."""
         self.held_large_bytes = 0
@@ -40,6 +42,7 @@ class OpenRequests:
 
     def hold(self, request: Request) -> bool:
         """Count a new request's bytes; tell whether it fits the memory limit or is the only one (rule B1)."""
+        self.count += 1
         request.order.held_bytes += request.size
         if request.size > self.large_bytes:
             self.held_large_bytes += request.size
@@ -68,6 +71,7 @@ class OpenRequests:
                 if type(reply) is _REFUSAL and is_retryable(reply):
                     self._stop_after(request)
                     break
+        self.count -= 1
         order.in_flight -= 1
         order.held_bytes -= request.size
         if request.size > self.large_bytes:

@@ -71,7 +71,9 @@ class Queues:
     def have_work(self) -> bool:
         """Tell whether a turn would move a request on."""
         requests = self.requests
-        if requests.finished or requests.ready_backlogs or requests.has_gaps:
+        if not requests.count:
+            return requests.has_gaps
+        if requests.ready_backlogs or requests.has_gaps:
             return True
         for queue in self.all:  # noqa: SIM110 - faster than a generator
             if queue.has_work():

@@ -211,7 +211,3 @@ class ConnectionOrder:
         """Note that no request after the one with this number may run."""
         if not 0 < self.refused_from <= number:
             self.refused_from = number + 1
-
-    def admits(self, kind: RequestKind) -> bool:
-        """Tell whether a request of `kind` may be dispatched now."""
-        return not self.backlog and (self.in_flight == 0 or self.kind is kind)

@@ -16,9 +16,13 @@ from balsadb.kv.state.observations import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key
 from balsadb.raft.node import Node, Role
 from balsadb.raft.types import NO_NODE
+from balsadb.replica.effects import Effects
+from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.messages import USED_KEYS_MAX, KeyUses, PeerMessage
+from balsadb.replica.requests.deadlines import Deadlines
 from balsadb.replica.space.eviction_queue import EvictionQueue
 from balsadb.replica.writes.own_entries import OwnEntries
+from balsadb.replica.writes.proposals import Proposals
 
 EVICTED_MIN: Final = 8
 EVICTED_MAX: Final = 1_024
@@ -40,12 +44,23 @@ def _fitting(names: list[bytes]) -> list[bytes]:
 class Evictor:
     """One node's part in eviction."""
 
-    def __init__(self, node: Node, machine: StateMachine, own_entries: OwnEntries, bytes_max: int) -> None:
-        """`bytes_max` limits the memory of all queues together."""
+    def __init__(
+        self,
+        node: Node,
+        machine: StateMachine,
+        own_entries: OwnEntries,
+        proposals: Proposals,
+        deadlines: Deadlines,
+        options: ReplicaOptions,
+    ) -> None:
         self._node = node
         self._machine = machine
         self._own_entries = own_entries
-        self._bytes_max = bytes_max
+        self._proposals = proposals
+        self._deadlines = deadlines
+        self._bytes_max = options.eviction_bytes_max
+        """Limit on the memory of all queues together."""
+        self._evicted = 0
         self._memory: MemoryLimits | None = None
         self._generations: list[int] = []
         self._leads = False
@@ -62,8 +77,24 @@ class Evictor:
         if self._by_generation and len(self._reported) < 4 * USED_KEYS_MAX:
             self._reported += [name for name in message.names if is_key(name)]
 
-    def turn(self, now_ms: int, clients_wait: bool) -> PeerMessage | None:
-        """Process the recent uses; return the report to send, if any. No entry may be partly applied.
+    def turn(self, effects: Effects) -> None:
+        """Pass on which keys were used, hold back writes that outrun eviction and, as leader, evict.
+
+        No entry may be partly applied.
+        """
+        machine, proposals = self._machine, self._proposals
+        if released := proposals.held.follow(machine.state.settings.memory, machine.databases):
+            proposals.release(released)
+        if machine.observed.evicted != self._evicted:
+            self._evicted = machine.observed.evicted
+            for request in proposals.held.requests:  # they time out only if eviction stalls
+                request.extend(self._deadlines.next_ms)
+        report = self._process_uses(self._deadlines.now_ms, len(effects.finished) > 0 or proposals.has_work())
+        if report is not None:
+            effects.messages.append(report)
+
+    def _process_uses(self, now_ms: int, clients_wait: bool) -> PeerMessage | None:
+        """Process the recent uses; return the report to send, if any.
 
         With `clients_wait`, this turn has requests to propose or answer. The leader then leaves the uses to a
         later turn, such as one in which it waits for the followers, unless keys must be evicted.

@@ -95,7 +95,7 @@ class FeatureLevels(RequestQueue):
 
     def follow_log(self) -> None:
         """Adopt the state machine's feature level, and propose the held requests that this level allows."""
-        proposals, level = self._proposals, self._machine.level
+        proposals, level = self._proposals, self._machine.features.level
         if level > proposals.level:
             proposals.level = level
         while self._early and _needed(self._early[0]) <= level:

@@ -10,7 +10,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.state.cluster_settings import FLAGS_APPLIED
+from balsadb.kv.state.cluster_settings import FLAGS_APPLIED, SETTING_LEVELS
 from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
@@ -52,8 +52,7 @@ class OwnEntries:
         """The latest request of `say_full`."""
         self._parts_since: dict[tuple[int, int, int], int] = {}
         """The tick at which this leader first saw each (origin, number of parts, its last batch)."""
-        self._settings = [word for pair in settings for word in pair]
-        self._checksum = b"%d" % (1 + crc32(b" ".join(self._settings)))
+        self._settings = settings
 
     @property
     def idle(self) -> bool:
@@ -105,13 +104,16 @@ class OwnEntries:
     def _configure(self) -> None:
         """Apply the cluster-wide settings in this node's flags, and count the keys that are not counted yet.
 
-        Flags that were applied before are not applied again, so a later CONFIG SET survives a restart.
+        Flags that were applied before are not applied again, so a later CONFIG SET survives a restart. A
+        flag waits for the feature level of its setting.
         """
         machine = self._machine
         if not machine.features.cluster_settings or not self.idle:
             return
-        if self._settings and machine.state.settings.shown[FLAGS_APPLIED] != self._checksum:
-            self.write([CONFIG_SET, FLAGS_APPLIED, self._checksum, *self._settings])
+        words = [word for pair in self._settings if SETTING_LEVELS[pair[0]] <= machine.level for word in pair]
+        checksum = b"%d" % (1 + crc32(b" ".join(words)))
+        if words and machine.state.settings.shown[FLAGS_APPLIED] != checksum:
+            self.write([CONFIG_SET, FLAGS_APPLIED, checksum, *words])
         elif machine.databases.unmeasured is not None:
             self.write([MEASURE])
 

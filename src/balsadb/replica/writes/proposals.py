@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import accumulate, takewhile
+from typing import Final
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
@@ -37,6 +38,8 @@ from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN, not_proposed
 from balsadb.replica.requests.request import Command, Request
 from balsadb.replica.writes.held_writes import HeldWrites
+
+_NOT: Final = Wait.NOT
 
 
 class Payload:
@@ -105,7 +108,7 @@ class Proposals(RequestQueue):
         """Queue a request's writes for the next payload."""
         self._queue.append(request)
         self._queued_commands += len(request.commands)
-        self.batching.came(request.order)
+        self.batching.clients.came(request.order)
 
     def add_first(self, request: Request) -> None:
         """Queue a request ahead of all others."""
@@ -137,7 +140,7 @@ class Proposals(RequestQueue):
     def flush(self, now_ms: int, disk_idle: bool) -> None:
         """Propose the queued requests as payloads, as far as limits and older payloads in flight allow."""
         node, window = self._node, self._window
-        self.wait = Wait.NOT
+        self.wait = _NOT
         if self.held.databases:
             self._queue = [request for request in self._queue if not self.held.takes(request)]
             self._queued_commands = sum([len(request.commands) for request in self._queue])
@@ -148,10 +151,10 @@ class Proposals(RequestQueue):
             is_blocked = self.is_paused or (len(window) > 0 and self._window_bytes >= self._window_bytes_max)
             if is_blocked and self._queue[0] is not self._first:
                 return
-            in_flight = sum(len(payload.requests) for payload in window)
+            in_flight = sum(len(payload.requests) for payload in window) if window else 0
             waiting, commands = len(self._queue), self._queued_commands
             self.wait = self.batching.wait(waiting, commands, in_flight, disk_idle, now_ms)
-            if self.wait is not Wait.NOT:
+            if self.wait is not _NOT:
                 return
             if self._refused_ms == now_ms or not self._propose_next(now_ms):
                 return

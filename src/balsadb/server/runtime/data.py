@@ -13,7 +13,7 @@ from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node as RaftNode
-from balsadb.raft.node import Options
+from balsadb.raft.options import LEASE_MS, Options
 from balsadb.raft.types import Configuration, Member, Millis, NodeId
 from balsadb.replica.cluster.identity import OLD_META, later_start
 from balsadb.replica.limits import ReplicaOptions, staggered
@@ -129,6 +129,7 @@ class NodeData:
             Options(
                 election_ticks=max(1, round(config.election_timeout_ms / tick_ms)),
                 heartbeat_ticks=max(1, round(config.heartbeat_ms / tick_ms)),
+                lease_ms=LEASE_MS,
             ),
             random.Random(secrets.randbits(64)),
             wall_ms,
@@ -141,7 +142,7 @@ class NodeData:
             release_bytes=config.snapshot_log_bytes // 2,
             skip_entry=config.skip_entry,
             trust_node=config.trust_node,
-            cluster_settings=config.memory_settings,
+            cluster_settings=config.cluster_settings,
             eviction_bytes_max=config.cache_bytes // 2,
         )
         presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))

@@ -207,7 +207,8 @@ class Driver:
     def wake(self) -> None:
         """Schedule a turn for after the event loop has read from all ready sockets."""
         self._deciding = True
-        self.wake_to_end()
+        if not self._awake:
+            self.wake_to_end()
 
     def wake_to_end(self) -> None:
         """Schedule only the last phase of a turn (`on_turn_end`), which sends replies to clients."""
@@ -276,7 +277,8 @@ class Driver:
         self.turns += 1
         if self._deciding:
             self._deciding = False
-            self._disk.let_begin()
+            if not self._disk_idle:
+                self._disk.let_begin()
             self._decide()
         self.on_turn_end()
         if self._cold is not None:  # prefetch only now, so that this turn's replies don't wait for the disk
@@ -312,9 +314,13 @@ class Driver:
             self._write(effects.write)
         for fetch in effects.fetches:
             self._fetch(fetch)
-        applied, known = replica.configuration, replica.view.latest_configuration
-        if applied is not self._applied or known is not self._known or replica.removed != self._removed:
-            self._applied, self._known, self._removed = applied, known, replica.removed
+        members, known = replica.membership, replica.view.latest_configuration
+        if (
+            members.configuration is not self._applied
+            or known is not self._known
+            or members.removed != self._removed
+        ):
+            self._applied, self._known, self._removed = members.configuration, known, members.removed
             self.on_configuration()
         if effects.incidents:
             self.on_incidents(effects.incidents)

@@ -6,6 +6,7 @@ name are counted with one addition. `status/introspection.py` reads these object
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
 from time import perf_counter
@@ -63,10 +64,7 @@ class Histogram:
 
     def add(self, seconds: float) -> None:
         """Count one duration."""
-        bucket = 0
-        while bucket < len(SECONDS) and seconds > SECONDS[bucket]:
-            bucket += 1
-        self.counts[bucket] += 1
+        self.counts[bisect_left(SECONDS, seconds)] += 1
         self.sum += seconds
 
     @property

@@ -16,6 +16,7 @@ class ElectionSafety:
     def __init__(self) -> None:
         self._leaders: dict[Term, NodeId] = {}
         self._leading: dict[NodeId, Term] = {}
+        self.newest: Term = 0
 
     def began(self, node: NodeId, term: Term) -> bool:
         """Record that a server considers itself the leader of `term`. Return True the first time."""
@@ -26,6 +27,7 @@ class ElectionSafety:
             raise SafetyViolation("election safety", f"{who} term {term}", servers=(known, node))
         self._leaders[term] = node
         self._leading[node] = term
+        self.newest = max(self.newest, term)
         return True
 
     def ended(self, node: NodeId) -> None:

@@ -36,6 +36,11 @@ class LogChecker:
         """Greatest index that any server has applied."""
         return self._agreement.newest
 
+    @property
+    def newest_term(self) -> Term:
+        """The newest term that has had a leader."""
+        return self._elections.newest
+
     def stepped(self, node: Node) -> bool:
         """Check a server after a turn, and return whether it has just become the leader."""
         if node.role is not Role.LEADER:

@@ -1,10 +1,10 @@
 """Log time follows elapsed time despite wall clock jumps, so nothing expires early or late (rule S6).
 
-All simulated servers share one monotonic clock, so the log times of different leaders can be compared. A
-leader may adjust log time by a thousandth of the elapsed time, or freely while no key or session has an
-expiry time. A new leader must continue from an earlier leader's log time. The exception is when some running
-server has heard from no leader since it started: the new leader may then have to use its wall clock. After
-such a jump, new leaders are no longer checked.
+Unless clocks drift, all servers share one monotonic clock, so the log times of different leaders can be
+compared. A leader may adjust log time by a thousandth of the elapsed time, or freely while no key or session
+has an expiry time. A new leader must continue from an earlier leader's log time. The exception is when some
+running server has heard from no leader since it started: the new leader may then have to use its wall clock.
+After such a jump, new leaders are no longer checked.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class GaplessClient:
             value = b"%d;%d" % (len(self._connections), len(sent))
             sent.append(Request(self._order, RequestKind.WRITE, [[b"SET", KEY, value]], [], 1, len(value)))
             self._open[sent[-1]] = server.id
-            server.replica.submit(sent[-1], self._world.scheduler.now_ms)
+            server.replica.submit(sent[-1], server.monotonic_ms())
             server.wake()
         self.begin()
 

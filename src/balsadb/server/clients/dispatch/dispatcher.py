@@ -21,6 +21,7 @@ from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
 from balsadb.raft.types import NO_NODE
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.parser import NO_MEMORY
 from balsadb.server.auth.passwords import DEFAULT
 from balsadb.server.clients.commands import acl, run
@@ -40,6 +41,8 @@ _READ: Final = Kind.READ
 _WRITE: Final = Kind.WRITE
 _TRANSACTION: Final = Kind.TRANSACTION
 _ALL: Final = Replies.ALL
+_ASK: Final = RequestKind.READ
+_LOG: Final = RequestKind.WRITE
 _DEFAULT: Final = DEFAULT
 
 _BLOCKING: Final = frozenset(
@@ -69,6 +72,16 @@ _OF_NODE: Final = memory.OF_NODE | {b"HELP"}
 """Subcommands of MEMORY that the node answers locally."""
 _ABOUT_DEFAULT: Final = ([b"ACL.LIST"], [b"ACL.GETUSER", b"default"])
 _RESET: Final = Status(b"RESET")
+_PLAIN: Final = {
+    name: command
+    for command in COMMANDS.values()
+    if command.kind in (_READ, _WRITE) and command is not _ONCE and command.group != b"scripting"
+    if not (command.waits or command.subcommands or command.unlogged)
+    for name in (command.name, command.name.lower())
+}
+"""The reads and writes that go to the replica as they are."""
+_PLAIN_BYTES_MAX: Final = 64 * 1024
+"""A larger command takes the way of a group, where flow control sees it."""
 
 
 def _unchanged(reply: Reply) -> Reply:
@@ -104,6 +117,33 @@ class Dispatcher:
         self._view = view
         self._counts = counts
         self.transactions = Transactions(state, view, counts)
+
+    def make_plain(self, argv: list[bytes], order: ConnectionOrder) -> Request | None:
+        """Return the request for a lone command that needs nothing but the replica; None if it needs more.
+
+        The result is that of `dispatch` for the user `default`, without the cost of a group.
+        """
+        state, command = self._state, _PLAIN.get(argv[0])
+        if command is None or self.transactions.current is not None or not command.check_arity(len(argv)):
+            return None
+        if (
+            state.database
+            or state.readonly
+            or state.subscribed
+            or state.tracking is not None
+            or state.replies is not _ALL
+        ):
+            return None
+        size = 0
+        for argument in argv:
+            size += len(argument)
+        if size > _PLAIN_BYTES_MAX:
+            return None
+        state.last_command = argv[0]
+        self._counts.received[command.name] += 1
+        request = Request(order, _LOG if command.kind is _WRITE else _ASK, [argv], (), 1, size)
+        request.context = state.resp3
+        return request
 
     def dispatch(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
         """Make a group from the start of a non-empty command list; its `taken` says how many it consumed.

@@ -9,12 +9,13 @@ from functools import partial
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.requests.refusals import is_retryable
-from balsadb.replica.requests.request import Request
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins
 from balsadb.server.auth.passwords import DEFAULT, WRONG_PASSWORD
 from balsadb.server.auth.user_changes import Loggable
 from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS, logged_in
 from balsadb.server.clients.context.login import Login
+from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.registry import ClientRegistry
 
@@ -55,6 +56,17 @@ def _checked(
         if state.failed_logins >= FAILURES_PER_CONNECTION_MAX:
             connection.discard_and_close()
     connection.answered()
+
+
+def make_user_change(order: ConnectionOrder, group: CommandGroup, argv: list[bytes]) -> Request:
+    """Return the request of an ACL command that changes users."""
+    request = Request(order, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
+    request.context = None if group.silent else group.resp3
+    # Tag the request with its user even for `default`. The tag needs a newer batch format, so a node whose
+    # release predates ACL users stops at this log entry instead of applying it differently
+    # (`kv.protocol.batch`).
+    request.asker = group.asker or (DEFAULT, 0, 0)
+    return request
 
 
 def change_users(connection: Client, registry: ClientRegistry, logins: Logins, request: Request) -> None:

@@ -7,7 +7,7 @@ order, with one socket write per connection in each turn.
     socket -> ClientInput -> Dispatcher -> replica -> ReplyQueue -> socket
 
 `ClientConnection` moves data along this path, and `FlowControl` decides when it may. The path of a plain GET
-or SET (`data_received`, `_take`, `_advance`, `_submit`, `flush`) tests the fields of these parts directly,
+or SET (`data_received`, `_take`, `_submit_plain`, `flush`) tests the fields of these parts directly,
 and calls their methods only in the uncommon cases.
 """
 
@@ -26,7 +26,7 @@ from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.dispatch.acl_gate import Dispatch, dispatch_for
 from balsadb.server.clients.dispatch.command_group import CommandGroup, UserChange
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
-from balsadb.server.clients.net.authentication import change_users, log_in
+from balsadb.server.clients.net.authentication import change_users, log_in, make_user_change
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.client_input import ClientInput
 from balsadb.server.clients.net.flow_control import (
@@ -35,6 +35,7 @@ from balsadb.server.clients.net.flow_control import (
     UNSENT_BYTES_HIGH,
     FlowControl,
 )
+from balsadb.server.clients.net.observers import observe
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
@@ -256,11 +257,14 @@ class ClientConnection(Client):
             if flow.stall is None:
                 self.stuck_since_ms = 0
             self._registry.scheduler.commands_processed += len(commands)
-            if incoming.backlog:
+            if len(commands) == 1 and parser.at_boundary and self._submit_plain(commands[0]):
+                pass
+            elif incoming.backlog:
                 incoming.backlog += commands
+                self._advance()
             else:
                 incoming.backlog = commands
-            self._advance()
+                self._advance()
         elif parser.error is not None:
             self._end_of_input()
         # `buffered_bytes` is checked last: it is slow for an unfinished command with many arguments.
@@ -274,6 +278,21 @@ class ClientConnection(Client):
         ):
             self.update_memory()
 
+    def _submit_plain(self, argv: list[bytes]) -> bool:
+        """Submit the only command of an idle connection, as most are. Return False if it needs a group."""
+        registry, replies, incoming = self._registry, self._replies, self._input
+        if replies.items or incoming.backlog or incoming.eof or self._gate is not None:
+            return False
+        if registry.monitors.clients or registry.key_frequency.counting:
+            return False
+        if (request := self._dispatcher.make_plain(argv, self._order)) is None:
+            return False
+        self.state.last_command_ms = registry.replica.wall_ms
+        replies.items.append(request)
+        replies.unanswered += 1
+        registry.submit(request)
+        return True
+
     def _advance(self) -> None:
         """Dispatch the next command group from the backlog of parsed commands."""
         incoming, flow = self._input, self._flow
@@ -286,7 +305,7 @@ class ClientConnection(Client):
             else self._gate(incoming.backlog)
         )
         if self._registry.monitors.clients or self._registry.key_frequency.counting:
-            self._observe(group, incoming.backlog[: group.taken])
+            observe(self._registry, self.state, group, incoming.backlog[: group.taken])
         if group.taken == len(incoming.backlog) or group.closing:
             incoming.backlog = []
         else:
@@ -305,16 +324,6 @@ class ClientConnection(Client):
             if incoming.parser.error is None and incoming.parser.buffered_bytes:
                 flow.start_stuck_timer(self)
 
-    def _observe(self, group: CommandGroup, commands: list[list[bytes]]) -> None:
-        """Report a group's commands to MONITOR clients and to the access counters of OBJECT FREQ."""
-        registry = self._registry
-        rejected = not group.answers and group.local is not None and group.local.error is not None
-        # Hide a single rejected command from MONITOR: it may have been rejected for lack of ACL permission.
-        if registry.monitors.clients and not (rejected and len(commands) == 1):
-            registry.monitors.tell(self.state, group.database, commands)
-        if registry.key_frequency.counting and not rejected:
-            registry.key_frequency.count(group.database, commands)
-
     def _end_of_input(self) -> None:
         """After a protocol error or EOF, close once the earlier commands are answered."""
         parser = self._input.parser
@@ -330,7 +339,7 @@ class ClientConnection(Client):
     def _submit(self, group: CommandGroup) -> None:
         """Queue a group's replies, and submit a request to the replica if the group needs one."""
         registry, replies = self._registry, self._replies
-        self.state.last_command_ms = registry.wall_ms
+        self.state.last_command_ms = registry.replica.wall_ms
         local = group.local
         if local is not None and local.subscribes:
             self._ask_clock()
@@ -392,12 +401,7 @@ class ClientConnection(Client):
     def _change_users(self, group: CommandGroup, argv: list[bytes]) -> None:
         logins = self._registry.logins
         assert logins is not None
-        request = Request(self._order, RequestKind.WRITE, [argv], [], 1, sum(map(len, argv)))
-        request.context = None if group.silent else group.resp3
-        # Tag the request with its user even for `default`. The tag needs a newer batch format, so a node
-        # whose release predates ACL users stops at this log entry instead of applying it differently
-        # (`kv.protocol.batch`).
-        request.asker = group.asker or (DEFAULT, 0, 0)
+        request = make_user_change(self._order, group, argv)
         self._flow.pause_reading(self)
         self._replies.wait_for(request)
         change_users(self, self._registry, logins, request)
@@ -414,9 +418,8 @@ class ClientConnection(Client):
 
     def _return_to_preauth(self) -> None:
         """Hand the transport and the remaining input to a new, unauthenticated protocol object."""
-        transport, eof = self.transport, self._input.eof
+        transport, eof, data = self.transport, self._input.eof, self._input.remaining()
         assert transport is not None
-        data = self._input.remaining()
         self.connection_lost(None)
         self._registry.begin_again(transport, data, eof)
 
@@ -437,16 +440,8 @@ class ClientConnection(Client):
 
     def beat(self) -> bool:
         """Send a heartbeat if the client waits for anything; return False if it is idle."""
-        state, incoming, transport = self.state, self._input, self.transport
-        if not (
-            self._replies.items
-            or not incoming.parser.at_boundary
-            or incoming.pending
-            # Commands may be waiting in the kernel.
-            or (self._flow.reading_paused and not self._flow.closing)
-            or state.monitoring
-            or state.listens
-        ):
+        state, transport = self.state, self.transport
+        if not (self._flow.has_unanswered() or state.monitoring or state.listens):
             return False
         # A client with unsent bytes has something to read, and heartbeats must not pile up behind them.
         if transport is None or transport.is_closing() or transport.get_write_buffer_size():

@@ -103,6 +103,12 @@ class FlowControl:
         self.closing = False
         """True when the connection closes as soon as all queued replies are written."""
 
+    def has_unanswered(self) -> bool:
+        """Tell whether the client has sent anything that is still to be answered."""
+        if self._replies.items or not self._input.parser.at_boundary or self._input.pending:
+            return True
+        return self.reading_paused and not self.closing  # commands may be waiting in the kernel
+
     def release(self, replies: ReplyQueue, order: ConnectionOrder) -> None:
         """Replace a closed connection's reply queue and `ConnectionOrder`, so the old ones can be freed."""
         self.closing = True

@@ -88,39 +88,39 @@ class ClientRegistry:
         self.connections_received = self.connections_refused = 0
         self.counts = CommandCounts()
         self._driver = driver
-        self._replica: Replica = driver.replica
+        self.replica: Replica = driver.replica
         self._clock = clock
         self._connections: dict[int, Client] = {}
         self.scheduler = Scheduler(driver)
         self.buffers = ClientMemoryLimit(self._connections, self.scheduler)
         self.sweeper: Sweeper = Sweeper(
-            self._connections, self.buffers, self.scheduler, self._replica, idle_ms_max
+            self._connections, self.buffers, self.scheduler, self.replica, idle_ms_max
         )
         self.heartbeats: Heartbeats = Heartbeats(self._connections, clock.monotonic_ms)
-        self.cut_off = CutOffClients(self._connections, self.heartbeats, self._replica)
+        self.cut_off = CutOffClients(self._connections, self.heartbeats, self.replica)
         self._barriers: list[ReadBarrier] = []
         """The node's own read barriers that completed in this turn."""
         self._to_flush: list[Client] = []
         self._time_due = True
         """True until the first request of a turn has passed the current time to the replica."""
         driver.on_finished = self.finished
-        self.subscriptions = Subscriptions(self._push, self._may_hear, self._replica.listen)
+        self.subscriptions = Subscriptions(self._push, self._may_hear, self.replica.listen)
         self.subscribers = SubscriberCounts(
-            self.subscriptions, self._replica.view.id, self._replica.boot, self._counting_peers, self._report
+            self.subscriptions, self.replica.view.id, self.replica.boot, self._counting_peers, self._report
         )
         self._reporting = Periodic("reporting subscribers", STEP_SECONDS, self.subscribers.step)
         driver.on_subscribers = self.subscribers.take
         driver.on_published = self._publish
         driver.on_missed = self._drop_subscribers
-        self.tracking = Tracking(self._push, self._find, self._may_see, self._replica.track)
+        self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
         self.key_frequency = KeyFrequency()
         self._policies = DEFAULT_SETTINGS.memory.policies
         """The cluster's eviction policies, as `key_frequency` was last told them."""
-        self.slow_log: SlowLog = SlowLog(clock.wall_ms, self._replica.time_commands)
+        self.slow_log: SlowLog = SlowLog(clock.wall_ms, self.replica.time_commands)
         self.acl_log = AclLog(clock.wall_ms, describe)
-        self.pause = Pause(self._replica)
+        self.pause = Pause(self.replica)
         driver.on_turn_end = self.flush
 
     @property
@@ -141,12 +141,7 @@ class ClientRegistry:
     @property
     def now_ms(self) -> int:
         """Monotonic time of the current turn."""
-        return self._replica.now_ms
-
-    @property
-    def wall_ms(self) -> int:
-        """Wall clock of the current turn."""
-        return self._replica.wall_ms
+        return self.replica.now_ms
 
     @property
     def room(self) -> int:
@@ -155,7 +150,7 @@ class ClientRegistry:
 
     def scan_cursor(self, key: bytes) -> int:
         """Return the cursor with which a SCAN on this node begins at `key`."""
-        return self._replica.view.scan_cursor(key)
+        return self.replica.view.scan_cursor(key)
 
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
         """Return whether `maxclients` leaves a slot for this user; `connection` may already hold one."""
@@ -174,7 +169,7 @@ class ClientRegistry:
         If the read fails, `done` gets the error reply instead.
         """
         barrier = ReadBarrier(done)
-        self._replica.submit(barrier.request, self._clock.monotonic_ms())
+        self.replica.submit(barrier.request, self._clock.monotonic_ms())
         self._driver.wake()
 
     def opened(self, connection: Client) -> bool:
@@ -235,8 +230,8 @@ class ClientRegistry:
             self._time_due = False
             now_ms = self._clock.monotonic_ms()
         if not (self.pause.active and self.pause.takes(request)):
-            self._replica.submit(request, now_ms)
-        if self._replica.requests.held_bytes > HELD_BYTES_HIGH:  # `Scheduler.overloaded`, inlined for speed
+            self.replica.submit(request, now_ms)
+        if self.replica.requests.held_bytes > HELD_BYTES_HIGH:  # `Scheduler.overloaded`, inlined for speed
             connection: Client = request.order.owner
             connection.throttle()
             self.scheduler.schedule(connection)
@@ -297,7 +292,7 @@ class ClientRegistry:
 
     def _counting_peers(self) -> list[NodeId]:
         """Return the nodes with which subscriber counts are exchanged. Older releases know no such report."""
-        replica = self._replica
+        replica = self.replica
         if not replica.view.features.subscriber_counts or replica.removed:
             return []
         return [node for node in replica.configuration.everyone() if node != replica.view.id]
@@ -308,8 +303,8 @@ class ClientRegistry:
 
     def _drop_subscribers(self) -> None:
         """Disconnect all subscribers after this node has missed Pub/Sub messages, so they notice the gap."""
-        if self._replica.removed:
-            self.subscriptions.refusal = removed_refusal(self._replica.view.id)
+        if self.replica.removed:
+            self.subscriptions.refusal = removed_refusal(self.replica.view.id)
         for connection in list(self._connections.values()):
             if any(connection.state.subscribed.values()):
                 connection.drop()
@@ -332,13 +327,13 @@ class ClientRegistry:
 
     def unblock(self, request: Request, refusal: ErrorReply | None) -> bool:
         """Unblock a blocking command; return whether it was blocked."""
-        waited = self._replica.queues.unblock(request, refusal)
+        waited = self.replica.queues.unblock(request, refusal)
         self._driver.wake()
         return waited
 
     def is_blocked(self, request: Request) -> bool:
         """Tell whether a blocking command has found nothing and waits."""
-        return self._replica.queues.is_blocked(request)
+        return self.replica.queues.is_blocked(request)
 
     def unblock_client(self, client: int, refusal: ErrorReply | None) -> bool:
         """Unblock the command of the client with this ID; return whether it was blocked."""
@@ -350,7 +345,7 @@ class ClientRegistry:
         connection = self._connections.get(client)
         index = 0 if connection is None else connection.written
         try:
-            return self._replica.queues.waits.count(argv, index)
+            return self.replica.queues.waits.count(argv, index)
         except CommandFailed as refused:
             return refused.refusal
 
@@ -358,7 +353,7 @@ class ClientRegistry:
 
     def finished(self, requests: list[Request]) -> None:
         """Schedule a flush for the connections whose requests were answered in this turn."""
-        policies = self._replica.view.settings.memory.policies
+        policies = self.replica.view.settings.memory.policies
         if policies != self._policies:
             self._policies = policies
             self.key_frequency.choose(policies)
