@@ -42,7 +42,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench clean
+	test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -159,9 +159,11 @@ docs: $(TEST)
 	$(BIN)/python tests/command_tables.py
 	$(BIN)/python tests/settings_tables.py
 
-# Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy.
+# Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy, and
+# LEASES=1 turns read leases on in every run.
 sim: $(READY)
-	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy)
+	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy) \
+		$(if $(LEASES),--leases)
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)
@@ -222,12 +224,14 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 		> "$$($(NATIVE)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/first.pth"
 	@touch $@
 
-# Benchmarks the compiled package against etcd and Redis; needs etcd-server, redis-server, gcc and Go.
+# Measures all tables of docs/performance.md, and writes them into it. benchmarks/README.md says what it needs.
 bench: $(NATIVE_READY)
-	$(NATIVE)/bin/python benchmarks/throughput.py
-	$(NATIVE)/bin/python benchmarks/scale.py
-	$(NATIVE)/bin/python benchmarks/failover.py
-	$(NATIVE)/bin/python benchmarks/storage.py
+	$(NATIVE)/bin/python benchmarks/page.py --plain $(BIN)/python
+
+# Fails if a command takes over 5 % more instructions than in the last release, or than it did since; needs valgrind.
+# UPDATE=1 records a gain.
+instructions: $(READY)
+	$(BIN)/python benchmarks/instructions.py $(if $(UPDATE),--update)
 
 clean:
 	rm -rf .venv* build dist site/pages site/built site/.cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

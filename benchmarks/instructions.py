@@ -1,138 +1,104 @@
-"""The CPU instructions of a SET and a GET, beside other builds. Needs valgrind, and no quiet machine.
+"""The CPU instructions of a command in three nodes, beside the last release. Needs valgrind.
 
-    python benchmarks/instructions.py OTHER/bin/python ...
+    python benchmarks/instructions.py [--against COMMIT | --python OTHER/bin/python] [--only SET] [--update]
 
-One node runs in one process without sockets, disk or timers, so the counts repeat. They include parsing,
-dispatch, Raft, the state machine and the reply, but not the event loop, the WAL or checkpoints.
+A count covers all that `counted_cluster.py` does in user space: leader, followers and the client. Its ratio
+to the release is compared with `instructions.json`, the best ratio so far, so small losses can't add up. The
+exit status is 1 if a load is more than 5 % worse than that, or than the other build.
 """
 
 from __future__ import annotations
 
-import gc
+import argparse
+import json
 import os
 import re
 import subprocess
 import sys
 import tempfile
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from random import Random
-from types import SimpleNamespace
-from typing import Any
 
-COMMANDS = {
-    "SET": (b"*3\r\n$3\r\nSET\r\n$8\r\nkey%05d\r\n$256\r\n" + b"x" * 256 + b"\r\n", b"+OK\r\n"),
-    "GET": (b"*2\r\n$3\r\nGET\r\n$8\r\nkey%05d\r\n", b"$256\r\n" + b"x" * 256 + b"\r\n"),
-}
-LOADS = [(name, clients, depth) for name in COMMANDS for clients, depth in ((1, 1), (64, 1), (64, 16))]
-"""The command, the number of clients, and how many commands each sends at a time."""
-COUNT = 1_024
-"""Commands of each load, each on a key of its own."""
-WALL_MS = 1_700_000_000_000
+from counted_cluster import LOADS, MARK
+from harness import BenchError, run_main
+from report import print_rows
+
+HERE = Path(__file__).resolve().parent
+RECORD = HERE / "instructions.json"
+"""The commit of the last release, and the best ratio to it of each load."""
+TOLERANCE = 1.05
 
 
-class Transport:
-    """A client's socket, which counts the bytes of replies."""
-
-    received = 0
-
-    def write(self, data: bytes) -> None:
-        """Take replies."""
-        self.received += len(data)
-
-    def is_closing(self) -> bool:
-        """Stay open."""
-        return False
-
-    def __getattr__(self, name: str) -> object:
-        return lambda *_, **__: 0 if name == "get_write_buffer_size" else None
-
-
-class Node:
-    """A cluster of one, whose log writes are durable at once."""
-
-    def __init__(self) -> None:
-        from balsadb.kv.apply.machine import StateMachine
-        from balsadb.raft.node import Node, Options, Recovered
-        from balsadb.raft.types import Configuration, Member
-        from balsadb.replica.limits import ReplicaOptions
-        from balsadb.replica.replica import Replica
-        from balsadb.server.clients.net.connection import ClientConnection
-        from balsadb.server.clients.net.registry import ClientRegistry
-
-        members = Configuration(voters=(1,), members=(Member(1, "h:1", "c:1", b"store"),), cluster_id=b"c")
-        raft = Node(1, members, Recovered(), Options(), Random(1), WALL_MS, boot=1)
-        options = ReplicaOptions(collect_commands_min=1)
-        self.replica = Replica(raft, StateMachine([1]), 1, options, store_id=b"store", client_address="c:1")
-        self.now_ms = 0
-        clock: Any = SimpleNamespace(monotonic_ms=lambda: self.now_ms, wall_ms=lambda: WALL_MS, wall_us=int)
-        driver: Any = SimpleNamespace(replica=self.replica, wake=int, wake_to_end=int)
-        view: Any = None
-        self.registry = ClientRegistry(driver, view, clock, 100)
-        while not self.replica.machine.level:
-            self.now_ms += 10
-            self.replica.tick(self.now_ms, WALL_MS + self.now_ms)
-            self.turn()
-        self.clients = [ClientConnection(self.registry) for _ in range(64)]
-        self.transports: list[Any] = [Transport() for _ in self.clients]
-        for client, transport in zip(self.clients, self.transports, strict=True):
-            client.connection_made(transport)
-
-    def turn(self) -> None:
-        """Do what the driver does, until nothing is left."""
-        replica = self.replica
-        while replica.has_work:
-            effects = replica.turn(self.now_ms, WALL_MS + self.now_ms, True)
-            self.registry.finished(effects.finished)
-            self.registry.flush()
-            if effects.write is not None:
-                replica.persisted(effects.write.number)
-            self.now_ms += effects.soon
-
-    def run(self, name: str, clients: int, depth: int) -> None:
-        """Run a load, and check the size of its replies."""
-        command, reply = COMMANDS[name]
-        due = sum(one.received for one in self.transports) + COUNT * len(reply)
-        for first in range(0, COUNT, clients * depth):
-            for place, client in enumerate(self.clients[:clients]):
-                start = first + place * depth
-                client.data_received(b"".join([command % key for key in range(start, start + depth)]))
-            self.turn()
-        assert sum(one.received for one in self.transports) == due
+def count(
+    names: Sequence[str], python: str = sys.executable, sources: Path | None = None
+) -> dict[str, float]:
+    """Return the instructions for a command of each load, with the package of `python` or `sources`."""
+    environment = os.environ | {"PYTHONHASHSEED": "0"} | ({"PYTHONPATH": str(sources)} if sources else {})
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)
+    # Compiling to bytecode would take long under valgrind.
+    subprocess.run([python, "-P", "-c", "from balsadb import Node"], env=environment, check=True)
+    with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory:
+        valgrind = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", f"--dump-before={MARK}"]
+        line = [
+            *valgrind,
+            f"--callgrind-out-file={directory}/part",
+            python,
+            "-P",
+            str(HERE / "counted_cluster.py"),
+        ]
+        ended = subprocess.run([*line, *names], env=environment, capture_output=True, text=True, check=False)
+        if ended.returncode:
+            raise BenchError(f"the counted cluster failed:\n{ended.stderr[-3000:]}")
+        counts = {}
+        for number, name in enumerate(names, 1):
+            text, load = Path(directory, f"part.{2 * number}").read_text(), LOADS[name]
+            total = int(re.findall(r"^totals: (\d+)", text, re.MULTILINE)[0])
+            counts[name] = total / (load.rounds * load.clients * load.depth)
+    return counts
 
 
-def run_loads() -> None:
-    """Under valgrind: fork once without a load and once for each, and print the children's process ids."""
-    node = Node()
-    for load in LOADS:
-        node.run(*load)
-    gc.disable()
-    for measured in [None, *LOADS]:
-        if not (child := os.fork()):
-            if measured is not None:
-                node.run(*measured)
-            os._exit(0)
-        assert os.waitpid(child, 0)[1] == 0
-        print(child, flush=True)
+def unpack(commit: str, directory: Path) -> Path:
+    """Unpack the sources of a commit, and return their `src`."""
+    archive = subprocess.check_output(["git", "-C", HERE.parent, "archive", commit, "src"])
+    subprocess.run(["tar", "-x"], input=archive, cwd=directory, check=True)
+    return directory / "src"
 
 
-def count(python: str) -> list[float]:
-    """Return the instructions for a command of each load."""
-    with tempfile.TemporaryDirectory() as directory:
-        valgrind = ["valgrind", "-q", "--tool=cachegrind", "--cache-sim=no"]
-        line = [*valgrind, f"--cachegrind-out-file={directory}/%p", python, "-P", __file__, "--run"]
-        children = subprocess.check_output(line, env={**os.environ, "PYTHONHASHSEED": "0"}, text=True).split()
-        files = [Path(directory, child).read_text() for child in children]
-    empty, *totals = [int(re.findall(r"^summary: (\d+)", text, re.MULTILINE)[0]) for text in files]
-    return [(total - empty) / COUNT for total in totals]
+def judge(ours: Mapping[str, float], other: Mapping[str, float], best: Mapping[str, float]) -> bool:
+    """Print the counts, and tell whether each ratio is within `TOLERANCE` of the best one, or else of 1."""
+    rows = []
+    for name, instructions in ours.items():
+        ratio, limit = instructions / other[name], TOLERANCE * min(1.0, best.get(name, 1.0))
+        figures = f"{other[name]:,.0f}", f"{instructions:,.0f}", f"{ratio:.3f}", f"{limit:.3f}"
+        rows.append([name, *figures, "met" if ratio <= limit else "MISSED"])
+    print_rows("instructions for a command", ["other", "this", "ratio", "limit", ""], rows)
+    return all(row[-1] == "met" for row in rows)
 
 
-def main() -> None:
-    """Print a row for each load: this build's count, and each other's with this build's ratio to it."""
-    ours, *others = [count(python) for python in (sys.executable, *sys.argv[1:])]
-    for row, (name, clients, depth) in enumerate(LOADS):
-        compared = "".join(f"{other[row]:12,.0f} {ours[row] / other[row]:6.3f}" for other in others)
-        print(f"{name}, {clients:2} clients, {depth:2} at a time {ours[row]:12,.0f}{compared}")
+def main() -> int:
+    """Run the benchmark."""
+    record = json.loads(RECORD.read_text())
+    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+    parser.add_argument("--against", default=record["release"], help="the other commit, which runs plain")
+    parser.add_argument("--python", help="of an environment with the other build, in place of a commit")
+    parser.add_argument("--only", nargs="+", default=[""], help="only loads whose name holds one of these")
+    parser.add_argument(
+        "--update", action="store_true", help="record better ratios, or those to a new release"
+    )
+    options = parser.parse_args()
+    names = [name for name in LOADS if any(part in name for part in options.only)]
+    with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory, ThreadPoolExecutor() as threads:
+        sources = None if options.python else unpack(options.against, Path(directory))
+        counting = threads.submit(count, names, options.python or sys.executable, sources)
+        ours, other = count(names), counting.result()
+    best = record["ratios"] if sources and options.against == record["release"] else {}
+    is_met = judge(ours, other, best)
+    if options.update and sources:
+        best |= {name: min(round(ours[name] / other[name], 3), best.get(name, 1.0)) for name in names}
+        RECORD.write_text(json.dumps({"release": options.against, "ratios": best}, indent=2) + "\n")
+    return 0 if is_met else 1
 
 
 if __name__ == "__main__":
-    run_loads() if sys.argv[1:] == ["--run"] else main()
+    run_main(main)

@@ -39,6 +39,7 @@ PACKAGES: Final[Mapping[str, str]] = {
     "redis-server": "redis-server",
     "sh": "dash",
     "systemd-analyze": "systemd",  # judges the unit file
+    "valgrind": "valgrind",  # counts instructions
 }
 """The package of Debian that has each program."""
 ALSO: Final[Mapping[str, tuple[str, ...]]] = {

@@ -1,0 +1,250 @@
+"""Three nodes and their clients in one process, under a virtual clock, so that the work of a load repeats.
+
+    python benchmarks/counted_cluster.py LOAD...
+
+`instructions.py` runs this under callgrind, also with earlier releases, so it uses only what all of them
+have. Sockets, the event loop and the WAL's thread are real. Time passes only between rounds of commands, so a
+slow machine adds no ticks and no heartbeats.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import heapq
+import itertools
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import AsyncIterator, Callable
+from typing import Any, NamedTuple, cast
+
+import uvloop
+from msgspec import structs
+
+MARK = "getloadavg"
+"""A function of the C library that is called before and after each load, and at no other time."""
+VALUE = b"x" * 256
+WARM_ROUNDS = 10
+SETTLE_SECONDS = 0.15
+IDLE_SECONDS = 0.05
+"""After this much real time without any work, the clock moves on, since a node must be waiting for a
+timer."""
+SCRIPT = (
+    b"if redis.call('get', KEYS[1]) == ARGV[1] then return 0 end redis.call('set', KEYS[1], 'a') return 1"
+)
+
+
+def encode(*commands: str) -> bytes:
+    """Encode commands in RESP. `KEY`, `VALUE` and `SCRIPT` are placeholders; a key's number stays open."""
+    out = b""
+    for command in commands:
+        out += b"*%d\r\n" % len(words := command.encode().split())
+        for word in words:
+            text = {b"VALUE": VALUE, b"SCRIPT": SCRIPT}.get(word, word)
+            out += b"$8\r\nkey%05d\r\n" if word == b"KEY" else b"$%d\r\n%b\r\n" % (len(text), text)
+    return out
+
+
+class Load(NamedTuple):
+    """In each round, every client sends `request` `depth` times and waits for as many `reply`s."""
+
+    request: bytes
+    reply: bytes
+    clients: int
+    depth: int
+    rounds: int
+    round_us: int
+    """How far the clock moves after a round: about as long as it takes in a real cluster."""
+
+
+SET, OK = encode("SET KEY VALUE"), b"+OK\r\n"
+GET, FOUND = encode("GET KEY"), b"$256\r\n%b\r\n" % VALUE
+JOB = encode(
+    "MULTI", "HSET job data VALUE", "EXPIRE job 99", "RPUSH jobs KEY", "LPOP jobs", "DEL job", "EXEC"
+)
+JOB_DONE = OK + 5 * b"+QUEUED\r\n" + b"*5\r\n:1\r\n:1\r\n:1\r\n$8\r\nkey00000\r\n:1\r\n"
+LOADS = {
+    "SET, 1 client": Load(SET, OK, 1, 1, 100, 500),
+    "SET, 64 clients": Load(SET, OK, 64, 1, 5, 5_000),
+    "SET, 16 clients x 16": Load(SET, OK, 16, 16, 3, 10_000),
+    "GET, 1 client": Load(GET, FOUND, 1, 1, 100, 250),
+    "GET, 64 clients": Load(GET, FOUND, 64, 1, 8, 2_500),
+    "GET, 16 clients x 16": Load(GET, FOUND, 16, 16, 4, 5_000),
+    "MULTI, 1 client": Load(JOB, JOB_DONE, 1, 1, 30, 1_000),
+    "EVAL, 1 client": Load(encode("EVAL SCRIPT 1 KEY b"), b":1\r\n", 1, 1, 30, 1_000),
+}
+"""The script comes last, since it shortens the values."""
+KEYS = 256
+
+
+class VirtualLoop(uvloop.Loop):
+    """An event loop whose timers, like all clocks of the process, follow `advance`."""
+
+    __module__ = "uvloop"  # by which a node tunes its garbage collector
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.ns = 10**12
+        self._timers: list[tuple[float, int, asyncio.TimerHandle]] = []
+        self._numbers = itertools.count()
+        began = time.time_ns()
+        clocks: dict[str, Callable[..., float]] = {
+            "monotonic": self.time,
+            "perf_counter": self.time,
+            "perf_counter_ns": lambda: self.ns,
+            "clock_gettime_ns": lambda _: self.ns,
+            "time_ns": lambda: began + self.ns - 10**12,
+        }
+        vars(time).update(clocks)
+
+    def time(self) -> float:
+        """Return the virtual time."""
+        return self.ns / 1e9
+
+    def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> Any:  # type: ignore[override]
+        """Set a virtual timer. `call_at` ends up here too."""
+        timer = asyncio.TimerHandle(self.time() + delay, callback, args, self, context)
+        heapq.heappush(self._timers, (timer.when(), next(self._numbers), timer))
+        return timer
+
+    def _timer_handle_cancelled(self, timer: asyncio.TimerHandle) -> None:
+        """Leave the timer in the heap."""
+
+    def advance(self, us: int) -> None:
+        """Let time pass."""
+        self.ns += 1_000 * us
+        while self._timers and self._timers[0][0] <= self.time():
+            self.call_soon(_fire, heapq.heappop(self._timers)[2])
+
+    def advance_when_idle(self, us: int, seconds: float, cpu_seconds: float = 0.0) -> None:
+        """From now on, let time pass whenever the process has been nearly idle for `seconds`."""
+        if time.process_time() - cpu_seconds < seconds / 100:
+            self.advance(us)
+        super().call_later(seconds, self.advance_when_idle, us, seconds, time.process_time())
+
+    async def hurry(self, task: asyncio.Future[Any]) -> Any:
+        """Let time pass quickly until a task is done, and return its result."""
+        while not task.done():
+            self.advance(5_000)
+            super().call_later(0.001, (pause := asyncio.Event()).set)
+            await pause.wait()
+        return task.result()
+
+
+def _fire(timer: asyncio.TimerHandle) -> None:
+    if not timer.cancelled():
+        timer._run()
+
+
+class Clients:
+    """The clients of a cluster."""
+
+    def __init__(self, loop: VirtualLoop) -> None:
+        self.loop = loop
+        self.transports: list[asyncio.Transport] = []
+        """The connections to the leader, and then one to each follower."""
+        self._missing = 0
+        self._received: list[bytes] = []
+        self._done: asyncio.Future[None] = loop.create_future()
+
+    def connection_made(self, transport: asyncio.Transport) -> None:
+        """Add a connection."""
+        self.transports.append(transport)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        """Ignore the end of a connection."""
+
+    def eof_received(self) -> None:
+        """Ignore the end of a connection."""
+
+    def data_received(self, data: bytes) -> None:
+        """Take replies."""
+        self._received.append(data)
+        self._missing -= len(data)
+        if (self._missing <= 0 or data.startswith(b"-")) and not self._done.done():
+            self._done.set_result(None)
+
+    async def settle(self) -> None:
+        """Let each load begin at the same point of the nodes' timers.
+
+        A follower asks for a read index once a second, and the leader then sends it everything for a while. A
+        read restarts that timer.
+        """
+        await self.loop.hurry(self.loop.create_task(self.run(Load(GET, FOUND, 2, 1, 0, 0), 1, -2)))
+        await self.loop.hurry(self.loop.create_task(asyncio.sleep(SETTLE_SECONDS)))
+
+    async def run(self, load: Load, rounds: int, first: int = 0) -> None:
+        """Run rounds of a load on the connections from `first` on, and check the size of their replies."""
+        keys = itertools.cycle([load.request % number for number in range(KEYS)])
+        for _ in range(rounds):
+            self._missing, self._received = load.clients * load.depth * len(load.reply), []
+            self._done = self.loop.create_future()
+            for transport in self.transports[first:][: load.clients]:
+                transport.write(b"".join(itertools.islice(keys, load.depth)))
+            await self._done
+            assert not self._missing, self._received
+            self.loop.advance(load.round_us)
+
+
+@contextlib.asynccontextmanager
+async def cluster(loop: VirtualLoop, directory: str) -> AsyncIterator[Clients]:
+    """Start three nodes, connect to their leader, and write the keys."""
+    from balsadb import Node
+    from balsadb.server.config import make_config
+
+    with contextlib.ExitStack() as stack:
+        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(6)]
+        addresses = [f"127.0.0.1:{one.getsockname()[1]}" for one in held]
+    members = ",".join(f"{node}={addresses[2 + node]}" for node in (1, 2, 3))
+    nodes = []
+    for node, address in enumerate(addresses[:3], 1):
+        config = make_config(
+            {"id": node, "data_dir": f"{directory}/{node}", "listen": address, "cluster": members}
+        )
+        nodes.append(Node(structs.replace(config, http_listen=None)))
+        await loop.hurry(loop.create_task(nodes[-1].__aenter__()))
+    # The election, the cluster's id and its feature level.
+    await loop.hurry(loop.create_task(asyncio.sleep(3)))
+    leader, *followers = sorted(nodes, key=lambda node: node.status().role != "leader")
+    clients = Clients(loop)
+    for server in [leader] * max(load.clients for load in LOADS.values()) + followers:
+        port = int(server.config.listen.rpartition(":")[2])
+        await loop.create_connection(lambda: cast(asyncio.Protocol, clients), "127.0.0.1", port)
+    loop.advance_when_idle(1_000, IDLE_SECONDS)
+    await clients.run(LOADS["SET, 64 clients"], KEYS // 64)
+    yield clients
+
+
+async def count(names: list[str], directory: str) -> None:
+    """Run loads between calls of `MARK`, with callgrind's instrumentation on."""
+    async with cluster(cast(VirtualLoop, asyncio.get_running_loop()), directory) as clients:
+        for name in names:
+            await clients.run(LOADS[name], WARM_ROUNDS)
+        await clients.run(LOADS["SET, 64 clients"], KEYS // 64)
+        switch = ["vgdb", f"--pid={os.getpid()}", "instrumentation", "on"]
+        await asyncio.to_thread(subprocess.run, switch, check=True, capture_output=True)
+        for name in names:
+            await clients.settle()
+            await clients.run(LOADS[name], 1)
+            gc.collect(1)
+            getattr(os, MARK)()
+            await clients.run(LOADS[name], LOADS[name].rounds)
+            getattr(os, MARK)()
+
+
+def make_loop() -> VirtualLoop:
+    """Make the loop, before any module of a node has imported a clock."""
+    os.fdatasync = os.fsync = lambda _: os.sched_yield()  # type: ignore[assignment]
+    sys.setswitchinterval(1_000)  # a thread keeps the GIL until it blocks, however slow the machine is
+    return VirtualLoop()
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as data:
+        make_loop().run_until_complete(count(sys.argv[1:], data))
+    os._exit(0)  # stopping the nodes would take time
