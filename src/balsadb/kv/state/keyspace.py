@@ -294,16 +294,16 @@ class Keyspace(RecordSpace):
         """Set a key to a string without a TTL; return the error reply if that fails."""
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
-        if len(value) > self.features.limits.value_bytes:
+        if (size := len(value)) > self.features.limits.value_bytes:
             return VALUE_TOO_LONG
-        spent = self.spent + len(key) + len(value)
+        spent = self.spent + len(key) + size
         if spent > self.spent_max:
             return OVER_BUDGET
         self.spent = spent
         direct = self._direct
         if (
             direct is not None
-            and needs_no_escape(key)
+            and (not key or key[0] != 0xFF)  # `needs_no_escape`, inlined
             # Of the database's counts, the fast path updates only that of the keys with a TTL.
             and (
                 self._plain
@@ -313,11 +313,11 @@ class Keyspace(RecordSpace):
             observed = self.observed
             if observed.every or observed.awaited:
                 observed.note(key, self.position)
-            if self._plain and self._has_ttls and direct.ends_ttl(key):
+            if self._has_ttls and self._plain and direct.ends_ttl(key):
                 self.count_volatile(key, -1)
             direct.write(key, value, self.index, self.position, 0)
             self.checksum_input.append(
-                (self.database, key, value if len(value) <= _NOTED_BYTES_MAX else noted(value), 0)
+                (self.database, key, value if size <= _NOTED_BYTES_MAX else noted(value), 0)
             )
         else:
             self.put(self.name(key), value, 0)
