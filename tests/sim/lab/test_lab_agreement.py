@@ -6,6 +6,7 @@ that it was done.
 
 import pytest
 
+from balsadb.raft.types import EntryKind
 from sim.lab.calls import Call, Fate
 from sim.lab.cluster import ELECTION_MS, LabCluster
 
@@ -95,7 +96,7 @@ def test_fail_agree_a_follower_that_was_cut_off_catches_up(seed):
 def test_fail_no_agree_with_three_of_five_cut_off(seed):
     """FailNoAgree: the command that found no quorum is overwritten, or comes after all, but only once.
 
-    The original demands index 2 for it, and 2 or 3 for the next one. Here a new leader adds an entry of its
+    The original demands index 2 for it, and 2 or 3 for the next one. Here a leader adds no-op entries of its
     own, and the server that was asked proposes a lost command anew as long as its client waits.
     """
     with LabCluster(5, seed=seed) as lab:
@@ -110,7 +111,8 @@ def test_fail_no_agree_with_three_of_five_cut_off(seed):
 
         lab.heal()
         index = lab.one(5)
-        assert before + 1 <= index <= before + 4
+        since = [one for one in lab.servers[leader].replica.node.log.entries if before < one.index <= index]
+        assert sum(one.kind is not EntryKind.NOOP for one in since) in (1, 2)
         assert lab.wait(lambda: call.over, 1_000)
         lab.one(5)
 
