@@ -1,10 +1,11 @@
-"""Three nodes and their clients in one process, under a virtual clock, so that the work of a load repeats.
+"""Two nodes and their clients in one process, under a virtual clock, so that the work of a load repeats.
 
     python benchmarks/counted_cluster.py LOAD...
 
 `instructions.py` runs this under callgrind, also with earlier releases, so it uses only what all of them
 have. Sockets, the event loop and the WAL's thread are real. Time passes only between rounds of commands, so a
-slow machine adds no ticks and no heartbeats.
+slow machine adds no ticks and no heartbeats. With a third node, the work would depend on which follower the
+leader happens to find faster.
 """
 
 from __future__ import annotations
@@ -147,7 +148,7 @@ class Clients:
     def __init__(self, loop: VirtualLoop) -> None:
         self.loop = loop
         self.transports: list[asyncio.Transport] = []
-        """The connections to the leader, and then one to each follower."""
+        """The connections to the leader, and then one to the follower."""
         self._missing = 0
         self._received: list[bytes] = []
         self._done: asyncio.Future[None] = loop.create_future()
@@ -172,10 +173,9 @@ class Clients:
     async def settle(self) -> None:
         """Let each load begin at the same point of the nodes' timers.
 
-        A follower asks for a read index once a second, and the leader then sends it everything for a while. A
-        read restarts that timer.
+        A follower asks for a read index once a second, and a read restarts that timer.
         """
-        await self.loop.hurry(self.loop.create_task(self.run(Load(GET, FOUND, 2, 1, 0, 0), 1, -2)))
+        await self.loop.hurry(self.loop.create_task(self.run(Load(GET, FOUND, 1, 1, 0, 0), 1, -1)))
         await self.loop.hurry(self.loop.create_task(asyncio.sleep(SETTLE_SECONDS)))
 
     async def run(self, load: Load, rounds: int, first: int = 0) -> None:
@@ -193,16 +193,16 @@ class Clients:
 
 @contextlib.asynccontextmanager
 async def cluster(loop: VirtualLoop, directory: str) -> AsyncIterator[Clients]:
-    """Start three nodes, connect to their leader, and write the keys."""
+    """Start two nodes, connect to their leader, and write the keys."""
     from balsadb import Node
     from balsadb.server.config import make_config
 
     with contextlib.ExitStack() as stack:
-        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(6)]
+        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(4)]
         addresses = [f"127.0.0.1:{one.getsockname()[1]}" for one in held]
-    members = ",".join(f"{node}={addresses[2 + node]}" for node in (1, 2, 3))
+    members = ",".join(f"{node}={addresses[1 + node]}" for node in (1, 2))
     nodes = []
-    for node, address in enumerate(addresses[:3], 1):
+    for node, address in enumerate(addresses[:2], 1):
         config = make_config(
             {"id": node, "data_dir": f"{directory}/{node}", "listen": address, "cluster": members}
         )

@@ -1,8 +1,8 @@
-"""The CPU instructions of a command in three nodes, beside the last release. Needs valgrind.
+"""The CPU instructions of a command in two nodes, beside the last release. Needs valgrind.
 
     python benchmarks/instructions.py [--against COMMIT | --python OTHER/bin/python] [--only SET] [--update]
 
-A count covers all that `counted_cluster.py` does in user space: leader, followers and the client. Its ratio
+A count covers all that `counted_cluster.py` does in user space: leader, follower and the client. Its ratio
 to the release is compared with `instructions.json`, the best ratio so far, so small losses can't add up. The
 exit status is 1 if a load is more than 5 % worse than that, or than the other build.
 """
