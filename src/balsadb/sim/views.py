@@ -9,6 +9,7 @@ from balsadb.raft.types import NodeId
 from balsadb.replica.replica import Replica
 from balsadb.sim.env.network import Network
 from balsadb.sim.env.scheduler import Scheduler
+from balsadb.sim.faults import FaultPlan
 from balsadb.sim.watched import Reference
 
 
@@ -30,6 +31,7 @@ class ServerView(Protocol):
 class WorldView(Protocol):
     """The part of a `sim.world.World` that workloads and connections use."""
 
+    plan: FaultPlan
     scheduler: Scheduler
     network: Network
     reference: Reference

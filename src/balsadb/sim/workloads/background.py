@@ -7,7 +7,6 @@ from typing import Protocol
 
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
-from balsadb.sim.faults import FaultPlan
 from balsadb.sim.views import ServerView, WorldView
 
 PAD_US_MAX = 50_000
@@ -18,7 +17,6 @@ LEASE_READ_US_MAX = 60_000
 class Stage(WorldView, Protocol):
     """The part of a `sim.world.World` that these workloads use."""
 
-    plan: FaultPlan
     healthy: bool
 
     @property

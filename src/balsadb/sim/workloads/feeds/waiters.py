@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from math import ceil
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
@@ -114,7 +115,8 @@ class Waiter(Sleeper):
                 raise self._violation(f"is answered {reply.text!r}")
         elif reply is None or isinstance(reply, NullArray):
             waited_ms = self._world.scheduler.now_ms - self._called_ms
-            if not self.woken and not 0 < self._timeout_ms <= waited_ms:
+            drift = self._world.plan.clock_drift  # the server's clock may be fast
+            if not self.woken and not 0 < self._timeout_ms <= waited_ms + ceil((waited_ms + 1) * drift):
                 raise self._violation(f"ends after {waited_ms} ms")
         else:
             elements = list(elements_in(reply))
