@@ -206,7 +206,8 @@ class Tasks:
 
     def _timed_out(self, called: float, seconds: float) -> str:
         waited = self._clock() - called
-        if not (self.is_cut_short or (seconds and waited >= seconds - EARLY_SECONDS)):
+        shortest = seconds / (1 + self._plan.clock_drift) - EARLY_SECONDS
+        if not (self.is_cut_short or (seconds and waited >= shortest)):
             raise SafetyViolation(
                 "proxy", f"a wait with the timeout {seconds:g} has ended after {waited:g} s"
             )
