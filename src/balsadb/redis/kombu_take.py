@@ -241,9 +241,8 @@ class Taking(theirs.Channel):
 
     def deliver_taken(self) -> None:
         """Deliver the oldest of the messages that are taken, or requeue them if they have to wait."""
-        self.acks.collect(
-            0
-        )  # the task may block the loop, and then nobody would resend them after a failover
+        # The task may block the loop, and acknowledgements would then not be resent after a failover.
+        self.acks.collect(0)
         is_held = self._batch > 1 and self._is_late
         if (is_held or self.taken[0][0] not in self.active_queues) and self.taken[0][2]:
             self._give_back()
