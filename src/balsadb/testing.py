@@ -154,6 +154,8 @@ class LocalCluster:
         """The ports of all nodes that this cluster has ever had."""
         self._joined: dict[int, str] = {}
         """For each node added by `join`, the client address of the member that it joins through."""
+        self.shards: dict[str, LocalCluster] = {}
+        """The nodes of `start_shard`, by its name."""
         self.advertise = dict(advertise or {})
         self.tls = tls
         self.node_settings = {node: dict(table) for node, table in (node_settings or {}).items()}
@@ -225,6 +227,29 @@ class LocalCluster:
         self.dial[node_id] = {}
         self._start(node)
         return node
+
+    def start_shard(self, name: str, nodes: int = 3, *, base_port: int | None = None) -> LocalCluster:
+        """Start nodes that wait for `balsadb shard split NAME`. Returns at once; see `wait_ready`.
+
+        They are closed with this cluster. Their numbers in the result are not their ids.
+        """
+        host = parse_address(self.servers[0])[0]
+        shard = self.shards[name] = LocalCluster(
+            nodes,
+            directory=self.directory / f"shard-{name}",
+            base_port=base_port,
+            settings={
+                **self.settings,
+                "shard": name,
+                "join": (self.running or [*self.nodes.values()])[0].client_address,
+            },
+            command=self._command,
+            password=self._password,
+            host=host,
+            tls=self.tls,
+        )
+        shard.start()
+        return shard
 
     def forget(self, node_id: int) -> None:
         """Kill a node that was removed from the cluster, and drop it from `nodes`."""
@@ -314,6 +339,8 @@ class LocalCluster:
         """
         if os.getpid() != self._process:
             return
+        for shard in self.shards.values():
+            shard.close()
         self.kill()
         if kept := os.environ.get(KEEP_LOGS):
             self._copy_logs(Path(kept, f"{self.directory.name}-{self._process}-{id(self):x}"))
@@ -399,7 +426,9 @@ class LocalCluster:
             **self.settings,
             **self.node_settings.get(node.id, {}),
         }
-        if node.id in self._joined:
+        if "shard" in table:
+            del table["id"]
+        elif node.id in self._joined:
             table["join"] = self._joined[node.id]
         else:
             table["cluster"] = self._cluster_text

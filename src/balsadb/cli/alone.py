@@ -27,7 +27,7 @@ START_SECONDS: Final = 10.0
 """How long to wait for the `--join` server to listen; it may have been started along with this node."""
 PAUSE_SECONDS: Final = 0.1
 
-OF_A_CLUSTER: Final = ("id", "cluster", "join", "peer_listen", "name", "peers")
+OF_A_CLUSTER: Final = ("id", "cluster", "join", "peer_listen", "name", "peers", "shard")
 """Settings that mark a node as part of a cluster. Any of them turns off the single-node defaults."""
 
 

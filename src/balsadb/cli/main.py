@@ -25,6 +25,7 @@ from balsadb.cli.recover.command import recover
 from balsadb.cli.redis_server import refuse_redis_flags
 from balsadb.cli.serve.command import serve
 from balsadb.cli.serve.grouped_help import GroupedHelp
+from balsadb.cli.shard import command as shard
 from balsadb.cli.streams import open_standard_streams
 from balsadb.client.tools.contact import Contact
 from balsadb.version import __version__, is_compiled
@@ -39,6 +40,7 @@ app = typer.Typer(
 )
 
 app.add_typer(member.app, name="member")
+app.add_typer(shard.app, name="shard")
 app.add_typer(certs.app, name="certs")
 Key = Annotated[str, typer.Argument(metavar="KEY", show_default=False)]
 Value = Annotated[str, typer.Argument(metavar="VALUE", show_default=False)]

@@ -185,7 +185,7 @@ class Upstreams:
         upstream = lanes.get(identity)
         if upstream is None:
             upstream = lanes[identity] = self._make(None)
-            upstream.core.set_handshake(Handshake(list(identity[0]), list(identity[1])))
+            upstream.core.set_handshake(Handshake(list(identity[0]), list(identity[1]), None, identity[2]))
             if identity[0]:
                 self._asks_as = identity
         return upstream

@@ -11,7 +11,7 @@ from mmap import mmap
 from typing import Final
 
 from balsadb.client.core.call import Address
-from balsadb.client.core.topology import Topology
+from balsadb.client.core.topology import Directory, Topology
 from balsadb.client.failover.connection import FailoverConnection
 
 _SILENCE: Final = struct.Struct("dH255p")
@@ -23,11 +23,15 @@ only makes a process avoid a server needlessly, or find the silence by itself.""
 class SharedTopology(Topology):
     """A `Topology` that exchanges the latest silent server with its forks."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, directory: Directory | None = None) -> None:
+        super().__init__(directory)
         self._seen = _latest[:]
         self.by_id: dict[bytes, FailoverConnection] = {}
         """This process's connections that know their CLIENT ID."""
+
+    def make_sibling(self) -> Topology:
+        """Return an empty topology for another shard."""
+        return SharedTopology(self.directory)
 
     def fell_silent(self, address: Address, now: float) -> None:
         """Record that a server did not answer in time, for the other processes too."""

@@ -112,7 +112,7 @@ class Driver(Base):
         while not is_so():
             with self._lock:
                 now = monotonic()
-                self._topology.refresh()
+                core.topology.refresh()
                 core.tick(now)
                 wake_at, due = min(self._step(now), now + WAKE_SECONDS, end), core.wake_at()
             if self._actions:

@@ -119,7 +119,7 @@ class Replica:
         self.slices = turn.slices
         self._prefetcher = prefetcher = Prefetcher(machine, queues.proposals, options)
         long_reads = LongReads(machine, checkpoints, requests, options)
-        self._responder = responder = Responder(node.id, boot, machine, turn, queues, long_reads)
+        self._responder = responder = Responder(node.id, boot, machine, turn, queues, long_reads, gate)
         self._executor = Executor(
             node,
             machine,
@@ -386,7 +386,7 @@ class Replica:
             # Checkpoint the new offset between log time and wall clock: a restarted leader needs it to resume
             # log time, before the log is replayed.
             self._checkpoints.wanted = True
-        if self._listened or self._observed.tracking or len(queues.blocked.waiters):
+        if self._listened or self._observed.tracking or len(queues.blocked.waiters) or queues.shards.is_new:
             self._waited_ms = now_ms
         node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
         node.tick(wall_ms, now_ms)

@@ -9,6 +9,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.statistics import Statistics
 from balsadb.kv.protocol.features import Features
 from balsadb.kv.state.cluster_settings import ClusterSettings
+from balsadb.kv.state.ownership import Ownership
 from balsadb.raft.node import Node, Role
 from balsadb.raft.types import Configuration, Index, NodeId
 
@@ -79,6 +80,11 @@ class ReplicaView:
     def settings(self) -> ClusterSettings:
         """The settings that CONFIG SET changes for the whole cluster."""
         return self._machine.state.settings
+
+    @property
+    def shards(self) -> Ownership:
+        """The shard map, and the databases that this shard serves."""
+        return self._machine.state.shards
 
     @property
     def event_classes(self) -> int:

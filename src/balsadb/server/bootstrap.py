@@ -1,4 +1,4 @@
-"""Decides under which id a node with `--name` starts, and when it must give up its data directory.
+"""Decides under which id a node with `--name` or `--shard` starts, and when it must give up its data.
 
 | the data directory | the peers | the node |
 |---|---|---|
@@ -8,7 +8,8 @@
 
 The last row can't found a second cluster: an initial member votes only after all the others have confirmed
 that they never knew another directory for its id (rule W5). If the peers turn out to have a cluster that
-refuses the directory, or has removed its id, the node sets the directory aside and starts empty.
+refuses the directory, or has removed its id, the node sets the directory aside and starts empty. A node with
+`--shard` is never an initial member; it waits for its cluster.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ from balsadb.server.auth import protection
 from balsadb.server.auth.credentials import Credentials
 from balsadb.server.config import ServeConfig, parse_members
 from balsadb.server.node import Node
-from balsadb.server.peers.discovery import Discovery
+from balsadb.server.peers.shard_discovery import make_discovery
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory import former
+from balsadb.storage.directory.meta import Meta
 from balsadb.storage.io.files import OsFiles
 
 LOOK_SECONDS: Final = 1.0
@@ -43,15 +45,20 @@ class Bootstrap:
         """Raise UsageError for wrong credentials, before the node asks for any membership change."""
         protection.check(config, warn=False)
         # No node has the id 0, so only a certificate for any id passes.
-        credentials = Credentials(replace(config, id=0))
+        credentials = Credentials(replace(config, id=config.id if config.shard else 0))
         self._trust = credentials.trust
         self._config, self._files = config, OsFiles()
-        self._discovery = Discovery(config, credentials.client_ports)
+        self._discovery = make_discovery(config, credentials.client_ports)
+        self._has_claimed = False
+        """True if the node got its id at this start."""
 
     async def identify(self) -> ServeConfig:
         """Return the settings with the id and the initial members under which the node starts."""
         config = self._config
         meta = former.read_identity(config.data_dir, self._files)
+        self._has_claimed = False
+        if config.shard is not None:
+            return await self._identify_in_shard(meta)
         if meta is not None:
             cluster = parse_members(meta.cluster_text)
             if (address := cluster.get(meta.node_id, config.peer_address)) != config.peer_address:
@@ -67,7 +74,21 @@ class Bootstrap:
             return config
         self._trust.reload()
         node, server = await self._discovery.claim(self._trust)
+        self._has_claimed = True
         return replace(config, id=node, cluster={}, join=server)
+
+    async def _identify_in_shard(self, meta: Meta | None) -> ServeConfig:
+        config = self._config
+        if meta is not None and not meta.joined:
+            raise UsageError(
+                f"{config.data_dir} is the data of a node of home; correct --data-dir or omit --shard"
+            )
+        if meta is not None:
+            return replace(config, id=config.id or meta.node_id)
+        self._trust.reload()
+        node, _ = await self._discovery.claim(self._trust)
+        self._has_claimed = True
+        return replace(config, id=node)
 
     async def watch(self, node: Node) -> str | None:
         """Return why the cluster rejects the node's data directory, or None if it never will.
@@ -75,7 +96,7 @@ class Bootstrap:
         A node that is removed while it serves, or after it has asked to be added, was removed on purpose. It
         stays out until its next start, or for `--rejoin-after`.
         """
-        if node.config.join is None and (reason := await self._watch_start(node)):
+        if not self._has_claimed and (reason := await self._watch_start(node)):
             return reason
         if not self._config.rejoin_after_ms:
             return None
@@ -90,7 +111,7 @@ class Bootstrap:
         while not replica.view.eligible or node.unready() is not None:
             await asyncio.sleep(LOOK_SECONDS)
             view = await self._discovery.look()
-            if view is None:
+            if view is None or node.shards.agent.is_prepared:  # its parent removes a node of a new shard
                 continue
             is_unproven = bool(node.config.cluster) and not replica.view.eligible and not replica.view.leader
             refused = refused + 1 if is_unproven and view.serves else 0

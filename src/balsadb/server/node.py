@@ -19,7 +19,7 @@ from typing import Self
 from balsadb.errors import UsageError
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.checkpoint import Checkpoint
-from balsadb.raft.types import NO_NODE, Configuration, NodeId
+from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
@@ -36,12 +36,11 @@ from balsadb.server.clients.net.listener import Listener
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.config import ServeConfig
 from balsadb.server.http.port import HTTP_CONNECTIONS_MAX, HttpPort
-from balsadb.server.peers import joining
+from balsadb.server.peers import entering, joining
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
-from balsadb.server.peers.discovery import Discovery
 from balsadb.server.peers.listen_host import listen_host, other_hosts
 from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
@@ -53,12 +52,14 @@ from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
+from balsadb.server.sharding import Sharding
 from balsadb.server.status.introspection import Introspection, Parts
 from balsadb.server.status.readiness import why_unready
 from balsadb.server.status.report import make_report
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.tls.certificates import Certificates
+from balsadb.storage.directory.split import PreparedSplit
 from balsadb.storage.state.transfer import INCOMING, Incoming, Outgoing
 from balsadb.util.address import parse_address
 from balsadb.version import __version__
@@ -85,8 +86,6 @@ class Node:
         self._master_names = tuple(name.encode() for name in config.master_names)
         self._sentinel_port = parse_address(config.sentinel_listen)[1] if config.sentinel_listen else 0
         self._master_watch = MasterWatch()
-        self._found: joining.Found | None = None
-        """The membership reported by the `--join` address; set only at the first start of a joining node."""
         self._told_removed = False
         self._run_id = secrets.token_hex(20)
         self._book = AddressBook(config.id, config.dial)
@@ -119,7 +118,10 @@ class Node:
         self._load_credentials(stack)
         self._data = data = NodeData(config, stack)
         turn_on_peer_tls(self.credentials.trust, data.directory, data.files)
-        members = data.find_members() or await self._find_cluster()
+        found, members = None, data.find_members()
+        if members is None:
+            found = await entering.find_cluster(config, self.credentials.client_ports)
+            members = found.configuration, found.ever
         self.replica = data.make_replica(*members, self._clock.wall_ms())
         beginning = f"{config.cluster_text}\0{data.directory.meta.restored.hex()}"
         digest = hashlib.sha256(beginning.encode()).digest()[:16]
@@ -142,8 +144,12 @@ class Node:
         receiver = await self._make_peers(stack)
         self._guard_disk(stack, receiver)
         self._watch(stack, receiver)
+        self._follow_shards(stack, receiver)
         await self._serve(stack)
-        self._ask_in(stack)
+        if found is not None:
+            entering.ask_in(
+                stack, self.replica, found, config, self._calls.introduce, self.credentials.client_ports
+            )
         _tell_start(self, data.directory.meta.cluster_id)
         tune_garbage_collector(fully=leaves_garbage(loop))
 
@@ -279,32 +285,11 @@ class Node:
     def _tell_master(self) -> None:
         self._registry.subscriptions.publish(self._master_watch.switched(self.status()))
 
-    async def _find_cluster(self) -> tuple[Configuration, tuple[NodeId, ...]]:
-        """Ask the `--join` address for the cluster's members, which a new data directory does not know."""
-        config = self.config
-        if config.join is None and config.name is None:
-            raise UsageError("this node does not know where its cluster is; start it with --join once more")
-        ports = self.credentials.client_ports
-        server = config.join or (await Discovery(config, ports).find()).server
-        self._found = await joining.find(server, config.id, ports)
-        return self._found.configuration, self._found.ever
-
-    def _ask_in(self, stack: contextlib.AsyncExitStack) -> None:
-        """Start asking the cluster found through `--join` to add this node, unless it is a member already."""
-        found = self._found
-        if found is None or found.known:
-            return
-        config = self.config
-        asking = joining.ask_in(
-            self.replica,
-            found.servers,
-            config.peer_address,
-            config.advertise,
-            self._calls.introduce,
-            self.credentials.client_ports,
-        )
-        task = asyncio.get_running_loop().create_task(asking, name="join")
-        stack.callback(task.cancel)
+    def _follow_shards(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
+        split, ports = PreparedSplit(self._data.directory, self._data.files), self.credentials.client_ports
+        self.shards = Sharding(self._driver, self._checkpoints, split, self._registry, ports, receiver)
+        self.shards.start()
+        stack.push_async_callback(self.shards.stop)
 
     @property
     def certificates(self) -> Certificates | None:

@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import os
 import signal
-from collections.abc import Coroutine
 from typing import Any
 
 from balsadb.errors import UsageError
+from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.server.bootstrap import Bootstrap
 from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.node import Node
@@ -52,24 +52,28 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
     async def run_node(config: ServeConfig, bootstrap: Bootstrap | None) -> str | None:
         """Run a node until it is told to stop, or return why its cluster rejects its data directory."""
         nonlocal starting
-        node = Node(config)
-        loop.add_signal_handler(signal.SIGHUP, node.reload)
-        async with node, contextlib.AsyncExitStack() as stack:
-            starting = None
-            stack.callback(asyncio.create_task(systemd.report(node.unready), name="systemd").cancel)
-            watchdog.watch(node.replica)
-            if bootstrap is not None and (reason := await _unless(stop, bootstrap.watch(node))):
-                return reason
-            await stop.wait()
-            event_log.say("stopping", signal=told[0])
-            systemd.notify("STOPPING=1\nSTATUS=stopping")
+        history: ChangeFeed | None = None
+        while not stop.is_set():
+            node = Node(config)
+            loop.add_signal_handler(signal.SIGHUP, node.reload)
+            async with node, contextlib.AsyncExitStack() as stack:
+                starting = None
+                if history is not None:
+                    node.replica.machine.state.history.inherit(history, node.replica.snapshot_index)
+                stack.callback(asyncio.create_task(systemd.report(node.unready), name="systemd").cancel)
+                watchdog.watch(node.replica)
+                if reason := await _run_until(stop, node, bootstrap):
+                    return reason
+                if stop.is_set():
+                    event_log.say("stopping", signal=told[0])
+                    systemd.notify("STOPPING=1\nSTATUS=stopping")
+                history = node.replica.machine.state.history
+            watchdog.finish()
         return None
 
     try:
-        for flag in ("--listen", "--peer-listen", "--http-listen"):
-            if (address := getattr(config, flag[2:].replace("-", "_"))) not in (None, AUTO):
-                await names.wait_for(flag, address)
-        if config.name is None:
+        await _await_names(config)
+        if config.name is None and config.shard is None:
             await run_node(config, None)
         else:
             bootstrap = Bootstrap(config)
@@ -90,15 +94,25 @@ async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:
     event_log.say("stopped", status=0)
 
 
-async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, str | None]) -> str | None:
-    """Return the result of `work`, or None if `stop` is set first."""
-    working, stopping = asyncio.create_task(work), asyncio.create_task(stop.wait())
+async def _await_names(config: ServeConfig) -> None:
+    for flag in ("--listen", "--peer-listen", "--http-listen"):
+        if (address := getattr(config, flag[2:].replace("-", "_"))) not in (None, AUTO):
+            await names.wait_for(flag, address)
+
+
+async def _run_until(stop: asyncio.Event, node: Node, bootstrap: Bootstrap | None) -> str | None:
+    """Wait until `stop` is set or the node must restart in a new shard, or return why it is rejected."""
+    ends = [asyncio.create_task(event.wait()) for event in (stop, node.shards.is_adopted)]
+    watching = [] if bootstrap is None else [asyncio.create_task(bootstrap.watch(node))]
     try:
-        await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)
-        return working.result() if working.done() else None
+        await asyncio.wait([*ends, *watching], return_when=asyncio.FIRST_COMPLETED)
+        if watching and watching[0].done() and (reason := watching[0].result()):
+            return reason
+        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        return None
     finally:
-        working.cancel()
-        stopping.cancel()
+        for task in (*ends, *watching):
+            task.cancel()
 
 
 def _tell_unexpected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

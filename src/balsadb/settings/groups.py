@@ -17,6 +17,7 @@ _GROUPS: Final = {
     "Backups and storage": "backup-* maxmemory-* snapshot-*",
     "Timing": "election-* heartbeat-* read-leases watchdog-* rejoin-after",
     "Clusters with fixed ids": "id cluster join dial",
+    "Shards": "shard",
     "Repair": "skip-entry trust-node",
     OTHER: "*",
 }

@@ -20,6 +20,7 @@ from balsadb.settings.values import (
     parse_master_names,
     parse_member_table,
     parse_mode,
+    parse_shard,
     parse_size,
     parse_truth,
     parse_yes,
@@ -167,6 +168,11 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = None
     """Needed only for the first start."""
+    shard: Annotated[
+        str | None,
+        Setting("NAME", "With --join: be a node of this shard. See balsadb shard.", parse_shard),
+    ] = None
+    """The node gets its id from the cluster, unless `id` is given."""
     max_clients: Annotated[int, number("N", "Clients at once.  [default: {}]", 1, CLIENTS_MAX)] = 10_000
     """The open file limit caps it."""
     max_clients_per_address: Annotated[

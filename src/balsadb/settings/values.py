@@ -9,6 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 from balsadb.errors import UsageError
+from balsadb.kv.protocol.shard_map import HOME, is_shard_name
 from balsadb.util.address import format_address, is_ip_address, parse_address
 
 NODE_ID_MAX = 65_535
@@ -134,6 +135,15 @@ def parse_host(value: object, name: str) -> str:
     if not (is_ip_address(host) or re.fullmatch(r"[a-z0-9_][a-z0-9_.-]{0,252}", host)):
         raise UsageError(f"{flag(name)}: {host!r} is no host name or IP address; write it without a port")
     return host
+
+
+def parse_shard(value: object, name: str) -> str:
+    """Parse the name of a new shard."""
+    if not isinstance(value, str) or not is_shard_name(value) or value == HOME:
+        raise UsageError(
+            f"{flag(name)}: a name has up to 40 lower-case letters, digits and hyphens, and is not {HOME!r}"
+        )
+    return value
 
 
 def parse_hosts(value: object, name: str) -> tuple[str, ...]:

@@ -54,6 +54,7 @@ from balsadb.client.core.call import (
 )
 from balsadb.client.core.call_queue import CallQueue
 from balsadb.client.core.link import Link
+from balsadb.client.core.route import WRONG_SHARD, Route
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.topology import Topology
 from balsadb.client.core.waiting import INTERRUPT, NULLS
@@ -81,8 +82,6 @@ TLS_ALERT: Final = b"\x15\x03"
 GOODBYE: Final = b"BYE "
 """Begins the tagged error with which a node closes a connection. It answers no command."""
 
-LARGE_BYTES_A_SECOND: Final = 8 * 1024 * 1024
-"""A server may be silent one second longer for this many bytes of a command, which it has to copy."""
 
 _TRY_ELSEWHERE: Final = frozenset((ErrorClass.NOT_APPLIED, ErrorClass.OPEN))
 _NOT_EXECUTED: Final = frozenset((ErrorClass.ANSWERED, ErrorClass.REFUSED, ErrorClass.NOT_LOGGED_IN))
@@ -124,7 +123,7 @@ class ClerkCore:
         self.was_shut_out = False
         """True if the servers rejected the handshake, and none has accepted it since."""
         logins = [] if credentials is None else [credentials.encoded()]
-        self._handshake = Handshake(logins, [encode("SELECT", database)] if database else [])
+        self._handshake = Handshake(logins, [encode("SELECT", database)] if database else [], None, database)
         """The commands that give a new connection its state. No call is sent until they succeed."""
         self._asks = [] if options.heartbeat_timeout is None else [ASK_FOR_TAG, ASK_FOR_HEARTBEATS]
         """The commands of the handshake that may fail."""
@@ -135,6 +134,7 @@ class ClerkCore:
         self._shut_out: dict[Address, CommandError] = {}
         self.server_selector = ServerSelector(servers, options, random, self.topology)
         self.call_queue = CallQueue(options, random, self.server_selector)
+        self.route = Route(servers, database, self.server_selector, self.call_queue)
         self.retries = 0
         """Total number of times that a call was sent again."""
         self.moves = 0
@@ -145,7 +145,6 @@ class ClerkCore:
         """A connection whose calls in flight must end before any other call is sent."""
         self._answering: Link | None = None  # the connection that last delivered replies
         self._members: list[Address] = []  # the value of `topology.members` that was last acted on
-        self._leader: Address | None = None  # the leader that a `single` core last moved to
         self._single = single
         self._raw = raw
         self._actions: list[Action] = []
@@ -201,6 +200,7 @@ class ClerkCore:
         """
         has_logged_in, self._handshake = handshake.logins != self._handshake.logins, handshake
         self._is_stirred = bool(self._links) or self.listening or self._is_stirred
+        self._members = [] if self.route.select(handshake.database, self.topology) else self._members
         for link in list(self._links.values()):
             if link is not self._answering or (has_logged_in and link.sent):
                 self._discard(link, "the connection's state has changed")
@@ -357,16 +357,18 @@ class ClerkCore:
                 return
             link.is_anonymous = error_class is ErrorClass.NOT_LOGGED_IN
         elif greeting == ASK_FOR_TAG:
-            tag, members, link.user = read_hello(self._decoded(reply))
+            tag, members, link.user, shards = read_hello(self._decoded(reply))
             link.tag = tag + b" " if isinstance(tag, bytes) else b""
-            if self.listening or not self.topology.members:  # a subscribed connection can't ask later
-                self.topology.learn(members)
+            # A subscribed connection can't ask for the members later.
+            shard = self.topology.directory.take_hello(members, shards, self.topology, self.listening)
+            if not self._change_shard() and shard is not self.topology:
+                self._not_let_in(link, greeting, WRONG_SHARD)
         elif greeting == ASK_FOR_HEARTBEATS:
             text = self._decoded(reply)
             link.heartbeat = text if isinstance(text, bytes) else b""
         elif self.listener is not None:
             self.listener.restored(reply)
-        if not link.greetings:
+        if not (link.greetings or link.is_gone):
             self._greet(link, [])
 
     def _not_let_in(self, link: Link, greeting: bytes, refusal: ErrorReply) -> None:
@@ -458,12 +460,11 @@ class ClerkCore:
         text = error.text[len(link.tag) :]
         if not text.startswith(GOODBYE):
             return ErrorReply(text, by_node=True)
-        if CUT_OFF in text:
+        why = text[len(GOODBYE) :]
+        if CUT_OFF in why:
             self.topology.fell_silent(link.address, self._now)
-        self._break(
-            link, f"the server closed the connection: {text[len(GOODBYE) :].decode(errors='replace')}"
-        )
-        if CUT_OFF not in text and self.listener is not None:
+        self._break(link, f"the server closed the connection: {why.decode(errors='replace')}")
+        if not (CUT_OFF in why or self.topology.directory.take_refusal(why)) and self.listener is not None:
             self.listener.closed_by_node(True)
         return None
 
@@ -478,8 +479,9 @@ class ClerkCore:
             while isinstance(what, Before) and (reply.by_node or not link.tag):
                 what = link.sent.popleft()  # a refused SUBSCRIBE gets one error, and no confirmations
         if what is None:
-            members = self._decoded(reply)
-            self.topology.learn(read_hello(members)[1] if link.tag else members)
+            self.route.take_members(
+                self._decoded(reply), bool(link.tag), self.topology, link is self._current
+            )
             if link is self._current:
                 self._follow_topology()
         elif isinstance(what, Before):
@@ -506,6 +508,7 @@ class ClerkCore:
             link.has_served = True
         else:
             link.has_failed = True
+            self.topology.directory.take_refusal(error.text)
             if link.heartbeat and CUT_OFF in error.text:
                 # The server may not receive anything, so its idle connections would only be silent.
                 self.topology.fell_silent(link.address, self._now)
@@ -616,7 +619,7 @@ class ClerkCore:
             return inf
         if link.lost or not (link.is_open or link.greetings):
             return link.connect_deadline
-        limit = self._silence(link)
+        limit = link.silence(self.options, self.server_selector, self.listening, self._now)
         return link.check_at(limit) if link.heartbeat or link.greetings else link.heard_at + limit
 
     def _interrupt_at(self, link: Link) -> float:
@@ -649,27 +652,8 @@ class ClerkCore:
 
     @property
     def handshake_timeout(self) -> float:
-        """How long a new connection may stay silent. It is short if there is another server to try."""
-        is_last = self.options.fail_fast or len(self.server_selector.servers) == 1
-        return self.options.answer_timeout if is_last else self.server_selector.patience()
-
-    def _silence(self, link: Link) -> float:
-        """Return how long an established connection may stay silent."""
-        options, selector = self.options, self.server_selector
-        if link.greetings:
-            return self.handshake_timeout
-        if not link.sent:
-            if not (self.listening and link.heartbeat):
-                return inf
-            # A listener reads old heartbeats late. If another connection has met silence, a short one
-            # confirms it.
-            is_suspect = self.topology.silent_at(link.address, self._now) > -inf
-            return selector.patience() / (2 if is_suspect else 1)
-        call = link.first_call()
-        if not link.heartbeat:
-            return options.answer_timeout + (0 if call is None else call.command.seconds)
-        seconds = max(options.answer_timeout, selector.patience()) if link.has_plain else selector.patience()
-        return seconds + (0 if call is None else call.command.size // LARGE_BYTES_A_SECOND)
+        """How long a new connection may stay silent."""
+        return self.server_selector.handshake_timeout()
 
     def tick(self, now: float) -> None:
         """Time out connections and calls, and keep the session alive."""
@@ -682,7 +666,7 @@ class ClerkCore:
             if link.lost:
                 self._ended(link, link.lost)
                 continue
-            seconds = self._silence(link) if link.is_open or link.greetings else self.options.connect_timeout
+            seconds = link.silence(self.options, self.server_selector, self.listening, now)
             if not (link.heartbeat or link.greetings) or link.is_silent(seconds, now):
                 self.server_selector.fell_silent(link.address, now)
                 self._ended(link, f"no answer within {seconds:g} s", closed=False)
@@ -708,7 +692,7 @@ class ClerkCore:
         return actions
 
     def _send_waiting(self, now: float) -> None:
-        if self.topology.members is not self._members:
+        if (self._current is None and self._change_shard()) or self.topology.members is not self._members:
             self._follow_topology()
         link = self._current
         if link is not None and link.is_open and not link.sent:
@@ -815,6 +799,7 @@ class ClerkCore:
 
     def _follow_topology(self) -> None:
         """Take over the latest member list, and start connecting to a new leader in the background."""
+        self._change_shard()
         members = self._members = self.topology.members
         if not members:
             return
@@ -824,8 +809,8 @@ class ClerkCore:
         if leader is None:
             return
         if link is None:
-            if not self.moves and self._is_proven(leader):
-                self.server_selector.candidate = self._leader = leader
+            if not self.moves:
+                self.server_selector.take_leader(leader)
         elif leader != link.address and not self._single:
             preferred = self._link_to(leader, to_leader=True)
             if preferred.is_open:
@@ -836,22 +821,30 @@ class ClerkCore:
         if not self._members or not self.options.prefer_leader or self.pinned or self.listening:
             return None
         leader = self._members[0]
-        is_usable = leader in self.server_selector.servers and leader not in self._shut_out
-        return leader if is_usable and self.topology.silent_at(leader, self._now) == -inf else None
+        return (
+            leader
+            if leader not in self._shut_out and self.server_selector.may_move_to(leader, self._now)
+            else None
+        )
 
-    def _is_proven(self, address: Address) -> bool:
-        """Tell whether a server can be tried first. A reported address may be out of this client's reach."""
-        return address in self.server_selector.given or address in self.topology.reachable
+    def _change_shard(self) -> bool:
+        """Leave a shard that does not have the database, once the calls in flight there have ended."""
+        before, self.topology = self.topology, self.route.follow(self.topology)
+        if self.topology is not before:
+            self._has_heard = True  # the nodes of a new shard restart, and refuse connections meanwhile
+            self._retire_current()
+            for link in list(self._links.values()):
+                link.to_leader = False
+                if not link.sent:
+                    self._forget(link)
+        return self.topology is not before
 
     def _reconsider(self, link: Link) -> None:
         """Leave an idle connection if another one has found its server silent, or to move to the leader."""
         if self.topology.silent and self.topology.silent_at(link.address, self._now) > link.heard_at:
             self._break(link, "it has not answered another connection")
-        elif self._single and self._members and self._members[0] != self._leader:
+        elif self._single and self._members and self._members[0] != self.server_selector.leader:
             leader = self._preferred()
-            if leader is not None and self._is_proven(leader):
-                self._leader = leader
-                if leader != link.address:
-                    self._retire_current()
-                    self.moves += 1
-                    self.server_selector.candidate = leader
+            if leader is not None and self.server_selector.take_leader(leader) and leader != link.address:
+                self._retire_current()
+                self.moves += 1

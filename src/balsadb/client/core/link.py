@@ -6,12 +6,15 @@ from collections import deque
 from math import inf
 from typing import Final
 
-from balsadb.client.core.call import Address, Before, Call
+from balsadb.client.core.call import Address, Before, Call, ClerkOptions
+from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.protocol.encoding import Kind
 from balsadb.kv.protocol.reply import Reply
 from balsadb.resp.decode import ReplyParser
 from balsadb.resp.frames import ReplyFramer
 
+LARGE_BYTES_A_SECOND: Final = 8 * 1024 * 1024
+"""A server may be silent one second longer for this many bytes of a command, which it has to copy."""
 GRACE_SECONDS: Final = 0.1
 """The least time between suspecting a connection of silence and dropping it. If this process was the one that
 paused, it reads what has arrived during that time."""
@@ -133,6 +136,24 @@ class Link:
     def arriving_bytes(self) -> int:
         """A lower bound on the size of the raw reply that has arrived in part."""
         return 0 if self._framer is None else self._framer.arriving_bytes
+
+    def silence(self, options: ClerkOptions, selector: ServerSelector, listens: bool, now: float) -> float:
+        """Return how long the connection may stay silent. With `listens`, its client awaits pushes."""
+        if self.greetings:
+            return selector.handshake_timeout()
+        if not self.is_open:
+            return options.connect_timeout
+        if not self.sent:
+            if not (listens and self.heartbeat):
+                return inf
+            # A listener reads old heartbeats late. If another connection has met silence, a short one
+            # confirms it.
+            return selector.patience() / (2 if selector.is_suspect(self.address, now) else 1)
+        call = self.first_call()
+        if not self.heartbeat:
+            return options.answer_timeout + (0 if call is None else call.command.seconds)
+        seconds = max(options.answer_timeout, selector.patience()) if self.has_plain else selector.patience()
+        return seconds + (0 if call is None else call.command.size // LARGE_BYTES_A_SECOND)
 
     def check_at(self, limit: float) -> float:
         """Return when `is_silent` must next be called, for a silence of at most `limit` seconds."""

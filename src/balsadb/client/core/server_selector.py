@@ -10,11 +10,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from math import inf
+from typing import Final
 
 from balsadb.client.core.call import Address, ClerkOptions, Random
 from balsadb.client.core.topology import Topology
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
+
+GUIDE_ROUNDS: Final = 6
+"""After this many rounds of failures, which outlast a restart, each further one asks another shard."""
 
 
 class Failure:
@@ -35,20 +39,28 @@ class ServerSelector:
     ) -> None:
         if not given:
             raise UsageError("a Clerk needs at least one server")
+        self.paused_until = -inf
+        """End of the current backoff; no connection is attempted before this time."""
+        self._options = options
+        self._random = random
+        self.begin(given, topology, ())
+
+    def begin(self, given: Sequence[Address], topology: Topology, guides: Sequence[Address]) -> None:
+        """Start anew, with the servers of one shard. If all fail, `guides` may know of others."""
         self.given = list(dict.fromkeys(given))
         self.servers = list(self.given)
         """All servers, the configured ones first."""
         self.candidate = self.servers[0]
         """The server to try next."""
-        self.paused_until = -inf
-        """End of the current backoff; no connection is attempted before this time."""
+        self._guides = guides
+        self._guide: Address | None = None  # the guide that is due
+        self.leader: Address | None = None
+        """The leader that `take_leader` has last taken."""
         # `_unreachable`, `_answering` and `_tried` are cleared when a command gets a final reply.
         self._unreachable: dict[Address, Failure] = {}  # the latest connection failure, by server
         self._answering: set[Address] = set()  # servers that have replied, even if only with an error
         # Servers that failed to connect since the last successful connection.
         self._tried: set[Address] = set()
-        self._options = options
-        self._random = random
         self._topology = topology
         self._silences = 0  # failures since `succeeded` in which a server did not answer
         self._failures = 0  # failed attempts on any server since `succeeded`; determines the backoff
@@ -67,12 +79,33 @@ class ServerSelector:
             options = self._options
             longest = min(options.backoff_max, options.backoff_min * 2 ** min(max(rounds, 1) - 1, 20))
             self.paused_until = now + longest * self._random.uniform(0.5, 1.0)
+            if self._guides and rounds >= GUIDE_ROUNDS:
+                self._guide = self._guides[rounds % len(self._guides)]
+
+    @property
+    def has_failed_round(self) -> bool:
+        """Tell whether all servers have failed in turn."""
+        return self._failures >= len(self.servers)
 
     def choose(self, now: float) -> Address:
         """Return the server to connect to. Those found silent come last, until all have failed in turn."""
+        guide, self._guide = self._guide, None
+        if guide is not None:
+            return guide
         if self._topology.silent and self._failures < len(self.servers):
             self.candidate = min(self.in_turn(), key=lambda one: self._topology.silent_at(one, now))
         return self.candidate
+
+    def may_move_to(self, leader: Address, now: float) -> bool:
+        """Tell whether the leader is one of the servers, and is not silent."""
+        return leader in self.servers and not self.is_suspect(leader, now)
+
+    def take_leader(self, leader: Address) -> bool:
+        """Make the leader the next server, unless its reported address may be out of this client's reach."""
+        if leader not in self.given and leader not in self._topology.reachable:
+            return False
+        self.candidate = self.leader = leader
+        return True
 
     def fell_silent(self, address: Address, now: float) -> None:
         """Record that a server did not answer in time."""
@@ -91,6 +124,15 @@ class ServerSelector:
             longer: float = seconds * 2 ** min(self._silences // len(self.servers), 20)
             return max(seconds, min(longer, options.answer_timeout))
         return seconds
+
+    def handshake_timeout(self) -> float:
+        """Return how long a new connection may stay silent. It is short if there is another server to try."""
+        is_last = self._options.fail_fast or len(self.servers) == 1
+        return self._options.answer_timeout if is_last else self.patience()
+
+    def is_suspect(self, address: Address, now: float) -> bool:
+        """Tell whether a connection has lately found a server silent."""
+        return self._topology.silent_at(address, now) > -inf
 
     def succeeded(self) -> None:
         """Reset the backoff, because a command got a final reply."""

@@ -8,6 +8,8 @@ Threads share a `Topology` without a lock: every update is one assignment.
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from math import inf
 from typing import Final
 
@@ -17,12 +19,19 @@ MEMBERS_MAX: Final = 64
 """A member list longer than this is ignored as implausible."""
 AVOID_SECONDS: Final = 10.0
 """How long a silent server is tried last, unless a handshake with it succeeds."""
+SHARDS_MAX: Final = 1_024
+_DIGITS_MAX: Final = 19
+_ELSEWHERE: Final = re.compile(rb"ELSEWHERE database (\d{1,2}) is in shard (\S+) at (\S*);")
 
 
 class Topology:
-    """The members of a cluster, its leader, and the servers that have been reached or found silent."""
+    """The members of one shard, its leader, and the servers that have been reached or found silent."""
 
-    def __init__(self) -> None:
+    def __init__(self, directory: Directory | None = None) -> None:
+        self.directory = directory or Directory(self)
+        """The topologies of all shards."""
+        self.hints = b""
+        """The addresses of this shard that another one has last reported."""
         self.members: list[Address] = []
         """The members that a server last reported, the leader first. Replaced, never modified."""
         self.asked_at = -inf
@@ -37,6 +46,19 @@ class Topology:
         members = read_members(reply)
         if members and len(members) <= MEMBERS_MAX:
             self.members = members
+
+    def take_hints(self, hints: bytes) -> None:
+        """Add the addresses that another shard reports for this one, if they are news."""
+        if hints != self.hints:
+            new = [one for one in _read_addresses(hints) if one not in _read_addresses(self.hints)]
+            self.hints, self.members = hints, list(dict.fromkeys([*self.members, *new]))[-MEMBERS_MAX:]
+
+    def make_sibling(self) -> Topology:
+        """Return an empty topology for another shard."""
+        return Topology(self.directory)
+
+    def refresh(self) -> None:
+        """Learn what other processes have found out; by default nothing."""
 
     def reached(self, address: Address) -> None:
         """Record a successful handshake."""
@@ -56,6 +78,80 @@ class Topology:
         """Return when a server was found silent; minus infinity if it was not, or too long ago."""
         at = self.silent.get(address, -inf)
         return at if now < at + AVOID_SECONDS else -inf
+
+
+class Directory:
+    """Which shard has which database. Of the shards that were born with one, the youngest has it."""
+
+    def __init__(self, root: Topology) -> None:
+        self.root = root
+        """The shard at the addresses that the program was given."""
+        self._family = b""
+        self._shards: dict[bytes, Topology] = {}
+        """By key, such as `cache@1234`, whose number is the log index of the shard's birth."""
+        self._owners: dict[int, tuple[int, Topology]] = {}
+
+    def owner(self, database: int) -> Topology:
+        """Return the shard of a database."""
+        found = self._owners.get(database)
+        return self.root if found is None else found[1]
+
+    def after(self, topology: Topology) -> Topology:
+        """Return the shard that follows another, in a cycle through all."""
+        shards = list(self._shards.values())
+        return shards[(shards.index(topology) + 1) % len(shards)] if topology in shards else self.root
+
+    def take_hello(self, members: object, shards: object, asked: Topology, refresh: bool) -> Topology:
+        """Learn from the reply to CLERK HELLO, and return the shard of its sender, usually `asked`.
+
+        Members that are known already are replaced only with `refresh`.
+        """
+        match shards:
+            case [bytes(family), bytes(own), list(rows)] if family:
+                if family != self._family:  # the first contact, or the cluster was restored from a backup
+                    self._family, self._shards = family, {own: self.root}
+                    self._set_owners({})
+                asked = self._find(own)
+                for row in rows:
+                    match row:
+                        case [bytes(key), list(databases), bytes(hints)]:
+                            self._take_shard(key, databases, None if key == own else hints)
+        if refresh or not asked.members:
+            asked.learn(members)
+        return asked
+
+    def take_refusal(self, text: bytes) -> bool:
+        """Learn from a node's error; tell whether it says that a database is in another shard."""
+        found = _ELSEWHERE.match(text)
+        if found is not None:
+            self._take_shard(found[2], [int(found[1])], found[3])
+        return found is not None
+
+    def _find(self, key: bytes) -> Topology:
+        return self._shards.get(key) or self._shards.setdefault(key, self.root.make_sibling())
+
+    def _take_shard(self, key: bytes, databases: Sequence[object], hints: bytes | None) -> None:
+        number = key.rpartition(b"@")[2]
+        if not number.isdigit() or len(number) > _DIGITS_MAX or len(self._shards) > SHARDS_MAX:
+            return
+        shard, born, owners = self._find(key), int(number), self._owners
+        if hints is not None:
+            shard.take_hints(hints)
+        taken = [one for one in databases if isinstance(one, int) and owners.get(one, (-1, shard))[0] < born]
+        if taken:
+            self._set_owners(owners | dict.fromkeys(taken, (born, shard)))
+
+    def _set_owners(self, owners: dict[int, tuple[int, Topology]]) -> None:
+        before, self._owners = self._owners, owners
+        if owners != before:
+            for topology in [self.root, *[shard for _, shard in before.values()]]:
+                topology.members = topology.members.copy()  # which makes its cores look up their shard
+
+
+def _read_addresses(text: bytes) -> list[Address]:
+    pairs = [word.rpartition(":") for word in text.decode(errors="replace").split(",")]
+    ports = [(host.strip("[]"), int(port)) for host, _, port in pairs if re.fullmatch("[0-9]{1,5}", port)]
+    return [(host, port) for host, port in ports if host and 0 < port < 65536]
 
 
 def read_members(reply: object) -> list[Address]:

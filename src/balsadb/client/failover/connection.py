@@ -443,8 +443,8 @@ class FailoverConnection:
         if name == b"AUTH" or (name == b"HELLO" and len(argv) > 4):
             self.core.end_session(self._now)  # it belongs to the present user
             self._may_begin = False
-        if name != b"CLIENT":
-            self._caching = b""
+        self._caching = self._caching if name == b"CLIENT" else b""
+        self.core.route.is_free = self.state.suits_any_shard(argv) and not self._is_pinned
         then, sent = partial(self._changed, argv), argv
         if name == b"WATCH":
             then = partial(self._watched, argv)

@@ -22,10 +22,12 @@ NO_REVISION: Final = b"-"
 
 Login: TypeAlias = tuple[bytes, ...]
 """The arguments of an AUTH; empty for the user that a connection has at first."""
-Identity: TypeAlias = tuple[tuple[bytes, ...], tuple[bytes, ...]]
-"""What clients must have in common to share a connection: the two parts of its `Handshake`."""
-ANONYMOUS: Final[Identity] = (), ()
+Identity: TypeAlias = tuple[tuple[bytes, ...], tuple[bytes, ...], int]
+"""What clients must have in common to share a connection: the logins, state and database of its
+`Handshake`."""
+ANONYMOUS: Final[Identity] = (), (), 0
 
+_NAMING: Final = [b"CLIENT", b"SETNAME"], [b"CLIENT", b"SETINFO"]
 _INVISIBLE: Final = b"LIB-NAME", b"LIB-VER"
 """The settings that have no effect on other commands."""
 
@@ -67,6 +69,12 @@ class ConnectionState:
     def caches(self) -> bool:
         """Tell whether the client gets invalidations on this connection."""
         return bool(self.tracking) and self.resp3
+
+    def suits_any_shard(self, argv: list[bytes]) -> bool:
+        """Tell whether a command only sets up the connection, so that any shard can answer it."""
+        words = [word[:8].upper() for word in argv[:2]]
+        sets_up = words[0] in (b"AUTH", b"HELLO", b"SELECT") or words in _NAMING
+        return sets_up and not (self.listens or self.watched or self.database)
 
     def confirmations(self, argv: list[bytes]) -> int:
         """Return the number of replies to a command of `SUBSCRIBING` that succeeds."""
@@ -170,7 +178,7 @@ class ConnectionState:
             # database of a WATCH. A retry of an EXEC that has run still gets the reply from its session.
             for_older = [[b"WATCH", next(iter(self.watched))]]
             for_older += [[b"SELECT", b"%d" % number] for number in (0, 1, self.database)]
-        return Handshake(_encoded(logins), _encoded(state), _encoded(for_older))
+        return Handshake(_encoded(logins), _encoded(state), _encoded(for_older), self.database)
 
     def identity(self) -> Identity | None:
         """Return what a shared connection needs to stand for this one; None if it can't."""
@@ -178,7 +186,7 @@ class ConnectionState:
         if self.listens or self.watched or any(slot != b"SELECT" for slot in settings):
             return None
         logins, state = self._restoring(list(settings.values()) if self.database else [])
-        return tuple(_encoded(logins)), tuple(_encoded(state))
+        return tuple(_encoded(logins)), tuple(_encoded(state)), self.database
 
     def _restoring(
         self, settings: list[tuple[Login, list[bytes]]]

@@ -40,6 +40,7 @@ class ErrorClass(Enum):
 _BY_CODE: Final = {
     b"CLUSTERDOWN": ErrorClass.NOT_APPLIED,
     b"TRYAGAIN": ErrorClass.NOT_APPLIED,
+    b"ELSEWHERE": ErrorClass.NOT_APPLIED,
     b"LOADING": ErrorClass.NOT_APPLIED,
     b"UNKNOWN": ErrorClass.OPEN,
     b"SESSIONEXPIRED": ErrorClass.EXPIRED,

@@ -19,9 +19,13 @@ ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 class Handshake:
     """The encoded commands that give a new connection its state. Each has one reply, and must succeed."""
 
-    __slots__ = ("for_older", "logins", "state")
+    __slots__ = ("database", "for_older", "logins", "state")
 
-    def __init__(self, logins: list[bytes], state: list[bytes], for_older: list[bytes] | None = None) -> None:
+    def __init__(
+        self, logins: list[bytes], state: list[bytes], for_older: list[bytes] | None = None, database: int = 0
+    ) -> None:
+        self.database = database
+        """The selected database, which decides the shard."""
         self.logins = logins
         """The commands up to the last AUTH, after which the client asks for a tag and for heartbeats."""
         self.for_older = for_older or []
@@ -31,8 +35,8 @@ class Handshake:
 
 
 def read_hello(reply: Any) -> list[Any]:
-    """Return the tag, the members and the user's number from the reply to `ASK_FOR_TAG`, or else Nones."""
-    return reply[:3] if isinstance(reply, list) and len(reply) >= 3 else [None, None, None]
+    """Return the tag, the members, the user's number and the shards from a reply to `ASK_FOR_TAG`."""
+    return [*reply, None][:4] if isinstance(reply, list) and len(reply) >= 3 else [None, None, None, None]
 
 
 def is_login(command: bytes) -> bool:

@@ -184,6 +184,11 @@ class Users:
         return len(found)
 
 
+def decode_users(data: bytes) -> list[User]:
+    """Return the users in `Users.data`. Raises MsgspecError if it is malformed."""
+    return _DECODER.decode(data).users if data else []
+
+
 def _encode(salt: bytes, accounts: dict[bytes, Account]) -> bytes:
     # Omit an empty channel list, so that the bytes match those of versions without channel permissions.
     users = [msgspec.structs.astuple(account.user) for account in accounts.values()]

@@ -99,6 +99,7 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
             and cell is not None
             and cell.index <= chosen_at
             and memory.allows(number, cell.deadline_ms)
+            and space.state.shards.refusals[number] is None
         ):
             if space.database != number:
                 space.select(number)

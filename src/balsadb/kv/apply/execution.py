@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from balsadb.kv.apply.foreign import refuse_foreign
 from balsadb.kv.apply.reads import read_failed, run_read
 from balsadb.kv.apply.runners import (
     HEADERS,
@@ -19,12 +20,13 @@ from balsadb.kv.apply.runners import (
     fitting,
     refuse_growth,
 )
+from balsadb.kv.apply.splitting import SHARD, shard
 from balsadb.kv.apply.transactions import count_commands, run_transaction, run_transaction_once
 from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC
 from balsadb.kv.protocol.batch_types import Caller, SelectedCaller
 from balsadb.kv.protocol.errors import (
-    NO_ROOM_IN_SESSIONS,
+    HALTING,
     NOT_LOGGED,
     OVER_BUDGET,
     REPLY_WITHHELD,
@@ -70,7 +72,7 @@ class Execution:
         """Batch position at which the current entry stops running: after its last command, or earlier if the
         entry has used up its budget (rule S5)."""
         self.halted = False
-        """True if the current entry ends with a command that was refused for lack of room in its session."""
+        """True if the current entry ends with a command that was refused for now (`HALTING`)."""
         self.read_bytes = 0
         """Total size of the replies to the reads between the current entry's commands. Not replicated."""
         self._work_max = 0
@@ -188,7 +190,8 @@ class Execution:
     def _run(self, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
         """Run the commands from `position` up to `stop`; return the position at which to continue."""
         space = self._space
-        meter, stopwatch, skipping = space.meter, space.observed.stopwatch, len(self.skips) > 0
+        meter, stopwatch = space.meter, space.observed.stopwatch
+        is_guarded = len(self.skips) > 0 or space.state.shards.refusals[space.database] is not None
         databases, pending, work_max = space.databases, space.sizes.pending, self._work_max
         change_bytes, entry_bytes = space.features.limits.change_bytes, space.features.limits.entry_bytes
         while position < stop and position < self.stop:
@@ -200,7 +203,7 @@ class Execution:
                 runner is not None
                 and runner[1] <= len(argv) <= runner[2]
                 and spent <= space.spent_max
-                and not (skipping or space.full)
+                and not (is_guarded or space.full)
             ):
                 try:
                     reply = runner[0](space, argv)
@@ -210,6 +213,7 @@ class Execution:
                     _use_up_budget(space)
             else:
                 reply, position = self._run_uncommon(commands, position)
+                is_guarded = is_guarded or space.state.shards.refusals[space.database] is not None
             position += 1
             if type(reply) is not _STATUS:
                 reply = self._charge(reply, min(position, len(commands)))
@@ -237,6 +241,8 @@ class Execution:
     def _run_uncommon(self, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
         """Run or refuse any command or transaction; return the reply, and the last position that it takes."""
         space, argv = self._space, commands[position]
+        if space.state.shards.closed and (denied := refuse_foreign(space, argv)) is not None:
+            return denied, _last_of(commands, position)
         if self._verdicts(position):
             return self._skip(commands, position)
         if space.full and (denied := refuse_growth(space, argv)) is not None:
@@ -264,8 +270,8 @@ class Execution:
         if type(reply) is _ERROR and self._work_max:
             if reply is _OVER_BUDGET:
                 reply = command_too_large(space.limits.change_bytes)
-            elif any(reply is one for one in NO_ROOM_IN_SESSIONS):
-                # A later command might find room, and overtake this one (rule P9).
+            elif any(reply is one for one in HALTING):
+                # A later command might be accepted, and overtake this one (rule P9).
                 self.stop, self.halted = following, True
         space.spent += charged_size(space, reply)
         return reply
@@ -303,6 +309,14 @@ class Execution:
         return reply, last
 
 
+def _last_of(commands: list[list[bytes]], position: int) -> int:
+    """Return the last position that the command or transaction at a position takes."""
+    if not commands[position] or commands[position][0] not in HEADERS:
+        return position
+    count = count_commands(commands[position], len(commands) - position - 1)
+    return position + (len(commands) if count is None else count)
+
+
 def _use_up_budget(space: Keyspace) -> None:
     """After a command has exceeded the write budget, keep later commands from overtaking it (rule S5)."""
     space.spent = space.spent_max + 1
@@ -313,6 +327,8 @@ def _run_alone(space: Keyspace, argv: list[bytes]) -> Reply:
     runner = LOGGED.get(argv[0]) if argv else None
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
         return call(runner[0], space, argv)
+    if len(argv) > 1 and argv[0] == SHARD:  # not in `LOGGED`, so that `_run` sees a change of ownership
+        return call(shard, space, argv)
     command = fitting(argv)
     if isinstance(command, ErrorReply):
         return command

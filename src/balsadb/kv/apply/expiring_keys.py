@@ -32,7 +32,7 @@ class ExpiringKeys:
         """
         store = self._store
         next_ms = store.deadlines.next_ms
-        if next_ms is None or next_ms > now_ms:
+        if next_ms is None or next_ms > now_ms or self._space.state.shards.holds_others:
             return 0
         due = store.deadlines.due(now_ms, limit)
         for entry in due:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.errors import LocalFault
+from balsadb.kv.apply.foreign import refuse_foreign
 from balsadb.kv.apply.notifications import notify_misses
 from balsadb.kv.apply.runners import (
     ANY_COUNT,
@@ -41,6 +42,8 @@ _READS: Final = READS  # a module-level alias: mypyc looks up an imported name o
 
 def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run one command that changes nothing."""
+    if space.state.shards.closed and (denied := refuse_foreign(space, argv)) is not None:
+        return denied
     if space.state.events & MISS and argv:
         notify_misses(space, argv)
     runner = _READS.get(argv[0]) if argv else None
@@ -123,6 +126,8 @@ def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Re
             return read_failed(space, argv, error)
         if isinstance(reply, Blocked):
             reply = reply.otherwise
+        elif type(reply) is ErrorReply and any(reply is one for one in space.state.shards.refusals):
+            return reply
         size += charged_size(space, reply)
         if size > space.limits.reply_bytes:
             return reply_too_long(space.limits.reply_bytes)

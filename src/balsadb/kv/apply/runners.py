@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, TypeAlias
 
-from balsadb.kv.apply import eviction
+from balsadb.kv.apply import eviction, splitting
 from balsadb.kv.commands import acl, scripting
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.databases import select
 from balsadb.kv.commands.key_scans import keys, logged_random_key
 from balsadb.kv.commands.raft import (
+    BARRIER,
     RAISE_LEVEL,
     SAY_AHEAD,
     SAY_FULL,
@@ -34,7 +35,7 @@ from balsadb.kv.protocol.errors import (
 )
 from balsadb.kv.protocol.features import TYPES, UNSHARED
 from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
@@ -111,6 +112,7 @@ LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
 LOGGED[SAY_FULL] = _of_nodes(say_full), 2, 2
 LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1
 LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
+READS[BARRIER] = lambda space, argv: OK, 1, 1
 LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT
 # The internal commands added above are not in the command table, so no client can send them,
 # even in a transaction or a ONCE. A node may end a transaction with CONFIG.SET (`kv.apply.transactions`).
@@ -141,7 +143,13 @@ def name_of(argv: list[bytes]) -> str:
     command = lookup(word)
     if command is not None:
         return command.name.decode()
-    return "EXEC" if word in HEADERS else word.decode() if word in LOGGED else "unknown"
+    return (
+        "EXEC"
+        if word in HEADERS
+        else word.decode()
+        if word in LOGGED or word == splitting.SHARD
+        else "unknown"
+    )
 
 
 def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply:

@@ -8,11 +8,16 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
+import msgspec
+
+from balsadb.errors import LocalFault
 from balsadb.kv.protocol.features import features_at
+from balsadb.kv.protocol.shard_map import decode_map
 from balsadb.kv.state import checksum
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.ownership import Ownership
 from balsadb.kv.state.parts import Parts
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
@@ -223,6 +228,21 @@ class _LargeRequests(StatePart):
         return (counts,) if counts else ()
 
 
+class _Shards(StatePart):
+    def load(self, space: Keyspace, source: StoredState) -> None:
+        if source.metadata.shards != space.state.shards.data:
+            try:
+                space.change_state(shards=Ownership(decode_map(source.metadata.shards)))
+            except msgspec.MsgspecError as error:
+                raise LocalFault(f"the shard map in the state can't be read: {error}") from error
+
+    def fields(self, space: Keyspace) -> Fields:
+        return {"shards": space.state.shards.data}
+
+    def digest(self, space: Keyspace) -> tuple[object, ...]:
+        return (space.state.shards.data,) if space.state.shards.data else ()
+
+
 def all_parts(safeguards: Safeguards) -> list[StatePart]:
     """Return the parts in the order in which they are loaded. The digest's format depends on it."""
     return [
@@ -236,4 +256,5 @@ def all_parts(safeguards: Safeguards) -> list[StatePart]:
         _Settings(),
         _Usage(),
         _LargeRequests(),
+        _Shards(),
     ]

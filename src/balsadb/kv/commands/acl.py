@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.crossing import begin_catalog_change, end_catalog_change
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol.features import PLAIN, UNSHARED
@@ -22,6 +23,7 @@ _server = Family("server", level=PLAIN)
 
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.SETUSER salt name [modifier ...]`, which creates or changes a user."""
+    begin_catalog_change(space)
     name = argv[2]
     refusal = space.state.users.change(name, argv[3:], argv[1], space.index, space.features.level)
     account = space.state.users.get(name)
@@ -29,15 +31,19 @@ def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
         # Below `features.TYPES`, deleting a user does not end its sessions. End them now, so that a new user
         # of the same name does not inherit them.
         space.state.sessions.end_former(name, space.index)
+    if refusal is None:
+        end_catalog_change(space)
     return refusal or OK
 
 
 def delete_users(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.DELUSER name [name ...]`, which also ends the users' sessions."""
+    begin_catalog_change(space)
     removed = space.state.users.remove(argv[1:])
     if not isinstance(removed, ErrorReply):
         for name in argv[1:]:
             space.state.sessions.end_former(name, space.index)
+        end_catalog_change(space)
     return removed
 
 

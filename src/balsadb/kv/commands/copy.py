@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.crossing import reach
 from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.define import Family, sub
@@ -42,6 +43,7 @@ def copy(space: Keyspace, argv: list[bytes]) -> Reply:
             replace = True
     if database == space.database and argv[1] == argv[2]:
         return _SAME
+    reach(space, b"COPY", space.database, database)
     if not copy_key(space, argv[1], argv[2], database, replace):
         return 0
     space.notify(events.GENERIC, b"copy_to", argv[2], new=True, database=database)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
+from balsadb.kv.commands.crossing import reach
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol import event_classes as events
@@ -33,7 +34,9 @@ def database_number(word: bytes) -> int:
 
 def select(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run SELECT inside a transaction or script. Any other SELECT is handled by the client's connection."""
-    space.select(database_number(argv[1]))
+    database = database_number(argv[1])
+    reach(space, b"SELECT in a transaction or script", space.database, database)
+    space.select(database)
     return OK
 
 
@@ -43,6 +46,7 @@ def swapdb(space: Keyspace, argv: list[bytes]) -> Reply:
     take_integer(argv[1], _NO_FIRST)
     take_integer(argv[2], _NO_SECOND)
     one, other = database_number(argv[1]), database_number(argv[2])
+    reach(space, b"SWAPDB", one, other)
     space.swap_databases(one, other)
     return OK
 
@@ -53,6 +57,7 @@ def move(space: Keyspace, argv: list[bytes]) -> Reply:
     database = database_number(argv[2])
     if database == space.database:
         return _SAME
+    reach(space, b"MOVE", space.database, database)
     if not copy_key(space, argv[1], argv[1], database, replace=False):
         return 0
     record = space.get(argv[1])
@@ -83,6 +88,8 @@ _FLUSH_TIPS: Final = "request_policy:all_shards response_policy:all_succeeded"
 def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove all keys of all databases."""
     _check_flush(argv)
+    for database in range(DATABASES):
+        reach(space, b"FLUSHALL", space.database, database)
     space.clear()
     return OK
 

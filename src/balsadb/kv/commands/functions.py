@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 from typing import Final
 
+from balsadb.kv.commands.crossing import begin_catalog_change, end_catalog_change
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.scripting import COMPILING_STEPS, NOT_BUSY, Compiling, charge_caller, check_caller
 from balsadb.kv.commands.spec import Kind
@@ -46,8 +47,14 @@ def _load(space: Keyspace, argv: list[bytes]) -> Reply:
     name, libraries = space.state.libraries.load(
         argv[-1], len(argv) > 3, Compiling(space), space.limits.libraries_bytes
     )
-    space.change_state(libraries=libraries)
+    _set_libraries(space, libraries)
     return name
+
+
+def _set_libraries(space: Keyspace, libraries: Libraries) -> None:
+    begin_catalog_change(space)
+    space.change_state(libraries=libraries)
+    end_catalog_change(space)
 
 
 def _charge_loading(space: Keyspace, source: bytes) -> None:
@@ -106,7 +113,7 @@ def _flush(space: Keyspace, argv: list[bytes]) -> Reply:
         return _syntax_error(argv)
     if len(argv) == 3 and argv[2].upper() not in (b"SYNC", b"ASYNC"):
         return _BAD_FLUSH
-    space.change_state(libraries=Libraries())
+    _set_libraries(space, Libraries())
     return OK
 
 
@@ -144,7 +151,7 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
             return libraries_full(most)
         found.append(Library(source, Compiling(space)))
     former = Libraries() if policy == b"FLUSH" else space.state.libraries
-    space.change_state(libraries=former.join(found, policy == b"REPLACE", most))
+    _set_libraries(space, former.join(found, policy == b"REPLACE", most))
     return OK
 
 
@@ -179,7 +186,7 @@ def _answer(space: Keyspace, name: bytes, argv: list[bytes]) -> Reply:
         case b"DELETE":
             if argv[2] not in space.state.libraries:
                 return _NO_LIBRARY
-            space.change_state(libraries=space.state.libraries.without(argv[2]))
+            _set_libraries(space, space.state.libraries.without(argv[2]))
             return OK
         case b"LIST":
             return _list(space, argv)

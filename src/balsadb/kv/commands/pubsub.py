@@ -36,7 +36,7 @@ def _publish(space: Keyspace, argv: list[bytes], shard: bool) -> Reply:
     if argv[1] in SENTINEL_CHANNELS and space.features.reserved_channels:
         return _OF_SENTINEL
     space.spend(sum(len(word) for word in argv))
-    message = Publication(argv[1], argv[2], shard)
+    message = Publication(argv[1], argv[2], shard, space.database)
     message.is_counted = True
     space.observed.messages.append(message)
     space.elements += 2

@@ -12,7 +12,7 @@ from typing import Final
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command
-from balsadb.kv.protocol.features import PLAIN
+from balsadb.kv.protocol.features import PLAIN, UNSHARED
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
@@ -43,8 +43,11 @@ RAFT: Final = (
     sub("MEMBERS", 2, _ADMIN, "Return the members and their addresses", _DANGEROUS),
     sub("REMOVE", -3, _ADMIN, "Remove a server by its id", _DANGEROUS),
     sub("REPLACE", -6, _ADMIN, "Replace a server: old id, new id, peer address, client address", _DANGEROUS),
+    sub("SHARD", -3, _ADMIN, "Change the shard map; for balsadb shard and nodes", _DANGEROUS, level=UNSHARED),
+    sub("SHARDS", 2, _ADMIN, "Return this node's shard map as JSON", _DANGEROUS, level=UNSHARED),
     sub("SNAPSHOT", 2, _ADMIN, "Request a checkpoint, then compact the log up to it", _DANGEROUS),
     sub("STATUS", 2, _ADMIN, "Return the node's consensus state", _DANGEROUS),
+    sub("TRAFFIC", 2, _ADMIN, "Return as JSON what a split could break", _DANGEROUS, level=UNSHARED),
     sub(
         "TRANSFER", -2, _ADMIN, "Transfer leadership, optionally to the server with the given id", _DANGEROUS
     ),
@@ -85,6 +88,9 @@ def digest_at(space: Keyspace, argv: list[bytes]) -> Reply:
         return ErrorReply(b"ERR no digest of index %d is kept, only the last %d" % (index, DIGESTS_KEPT))
     return [index, kept]
 
+
+BARRIER: Final = b"RAFT.BARRIER"
+"""A read that does nothing, in any shard. Its reply shows that the node's state is up to date."""
 
 RAISE_LEVEL: Final = b"RAFT.LEVEL"
 

@@ -106,7 +106,13 @@ USER_SESSIONS_FULL: Final = ErrorReply(
 USER_SESSIONS_TOO_LARGE: Final = ErrorReply(
     b"TRYAGAIN this user's sessions hold too many unacknowledged commands; nothing was done", by_node=True
 )
-NO_ROOM_IN_SESSIONS: Final[tuple[ErrorReply, ...]] = (SESSIONS_TOO_LARGE, USER_SESSIONS_TOO_LARGE)
+FENCED: Final = ErrorReply(
+    b"TRYAGAIN the database is moving to another shard; nothing was done", by_node=True
+)
+CROSSES_SHARDS: Final = ErrorReply(
+    b"ERR the command would use a database of another shard (see balsadb shard list); nothing was done"
+)
+HALTING: Final[tuple[ErrorReply, ...]] = (SESSIONS_TOO_LARGE, USER_SESSIONS_TOO_LARGE, FENCED)
 """From feature level 4 on, these refusals end their log entry, so that no later command overtakes the refused
 one (rule P9)."""
 BAD_NONCE: Final = ErrorReply(b"ERR a session's nonce has 1 to %d bytes" % SESSION_NONCE_BYTES_MAX)

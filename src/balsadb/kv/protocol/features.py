@@ -26,7 +26,8 @@ ROBUST: Final = 4
 """Feature level 4: everything that a command or script can observe, including a script's step count, depends
 only on the log."""
 TRANSPARENT: Final = 5
-"""Feature level 5: a proxy needs no permissions beyond those of its clients, and memory has more limits."""
+"""Feature level 5: a proxy needs no permissions beyond those of its clients, memory has more limits, and a
+cluster can have shards."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT)
 """The feature levels that a leader raises its cluster to once all members support them, ascending."""
 NEWEST: Final = TRANSPARENT
@@ -128,6 +129,8 @@ class Features:
         self.template_payloads = level >= TRANSPARENT
         """RESTORE accepts the RDB versions of Redis 8.10 and Valkey 9.2, and hash templates."""
 
+        self.shards = level >= TRANSPARENT
+        """A database can move to a shard of its own."""
         self.limits = self.newest_limits if self.large_limits else LEGACY
 
 

@@ -16,9 +16,11 @@ import msgspec
 class Publication:
     """A pub/sub message."""
 
-    __slots__ = ("channel", "content", "is_counted", "receivers", "shard", "time_ms")
+    __slots__ = ("channel", "content", "database", "is_counted", "receivers", "shard", "time_ms")
 
-    def __init__(self, channel: bytes, content: bytes, shard: bool) -> None:
+    def __init__(self, channel: bytes, content: bytes, shard: bool, database: int = 0) -> None:
+        self.database = database
+        """The database of the publisher, or of a notification's key."""
         self.channel = channel
         self.content = content
         self.shard = shard

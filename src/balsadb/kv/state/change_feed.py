@@ -87,6 +87,14 @@ class ChangeFeed:
             self._drop()
         return changes
 
+    def inherit(self, parent: ChangeFeed, index: int) -> None:
+        """Put a parent shard's changes up to `index` in front, if this history begins there."""
+        if self.oldest == index >= parent.oldest and not self._dropped:
+            first, end = parent._dropped, bisect_right(parent._indexes, index, parent._dropped)
+            self._indexes[:0], self._changes[:0] = parent._indexes[first:end], parent._changes[first:end]
+            self._sizes[:0] = parent._sizes[first:end]
+            self._bytes, self.oldest = sum(self._sizes), parent.oldest
+
     def _drop(self) -> None:
         gone = self._dropped
         self.oldest, self._changes[gone] = self._indexes[gone], []

@@ -666,6 +666,6 @@ class Keyspace(RecordSpace):
             number = self.database if database < 0 else database
             messages, self.elements = self.observed.messages, self.elements + 4 + len(key) // 64
             if self.state.events & KEYSPACE:
-                messages.append(Publication(b"__keyspace@%d__:%b" % (number, key), event, False))
+                messages.append(Publication(b"__keyspace@%d__:%b" % (number, key), event, False, number))
             if self.state.events & KEYEVENT:
-                messages.append(Publication(b"__keyevent@%d__:%b" % (number, event), key, False))
+                messages.append(Publication(b"__keyevent@%d__:%b" % (number, event), key, False, number))

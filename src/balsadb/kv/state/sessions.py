@@ -321,6 +321,10 @@ class Sessions:
         session = self._by_id.get(id)
         return None if session is None or sequence < session.floor or sequence in session.done else session
 
+    def has_run(self, id: bytes, sequence: int) -> bool:
+        """Tell whether a session exists in which this sequence number can't run again."""
+        return id in self._by_id and self.awaits(id, sequence) is None
+
     def attempt(
         self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision, keeps_all: bool
     ) -> tuple[Session | None, Reply]:

@@ -8,6 +8,7 @@ from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS, ClusterSettings
 from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.ownership import UNSPLIT, Crossings, Ownership
 from balsadb.kv.state.parts import Parts
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.state.scripts import Scripts
@@ -38,6 +39,9 @@ class SharedState:
     ahead_ms: int = 0
     """How far log time is ahead of wall-clock time. Timestamps from and to clients are in wall-clock time,
     and are converted with this (rule S6)."""
+    shards: Ownership = UNSPLIT
+    crossings: Crossings = field(default_factory=dict)
+    """The commands that this node has seen use two databases, which a split would break. Not replicated."""
     history: ChangeFeed = field(default_factory=ChangeFeed)
     """The change feed. Not replicated."""
     cursors: Cursors = field(default_factory=Cursors)

@@ -77,6 +77,8 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """(name, value) of each cluster-wide setting that was set (`kv.state.cluster_settings`)."""
     usage: PlainUsage | None = None
     """The size of each database and its number of keys with a TTL; None if they were never counted."""
+    shards: bytes = b""
+    """The encoded shard map (`kv.protocol.shard_map`). If it is empty, the field is not stored."""
 
 
 _DECODER: Final = Decoder(StateMetadata)
@@ -101,7 +103,7 @@ def encode_metadata(metadata: StateMetadata) -> bytes:
     """Encode metadata for a checkpoint."""
     if metadata.version <= STATE_VERSION_WITHOUT_ROBUST:
         return msgspec.msgpack.encode(msgspec.structs.astuple(metadata)[:_FIELDS_WITHOUT_ROBUST])
-    return msgspec.msgpack.encode(metadata)
+    return msgspec.msgpack.encode(metadata if metadata.shards else msgspec.structs.astuple(metadata)[:-1])
 
 
 def version_of(users: bytes, level: int) -> int:

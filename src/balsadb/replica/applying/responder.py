@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from balsadb.errors import DataError
 from balsadb.kv.apply.machine import Outcome, StateMachine
-from balsadb.kv.protocol.errors import NO_ROOM_IN_SESSIONS
+from balsadb.kv.protocol.errors import HALTING
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.applying.touched import Touched, note_reads, touched_by
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.cluster.identity import OLD_META, later_start
 from balsadb.replica.reads.long_reads import LongReads
+from balsadb.replica.recovery.gate import ApplyGate
 from balsadb.replica.requests.queues import Queues
 from balsadb.replica.requests.refusals import BEHIND_REFUSAL, UNKNOWN
 from balsadb.replica.writes.proposals import Payload
@@ -26,7 +27,11 @@ class Responder:
         turn: Turn,
         queues: Queues,
         long_reads: LongReads,
+        gate: ApplyGate,
     ) -> None:
+        self._gate = gate
+        self._queues = queues
+        self._shards = queues.shards
         self._node = node
         self._boot = boot
         self._machine = machine
@@ -45,6 +50,8 @@ class Responder:
     def answer(self, index: Index, outcome: Outcome, own: Payload | None) -> bool:
         """Handle an applied COMMANDS entry. If this process proposed it, answer it and return True."""
         self._levels.follow_log()
+        if self._machine.state.shards is not self._shards.ownership:
+            self._follow_shards()
         if self._observed.changes or self._observed.database_replaced:
             self.tell_changes(own)
         if self._machine.state.digests.in_background:
@@ -70,6 +77,8 @@ class Responder:
             request.seen_index = index - 1
             if request.waits:
                 self.blocked.answer(request, replies, now_ms)
+            elif self._shards.ownership.behind and self._shards.holds_replies(request, replies):
+                pass
             elif self.long_reads.jobs:
                 self.long_reads.finish(request, replies)
             else:
@@ -78,13 +87,20 @@ class Responder:
             self._refuse_halted(own)
         return True
 
+    def _follow_shards(self) -> None:
+        """Act on a new shard map. A newcomer stops at its fence (rule D2)."""
+        self._queues.follow_shards()
+        fence = self._machine.state.shards.map.fence
+        if fence is not None and fence.index == self._machine.applied_index and self._node in fence.nodes:
+            self._gate.hold(fence.index)
+
     def _refuse_halted(self, payload: Payload) -> None:
-        """Refuse the rest of a request that found no room in its session, rather than spend an entry on each
-        of its commands."""
+        """Refuse the rest of a request that was refused for now, rather than spend an entry on each of its
+        commands."""
         for request in payload.requests:
             if request.replies is None and request.progress is not None:
                 replies = request.progress.replies
-                if any(reply is one for reply in replies for one in NO_ROOM_IN_SESSIONS):
+                if any(reply is one for reply in replies for one in HALTING):
                     self._requests.refuse(request, BEHIND_REFUSAL)
 
     def tell_changes(self, payload: Payload | None = None) -> None:
@@ -109,6 +125,8 @@ class Responder:
         """Handle a snapshot that has replaced the state."""
         proposals = self.proposals
         self._levels.follow_log()
+        self._gate.hold(0)
+        self._follow_shards()
         self.blocked.wake_all()
         if self._observed.tracking:
             self.touched.append(Touched(None, self._machine.applied_index, None))

@@ -49,6 +49,8 @@ class ApplyGate:
         """Number of verdicts that the failed entry already had when it raised."""
         self.diverged: Index = 0
         """First index at which the local state is known to differ from the majority's; 0 for none."""
+        self.held: Index = 0
+        """The fence at which this newcomer waits until it has copied its state (rule D2); 0 for none."""
         self.changed = True
         """True if this `ApplyGate` has changed since `Repair.review` last ran."""
         self.renew()
@@ -108,10 +110,10 @@ class ApplyGate:
     def _find_limit(self, current: Appliers | None) -> Index:
         if self.diverged:
             return 0
-        limit = _ALL
+        limit = self.held or _ALL
         if current is not None and self._admission <= self.returned:
             # This process is not admitted, so it may apply only entries that no verdict can skip any more.
-            limit = max(self._replayed, self.reached, current.floor)
+            limit = min(limit, max(self._replayed, self.reached, current.floor))
         for index, positions in self.announced.items():
             if index > self._machine.applied_index and positions != self.skips.get(index):
                 limit = min(limit, index - 1)  # wait until the verdict on this entry is known to be committed
@@ -127,6 +129,12 @@ class ApplyGate:
         """Record that the state has diverged at `index`, and stop applying until a snapshot replaces it."""
         self.diverged = index
         self.renew()
+
+    def hold(self, index: Index) -> None:
+        """Apply no entry after `index`; with 0, go on."""
+        if index != self.held:
+            self.held = index
+            self.renew()
 
     def give_up_admission(self, index: Index) -> None:
         """Ignore this process's admissions in entries up to `index`, so that no verdict waits for it."""

@@ -61,6 +61,7 @@ class Intake:
         self._deadlines = deadlines
         self._requests = queues.requests
         self._queues = queues
+        self._shards = queues.shards
         self._membership = membership
         self._contact = contact
         self._repair = repair
@@ -140,6 +141,8 @@ class Intake:
             refusal = BEHIND_REFUSAL  # rule P9
         elif request.deadline_ms <= deadlines.now_ms - deadlines.excused_ms:
             refusal = NOT_APPLIED  # the request timed out in its connection's backlog
+        elif self._shards.diverts and self._shards.takes(request):
+            pass
         elif kind is _WRITE:
             refusal = self._queue_write(request)
         elif kind is _READ or kind is _CLOCK:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.node import Node
@@ -21,10 +23,15 @@ from balsadb.replica.requests.refusals import (
     UNKNOWN,
 )
 from balsadb.replica.requests.request import Request
+from balsadb.replica.requests.shard_requests import ShardRequests, database_of
 from balsadb.replica.writes.large_writes import LargeWrites
 from balsadb.replica.writes.levels import FeatureLevels
 from balsadb.replica.writes.long_writes import LongWrites
 from balsadb.replica.writes.proposals import Proposals
+
+
+def _waits_in(database: int, request: Request) -> bool:
+    return request.waits and database_of(request) == database
 
 
 class Queues:
@@ -49,6 +56,7 @@ class Queues:
         self.levels = FeatureLevels(node.id, machine, self.proposals, self.large, membership)
         self.blocked = BlockedCommands(machine, waiters, requests, self.proposals, options.request_timeout_ms)
         self.waits = WaitCommands(node)
+        self.shards = ShardRequests(node.id, machine, requests)
         self.all: list[RequestQueue] = [
             self.changes,
             self.proposals,
@@ -58,6 +66,7 @@ class Queues:
             self.levels,
             self.blocked,
             self.waits,
+            self.shards,
         ]
         """`Replica` adds its `ReadRunner`."""
 
@@ -96,6 +105,13 @@ class Queues:
                 self.blocked.refuse(request, reply)
             else:
                 self.requests.finish(request, [reply])
+
+    def follow_shards(self) -> None:
+        """Act on a new shard map. Blocked commands of a database that has moved end as in a failover."""
+        before, shards = self.shards.ownership.foreign, self.shards.follow()
+        for number, refusal in enumerate(shards.refusals):
+            if refusal is not None and (shards.foreign & ~before) >> number & 1:
+                self.end(Ending(refusal, UNKNOWN, partial(_waits_in, number)))
 
     def close_gaps(self) -> None:
         """Refuse the requests behind a refused one, before any of them is proposed (again) (rule P9)."""

@@ -14,6 +14,7 @@ from balsadb.settings.values import AUTO, flag
 from balsadb.util.address import format_address, parse_address
 from balsadb.util.certs_directory import FILES, find_files
 
+PEER_PORT_OFFSET = 1000
 _BY_NAME = {setting.name: setting for setting in SETTINGS.values()}
 
 
@@ -22,7 +23,9 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
     given = {name: value for name, value in settings.items() if value is not None}
     if "certs" in given:
         given = _from_certs(_parse(given, "certs")) | given
-    if "name" in given or "peers" in given:
+    if "shard" in given:
+        given, identity = _from_shard(given)
+    elif "name" in given or "peers" in given:
         given, identity = _from_name(given)
     elif "cluster" not in given and ("join" in given or "peer_listen" in given):
         # A node that joins, or joined at an earlier start, needs --peer-listen. An initial member's peer
@@ -96,6 +99,21 @@ def _from_name(given: Mapping[str, object]) -> tuple[dict[str, object], Identity
         raise UsageError(f"--peers does not name {name}; it must name all nodes, on every node")
     cluster = {node: format_address(host, peer_port) for node, host in enumerate(hosts, 1)}
     return named, Identity(hosts.index(name) + 1, data_dir, cluster)
+
+
+def _from_shard(given: Mapping[str, object]) -> tuple[dict[str, object], Identity]:
+    """Complete the settings of a node of a shard. The id 0 stands for one that the cluster chooses."""
+    if "cluster" in given:
+        raise UsageError("a shard begins as a copy of a running cluster; give --join instead of --cluster")
+    _demand(given, ("join", "data_dir") if "name" in given else ("join", "data_dir", "listen"))
+    named = {"listen": "0.0.0.0:7001", **given}
+    host, port = parse_address(_parse(named, "listen"))
+    if "peer_listen" not in named and port + PEER_PORT_OFFSET < 2**16:
+        named["peer_listen"] = format_address(host, port + PEER_PORT_OFFSET)
+    _demand(named, ("peer_listen",))
+    if "name" in given:
+        named.setdefault("advertise", format_address(_parse(given, "name"), port))
+    return named, Identity(_parse(given, "id") if "id" in given else 0, _parse(given, "data_dir"), {})
 
 
 def _make_identity(given: Mapping[str, object], cluster: dict[int, str]) -> Identity:

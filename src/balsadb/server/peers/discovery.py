@@ -48,15 +48,20 @@ class View(msgspec.Struct, frozen=True):
     """Ids by peer address."""
     connected: frozenset[NodeId]
     removed: frozenset[NodeId]
+    voters: frozenset[NodeId] = frozenset()
 
 
 class Discovery:
     """Asks the nodes in `--peers` about their cluster."""
 
+    pause_seconds = PAUSE_SECONDS
+    nowhere = "none of --peers belongs to a cluster yet"
+
     def __init__(self, config: ServeConfig, ports: ClientPorts) -> None:
         self._config, self._ports = config, ports
         port = parse_address(config.listen)[1]
         self._servers = [format_address(peer, port) for peer in config.peers if peer != config.name]
+        self._called = config.name or config.peer_address
         self._said: set[str] = set()
 
     async def look(self) -> View | None:
@@ -67,7 +72,7 @@ class Discovery:
     async def find(self) -> View:
         """Wait until a peer belongs to a cluster, and return its view."""
         while (view := await self.look()) is None:
-            self.tell("none of --peers belongs to a cluster yet")
+            self.tell(self.nowhere)
             await asyncio.sleep(PAUSE_SECONDS)
         return view
 
@@ -88,15 +93,23 @@ class Discovery:
             elif problem := await self._introduce(view, trust):
                 self.tell(f"the other servers don't let this node in: {problem}")
             elif there is None:
-                node = max((*view.members.values(), *view.removed)) + 1
-                claimed.add(node)
-                await self._change(view, "ADD", str(node), config.peer_address, config.advertise)
+                claimed.add(node := self._choose_id(view))
+                await self._add(view, node)
             elif there in view.connected:
-                self.tell(f"node {there} runs as {config.name}; stop it, or give this node another --name")
+                self.tell(f"node {there} runs as {self._called}; stop it, or give this node another --name")
             else:
-                self.tell(f"node {there} had the name {config.name} and is gone; this node replaces it")
-                await self._change(view, "REMOVE", str(there))
-            await asyncio.sleep(PAUSE_SECONDS)
+                await self._replace(view, there)
+            await asyncio.sleep(self.pause_seconds)
+
+    def _choose_id(self, view: View) -> NodeId:
+        return max((*view.members.values(), *view.removed)) + 1
+
+    async def _add(self, view: View, node: NodeId) -> None:
+        await self._change(view, "ADD", str(node), self._config.peer_address, self._config.advertise)
+
+    async def _replace(self, view: View, node: NodeId) -> None:
+        self.tell(f"node {node} had the name {self._called} and is gone; this node replaces it")
+        await self._change(view, "REMOVE", str(node))
 
     def tell_no_leader(self, view: View) -> None:
         """Log why this node can't join, and what an operator can do."""
@@ -123,7 +136,7 @@ class Discovery:
                 protocol_version=PROTOCOL_VERSION,
                 cluster_id=view.cluster_id,
                 cluster_digest=bytes(16),
-                node_id=NO_ID_YET,
+                node_id=(self._config.shard and self._config.id) or NO_ID_YET,
                 target_id=target,
                 store_id=bytes(16),
                 boot=1,
@@ -159,6 +172,7 @@ class Discovery:
                 members={row[b"peer_address"].decode(): row[b"id"] for row in rows},
                 connected=frozenset(row[b"id"] for row in rows if row[b"connected"]),
                 removed=frozenset(status[b"removed"]),
+                voters=frozenset(status.get(b"voters", ())),
             )
         except (SSLError, UsageError) as error:
             self.tell(f"{server}: {joining.why(error)}")

@@ -14,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
+import shutil
 import stat
 from collections.abc import Callable
 
@@ -34,6 +35,8 @@ def random_store_id() -> bytes:
     return secrets.token_bytes(STORE_ID_BYTES)
 
 
+SPLIT, SPLIT_TEMPORARY, SPLIT_WON, _SPLIT_OLD = "split", "split.tmp", "split-won", "split-old"
+"""See `split.py`."""
 FORMER, UNUSED = "former", "unused"
 PEER_PLAINTEXT = "PEER-PLAINTEXT"
 OURS = frozenset({"LOCK", "META", "META.tmp", PEER_PLAINTEXT, "group-0", FORMER, UNUSED, "lost+found"})
@@ -130,6 +133,7 @@ class DataDirectory:
         check_ours(path, files)
         directory = cls(path, files, files.lock(f"{path}/LOCK"))
         try:
+            directory._finish_split()
             meta = directory._read(node_id, cluster_text) or Meta(node_id, new_store_id(), cluster_text)
             directory.update_meta(msgspec.structs.replace(meta, boot=meta.boot + 1))
         except BaseException:
@@ -156,6 +160,22 @@ class DataDirectory:
         if self._lock is not None:
             self._lock.close()
             self._lock = None
+
+    def _finish_split(self) -> None:
+        """Replace the parent's data by that of the new shard, if a split has been decided (rule D3)."""
+        files, won, old = self._files, f"{self.path}/{SPLIT_WON}", f"{self.path}/{_SPLIT_OLD}"
+        names = files.list(self.path)
+        if SPLIT_WON in names:
+            # The node takes the new cluster id from its state.
+            meta = read_meta(f"{self.path}/META", files)
+            self.update_meta(msgspec.structs.replace(meta, cluster_id=b"", met={}, admitted=True))
+            if "group-0" in names:
+                files.rename(self.group_path, old)
+                files.sync_directory(self.path)
+            files.rename(won, self.group_path)
+            files.sync_directory(self.path)
+        if SPLIT_WON in names or _SPLIT_OLD in names:
+            shutil.rmtree(old, ignore_errors=True)
 
     def _read(self, node_id: NodeId, cluster_text: str) -> Meta | None:
         """Read `META` and check it against the settings; None for a new directory."""

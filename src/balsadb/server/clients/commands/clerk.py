@@ -22,7 +22,7 @@ _WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
 def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if not client.tag:
         client.tag = urandom(TAG_BYTES).hex().encode() + b" "  # random, so that no script can imitate it
-    return [client.tag[:-1], slots(client, view, argv), client.born]
+    return [client.tag[:-1], slots(client, view, argv), client.born, view.shards.directory()]
 
 
 CLERK: Final = Container(

@@ -17,6 +17,8 @@ from balsadb.server.clients.services.subscriptions import Kind
 def _subscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) < 2:
         return wrong_arity(argv[0])
+    if client.database and (refusal := view.shards.ownership.moved(client.database)) is not None:
+        return refusal  # channels belong to a shard
     return MultiReply(view.registry.subscriptions.subscribe(client, kind, argv[1:]))
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
+from balsadb.server.clients.commands import shards
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
@@ -47,7 +48,7 @@ def _reply(value: int | str | tuple[int, ...] | None) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Unreachable: the dispatcher sends ADD, DIGEST, REMOVE, REPLACE and TRANSFER to the replica.
+    # Unreachable: the dispatcher sends ADD, DIGEST, REMOVE, REPLACE, SHARD and TRANSFER to the replica.
     return ErrorReply(b"ERR RAFT %b can only be answered by the whole cluster" % argv[1].upper())
 
 
@@ -59,8 +60,11 @@ RAFT: Final = Container(
         b"MEMBERS": _members,
         b"REMOVE": _elsewhere,
         b"REPLACE": _elsewhere,
+        b"SHARD": _elsewhere,
+        b"SHARDS": shards.report,
         b"SNAPSHOT": _snapshot,
         b"STATUS": _status,
+        b"TRAFFIC": shards.traffic,
         b"TRANSFER": _elsewhere,
     },
 )

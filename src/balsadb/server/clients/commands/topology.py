@@ -63,7 +63,9 @@ def redis_id(status: NodeStatus, node: NodeId) -> bytes:
 
 def sites(status: NodeStatus) -> list[Site]:
     """Return all members sorted by id, including this node even if it is not a member."""
-    everyone = {*status.configuration.everyone(), status.id}
+    configuration = status.configuration
+    # A learner that is not to be promoted will leave for a new shard.
+    everyone = {*configuration.voters, *configuration.outgoing, *configuration.promote, status.id}
     return [_site(status, node) for node in sorted(everyone)]
 
 

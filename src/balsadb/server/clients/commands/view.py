@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.state.ownership import Crossings, Ownership
 from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Term
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -174,6 +175,20 @@ class RegistryView(Protocol):
     def kill(self, clients: Iterable[ClientState], asker: ClientState) -> None: ...
 
 
+class ShardView(Protocol):
+    """The part of `server.sharding.Sharding` that command handlers use."""
+
+    @property
+    def ownership(self) -> Ownership: ...
+
+    @property
+    def crossings(self) -> Crossings: ...
+
+    def directory(self) -> Reply: ...
+
+    def report(self) -> bytes: ...
+
+
 class NodeView(Protocol):
     """The node as commands see it. No method blocks."""
 
@@ -187,6 +202,11 @@ class NodeView(Protocol):
 
     def silent_ms(self) -> Mapping[NodeId, Millis | None]:
         """Return the time since each other member was last seen; None for one not seen since startup."""
+        ...
+
+    @property
+    def shards(self) -> ShardView:
+        """The shards, and the databases that this one serves."""
         ...
 
     @property

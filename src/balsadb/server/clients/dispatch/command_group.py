@@ -21,6 +21,7 @@ from balsadb.server.telemetry.counters import CommandCounts
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = COMMANDS[b"ONCE"]
+_FUNCTION: Final = COMMANDS[b"FUNCTION"]
 _SCRIPTING: Final = b"scripting"
 _ASK: Final = RequestKind.READ
 
@@ -188,6 +189,8 @@ class CommandGroup:
         """Add a command that the replica answers."""
         inner = lookup(inner_name(argv)) if command is _ONCE else command
         if inner is not None and inner.group == _SCRIPTING:
+            if inner is _FUNCTION and view.shards.ownership.is_child and not self.stands_alone():
+                return  # a change of the functions is forwarded to home (rule D6)
             self.scripts = True
             if command.kind is not _WRITE or inner.subcommands or not view.may_batch(argv):
                 # The script may be slow, so end the group and let other clients be served first.

@@ -14,6 +14,7 @@ from typing import Final
 
 from balsadb.kv.apply.runners import INSIDE, refuse_once
 from balsadb.kv.commands import memory
+from balsadb.kv.commands.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup, wrong_arity
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
@@ -28,6 +29,7 @@ from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING
+from balsadb.server.clients.commands.shards import logged_change
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Replies, TrackingState
 from balsadb.server.clients.context.login import Login
@@ -302,12 +304,8 @@ class Dispatcher:
         group.count_time()
 
     def _answer(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        if command.name == b"RAFT" and len(argv) <= 3 and argv[1].upper() == b"DIGEST":
-            # RAFT DIGEST is the one admin command that goes through the log (rule S8).
-            if len(argv) == 2:
-                group.add_write([b"RAFT.DIGEST"])
-            else:
-                group.add_read([b"RAFT.DIGESTAT", argv[2]])
+        if command.name == b"RAFT" and self._takes_raft(group, argv):
+            pass
         elif command.name == b"ACL" and word(argv[1]) in acl.READS and not acl.refuse_arity(argv):
             asked = [b"ACL." + word(argv[1]), *argv[2:]]
             if self._open and asked in _ABOUT_DEFAULT:
@@ -333,7 +331,7 @@ class Dispatcher:
         elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
             # SENTINEL must not report a leader that has just died, so first do a linearizable read, which
             # makes a quorum confirm the leader.
-            group.add_read([b"DBSIZE"])
+            group.add_read([BARRIER])
             group.then, group.ended = partial(self._run_after_read, argv), True
         elif command.name == b"QUIT":
             group.say(self._state, self._counts, OK)
@@ -366,6 +364,22 @@ class Dispatcher:
                 slow_log.add(self._state, argv, took)
             if self._state.database != database:
                 self.transactions.change_database()
+
+    def _takes_raft(self, group: CommandGroup, argv: list[bytes]) -> bool:
+        """Add a RAFT command if it goes to the state machine, as DIGEST does (rule S8)."""
+        subcommand = word(argv[1])
+        if subcommand == b"DIGEST" and len(argv) == 2:
+            group.add_write([b"RAFT.DIGEST"])
+        elif subcommand == b"DIGEST" and len(argv) == 3:
+            group.add_read([b"RAFT.DIGESTAT", argv[2]])
+        elif subcommand != b"SHARD" or len(argv) == 2:
+            return False
+        elif isinstance(change := logged_change(self._view, argv), ErrorReply):
+            group.say(self._state, self._counts, change)
+        else:
+            group.add_write(change)
+            group.size += sum(map(len, change))
+        return True
 
     def _run_after_read(self, argv: list[bytes], reply: Reply) -> Reply:
         """Run a local command once the read before it has completed; that read's reply is dropped."""

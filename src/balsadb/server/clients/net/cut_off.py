@@ -29,6 +29,10 @@ class CutOffClients:
         self._told = False
         self.sweeping = Periodic("closing clients of a cut-off node", SWEEP_SECONDS, self.sweep)
 
+    def listeners(self) -> list[Client]:
+        """Return the subscribers and client-side caches."""
+        return [connection for connection in self._connections.values() if connection.state.listens]
+
     def sweep(self) -> None:
         """Close the connections that are due. The replica refuses the requests of HEARTBEAT clients."""
         replica = self._replica

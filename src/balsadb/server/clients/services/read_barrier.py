@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from balsadb.kv.commands.raft import BARRIER
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 
@@ -17,7 +18,7 @@ class ReadBarrier:
 
     def __init__(self, done: Callable[[ErrorReply | None], None]) -> None:
         self._done = done
-        self.request = Request(ConnectionOrder(self), RequestKind.READ, [[b"DBSIZE"]], [], 1, 0)
+        self.request = Request(ConnectionOrder(self), RequestKind.READ, [[BARRIER]], [], 1, 0)
 
     def flush(self) -> None:
         """Report the result, at the end of the turn in which the read completed."""

@@ -20,6 +20,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.reply import ErrorReply, Publication, Push, Reply
+from balsadb.kv.state.ownership import Crossings
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -78,6 +79,8 @@ class Subscriptions:
         """Memory of all subscriptions."""
         self.changed: dict[tuple[int, bytes], None] = {}
         """The kind and name of each subscription whose count has changed since `SubscriberCounts` looked."""
+        self.crossings: Crossings = {}
+        """When a message last went from one database to a subscriber in another."""
         self.held: dict[ClientState, tuple[int, deque[tuple[int, bytes]]]] = {}
         """For a client whose first subscription is unconfirmed, the size of its messages, and each with its
         log time."""
@@ -153,22 +156,29 @@ class Subscriptions:
             self.release()
         for message in messages:
             kind = Kind.SHARD if message.shard else Kind.CHANNEL
-            if listeners := self._listeners(kind, message.channel, message.time_ms):
+            if listeners := self._listeners(kind, message.channel, message):
                 self._send(listeners, [WORDS[kind][2], message.channel, message.content], message.time_ms)
                 message.receivers += len(listeners)
             if message.shard:
                 continue
             for pattern, glob in list(self._globs.items()):
                 if glob.matches(message.channel):
-                    listeners = self._listeners(Kind.PATTERN, pattern, message.time_ms)
+                    listeners = self._listeners(Kind.PATTERN, pattern, message)
                     self._send(
                         listeners, [b"pmessage", pattern, message.channel, message.content], message.time_ms
                     )
                     message.receivers += len(listeners)
 
-    def _listeners(self, kind: Kind, name: bytes, time_ms: int) -> list[ClientState]:
-        """Return the subscribers of a channel or pattern that may get a message of this log time."""
-        command, clients = [WORDS[kind][0], name], [*self._clients[kind].get(name, ())]
+    def _listeners(self, kind: Kind, name: bytes, message: Publication) -> list[ClientState]:
+        """Return the subscribers of a channel or pattern that may get a message."""
+        command, clients, time_ms = (
+            [WORDS[kind][0], name],
+            [*self._clients[kind].get(name, ())],
+            message.time_ms,
+        )
+        for client in clients:
+            if client.database != message.database and time_ms:
+                self.crossings[b"a Pub/Sub message", message.database, client.database] = time_ms
         return [client for client in clients if _is_new(client, time_ms) and self._may_hear(client, command)]
 
     def _send(self, clients: Iterable[ClientState], items: list[Reply], time_ms: int) -> None:

@@ -1,0 +1,1 @@
+"""`balsadb shard`, and how other commands find all shards of a cluster."""

@@ -1,0 +1,63 @@
+"""The commands `balsadb shard ...` and their flags. `listing.py` and `split.py` do the work."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from balsadb.cli.contact import with_contact
+from balsadb.cli.flags import Json, Seconds
+from balsadb.client.tools.contact import Contact
+
+app = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help="Give a database servers of its own.")
+
+
+@app.command(name="list")
+@with_contact
+def list_(contact: Contact, timeout: Seconds = 2.0, as_json: Json = False) -> None:
+    """Show the shards with their databases and servers, and the nodes that wait for a split.
+
+    \b
+    balsadb shard list
+    """
+    from balsadb.cli.shard.listing import show
+
+    show(contact, timeout, as_json)
+
+
+@app.command()
+@with_contact
+def split(
+    name: Annotated[str, typer.Argument(metavar="NAME", show_default=False)],
+    databases: Annotated[
+        list[int],
+        typer.Option("--database", metavar="N", min=1, max=15, help="The database to move. May be repeated."),
+    ],
+    contact: Contact,
+    nodes: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N", min=1, help="How many new nodes to wait for.  [default: as many as vote now]"
+        ),
+    ] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would happen.")] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Split although it breaks traffic or clients.")
+    ] = False,
+    timeout: Annotated[
+        float, typer.Option(metavar="SECONDS", min=0.1, help="Give up after this long without progress.")
+    ] = 60.0,
+) -> None:
+    """Move a database to a new shard while it serves. A split can't be undone.
+
+    First start the shard's nodes with `balsadb serve --join ADDRESS --shard NAME`. The command waits until
+    they have copied the data. It can be interrupted and repeated at any time. See docs/shards.md.
+
+    \b
+    balsadb shard split cache --database 1 --dry-run
+    balsadb shard split cache --database 1
+    """
+    from balsadb.cli.shard.split import Split
+
+    Split(contact, name, databases, nodes, timeout).run(dry_run=dry_run, force=force)

@@ -1,0 +1,103 @@
+"""Finds all shards of a cluster from the address of any one node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from typing import Any
+
+from balsadb.client.core.call import Address
+from balsadb.client.protocol.encoding import Word
+from balsadb.client.tools.contact import Contact
+from balsadb.errors import AuthenticationError, ClientError, CommandError, ProtocolError
+from balsadb.kv.protocol.shard_map import Shard, ShardMap
+from balsadb.shards.reports import ASK_FOR_REPORT, Report, read_report
+from balsadb.util.address import format_address, parse_address
+
+THREADS_MAX = 32
+
+
+@dataclass(frozen=True)
+class Found:
+    """One shard, as its own nodes describe it, or else as others do."""
+
+    shard: Shard
+    databases: tuple[int, ...]
+    """The databases that it owns now."""
+    reports: dict[str, Report]
+    """The replies of its nodes by address, the one that has applied most first. Empty if none answers."""
+    contact: Contact
+    """How a command reaches this shard."""
+
+    @property
+    def map(self) -> ShardMap:
+        """The shard's own map, with its newcomers and its fence; empty if no node answers."""
+        return next((report.map for report in self.reports.values()), ShardMap())
+
+
+def ask_all(
+    contact: Contact, servers: Iterable[str], words: Sequence[Word], seconds: float
+) -> dict[str, Any]:
+    """Ask servers at the same time. Return each one's reply, or the error that it has raised."""
+
+    def ask(server: str) -> Any:
+        try:
+            return contact.ask(parse_address(server), words, seconds)
+        except (ClientError, ProtocolError) as error:
+            return error
+
+    asked = list(dict.fromkeys(servers))
+    with ThreadPoolExecutor(THREADS_MAX) as pool:
+        return dict(zip(asked, pool.map(ask, asked), strict=True))
+
+
+def find_shards(contact: Contact, seconds: float) -> list[Found]:
+    """Return the shards, home first; none if no node has ever asked to join one.
+
+    Raises ClientError if no server answers, or if they refuse the login or the permission.
+    """
+    given = _format(contact.addresses)
+    replies = ask_all(contact, given, ASK_FOR_REPORT, seconds)
+    reports = _read(replies)
+    if not reports:
+        _raise_unless_older(contact, list(replies.values()))
+    merged = max(
+        (report.map for report in reports.values()), key=lambda one: len(one.shards), default=ShardMap()
+    )
+    while True:
+        reports = {server: one for server, one in reports.items() if one.map.family == merged.family}
+        for report in reports.values():
+            merged = merged.merged(report.map)
+        new = [server for shard in merged.shards for server in shard.servers if server not in replies]
+        if not new:
+            break
+        replies |= ask_all(contact, new, ASK_FOR_REPORT, seconds)
+        reports = _read(replies)
+    newest = sorted(reports.items(), key=lambda item: -item[1].applied_index)
+    found = []
+    for shard in merged.shards:
+        own = {server: report for server, report in newest if report.map.own == shard.key}
+        servers = ",".join(dict.fromkeys([*shard.servers, *own]))
+        found.append(Found(shard, merged.owned_by(shard), own, replace(contact, servers=servers)))
+    return found
+
+
+def _format(addresses: Iterable[Address]) -> list[str]:
+    return [format_address(*address) for address in addresses]
+
+
+def _read(replies: dict[str, Any]) -> dict[str, Report]:
+    return {server: report for server, reply in replies.items() if (report := read_report(reply)) is not None}
+
+
+def _raise_unless_older(contact: Contact, errors: list[Any]) -> None:
+    """Raise why no server has sent a report, unless one is of a release that has no shards."""
+    for error in errors:
+        if (
+            isinstance(error, CommandError)
+            and error.code == "ERR"
+            and not isinstance(error, AuthenticationError)
+        ):
+            return
+    raise next((one for one in errors if isinstance(one, CommandError)), None) or contact.no_server(errors)

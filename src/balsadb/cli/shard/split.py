@@ -1,0 +1,225 @@
+"""`balsadb shard split`. It only asks for a fence; the nodes decide, so it may die at any step."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from balsadb.cli.shard.breakage import find_breakage
+from balsadb.cli.shard.family import Found, ask_all, find_shards
+from balsadb.cli.shard.listing import spell
+from balsadb.client.protocol.error_classes import ErrorClass, judge
+from balsadb.client.tools.ask import pairs
+from balsadb.client.tools.contact import Contact, reason
+from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
+from balsadb.kv.protocol.shard_map import HOME, is_shard_name
+from balsadb.shards.reports import ASK_FOR_REPORT, Report, read_report
+from balsadb.util.address import parse_address
+from balsadb.util.printable import say
+
+ASK_SECONDS: Final = 1.0
+FENCE_SECONDS: Final = 6.0
+PAUSE_SECONDS: Final = 0.2
+RETRY_SECONDS: Final = 3.0
+"""After an aborted split, clients are served for this long before the next attempt."""
+ATTEMPTS_MAX: Final = 5
+SAY_SECONDS: Final = 2.0
+
+
+class Split:
+    """One run of the command. Each round looks at the cluster anew, and takes the step that is due."""
+
+    def __init__(
+        self, contact: Contact, name: str, databases: Sequence[int], nodes: int | None, timeout: float
+    ) -> None:
+        if not is_shard_name(name) or name == HOME:
+            raise UsageError(
+                f"a shard's name has up to 40 lower-case letters, digits and hyphens, and is not {HOME}"
+            )
+        self._contact = contact
+        self._name = name
+        self._databases = tuple(sorted(set(databases)))
+        self._what = f"database{'s' * (len(self._databases) > 1)} {spell(self._databases)}"
+        self._nodes = nodes
+        self._timeout = timeout
+        self._stage = ""
+        self._progress: object = None
+        self._progress_at = self._said_at = time.monotonic()
+        self._said = ""
+        self._fence = self._attempts = 0
+        """The index of the fence that this run has seen last, and the number of those that were aborted."""
+
+    def run(self, *, dry_run: bool, force: bool) -> None:
+        """Split, or only say what would happen. Raises BalsaError unless the new shard serves in the end."""
+        shards = find_shards(self._contact, ASK_SECONDS)
+        if dry_run:
+            self._foretell(shards)
+            return
+        while not self._step(shards, force):
+            if time.monotonic() > self._progress_at + self._timeout:
+                raise BalsaError(f"no progress for {self._timeout:g} s: {self._stage}; run the command again")
+            time.sleep(PAUSE_SECONDS)
+            known = ",".join(found.contact.servers or "" for found in shards if found.contact.servers)
+            try:
+                shards = find_shards(
+                    Contact(known, self._contact.credentials) if known else self._contact, ASK_SECONDS
+                )
+            except AuthenticationError:
+                raise
+            except ClientError as error:
+                self._note(str(error))
+
+    def _foretell(self, shards: list[Found]) -> None:
+        if self._find_child(shards) is not None:
+            say(f"the shard {self._name} has {self._what} already")
+            return
+        parent = self._find_parent(shards)
+        waiting = [] if parent is None else self._newcomers(parent)
+        if parent is None or not waiting:
+            raise BalsaError(self._how_to_start(parent))
+        say(f"{self._what} would move from {parent.shard.name} to {self._name}: {','.join(waiting)}")
+        if stage := self._find_missing(parent) or self._find_lagging(parent)[0]:
+            say(f"not yet: {stage}")
+        broken = find_breakage(parent, self._databases, ASK_SECONDS)
+        for sentence in broken:
+            say(f"breaks: {sentence}")
+        say("the split needs --force" if broken else "no traffic or client is known that it would break")
+
+    def _step(self, shards: list[Found], force: bool) -> bool:
+        """Take the next step; tell whether the new shard serves."""
+        if (child := self._find_child(shards)) is not None:
+            return self._await_service(child)
+        parent = self._find_parent(shards)
+        if parent is None or not self._newcomers(parent):
+            is_down = parent is not None and not parent.reports
+            self._note("no server of the database's shard answers" if is_down else self._how_to_start(parent))
+        elif (fence := parent.map.fence) is not None:
+            self._fence = fence.index if fence.shard == self._name else self._fence
+            self._note(
+                f"database {spell(fence.databases)} is fenced; the new nodes sync their copies", fence.index
+            )
+        elif self._fence:
+            self._await_abort(parent)
+        elif stage := self._find_missing(parent):
+            self._note(stage, len(self._newcomers(parent)))
+        elif (lagging := self._find_lagging(parent))[0]:
+            self._note(*lagging)
+        else:
+            self._check_breakage(parent, force)
+            self._ask_for_fence(parent)
+        return False
+
+    def _note(self, stage: str, progress: object = None) -> None:
+        """Show the stage. `progress` changes while that stage moves on."""
+        now, self._stage = time.monotonic(), stage
+        if progress is not None and progress != self._progress:
+            self._progress, self._progress_at = progress, now
+        is_same_kind = stage.split()[:3] == self._said.split()[:3]
+        if stage != self._said and (not is_same_kind or now >= self._said_at + SAY_SECONDS):
+            self._said, self._said_at = stage, now
+            say(stage)
+
+    # ------------------------------------------------------------ before the fence
+
+    def _find_parent(self, shards: list[Found]) -> Found | None:
+        owners = [found for found in shards if set(found.databases) & set(self._databases)]
+        if len(owners) > 1:
+            raise UsageError(f"{self._what} are in different shards; a split takes them from one")
+        if owners and owners[0].databases == self._databases:
+            raise UsageError(f"the shard {owners[0].shard.name} has nothing but {self._what}")
+        for found in shards:
+            if found not in owners and self._newcomers(found):
+                raise UsageError(
+                    f"the nodes of {self._name} have joined {found.shard.name}, which does not have "
+                    f"{self._what}. Remove them there, and start them again with --join {_first(owners[0])}"
+                )
+        return owners[0] if owners else None
+
+    def _newcomers(self, parent: Found) -> list[str]:
+        return [one.client_address for one in parent.map.newcomers if one.shard == self._name]
+
+    def _how_to_start(self, parent: Found | None) -> str:
+        server = "ADDRESS" if parent is None else _first(parent)
+        flags = f"--join {server} --shard {self._name} --listen HOST:PORT --data-dir DIR"
+        return f"no node waits for the shard {self._name}; start them with: balsadb serve {flags}"
+
+    def _find_missing(self, parent: Found) -> str:
+        found, wanted = len(self._newcomers(parent)), self._nodes or len(parent.shard.servers)
+        return f"only {found} of {wanted} new nodes have joined (see --nodes)" if found < wanted else ""
+
+    def _find_lagging(self, parent: Found) -> tuple[str, object]:
+        """Say which new node lacks what the parent had applied a moment ago, and how far all are."""
+        target = max(report.applied_index for report in parent.reports.values())
+        time.sleep(PAUSE_SECONDS)
+        replies = ask_all(self._contact, self._newcomers(parent), ASK_FOR_REPORT, ASK_SECONDS)
+        stages, progress = [], []
+        for server, reply in replies.items():
+            report = read_report(reply)
+            if report is None:
+                stages.append(f"the new node {server} does not answer: {reason(reply)}")
+            elif report.applied_index < target:
+                stages.append(f"the new node {server} {_describe_lag(report, target)}")
+                progress.append((report.applied_index, report.received_bytes))
+        return "; ".join(stages), progress or None
+
+    def _check_breakage(self, parent: Found, force: bool) -> None:
+        broken = find_breakage(parent, self._databases, ASK_SECONDS)
+        if broken and not force:
+            lines = "".join(f"\n{sentence}" for sentence in broken)
+            raise BalsaError(f"the split would break this; --force splits anyway:{lines}")
+        for sentence in () if self._attempts else broken:
+            say(f"forced: {sentence}")
+
+    def _ask_for_fence(self, parent: Found) -> None:
+        server = min(parent.reports, key=lambda one: one not in parent.shard.servers)
+        words = ["RAFT", "SHARD", "FENCE", self._name, *map(str, self._databases)]
+        try:
+            self._fence = int(self._contact.ask(parse_address(server), words, FENCE_SECONDS))
+            self._note(
+                f"database {spell(self._databases)} is fenced; the new nodes sync their copies", self._fence
+            )
+        except CommandError as error:
+            if judge(str(error).encode()) not in (ErrorClass.NOT_APPLIED, ErrorClass.OPEN):
+                raise
+            self._note(f"{server} says {error}")
+        except ClientError as error:
+            self._note(str(error))
+
+    # ------------------------------------------------------------- after the fence
+
+    def _await_abort(self, parent: Found) -> None:
+        if max(report.applied_index for report in parent.reports.values()) < self._fence:
+            return
+        self._fence, self._attempts = 0, self._attempts + 1
+        why = "a new node was too slow, or users or functions have changed meanwhile"
+        if self._attempts == ATTEMPTS_MAX:
+            raise BalsaError(f"the split was aborted {ATTEMPTS_MAX} times: {why}. Nothing has moved")
+        self._note(f"the split was aborted, and {parent.shard.name} serves again: {why}", self._attempts)
+        time.sleep(RETRY_SECONDS)
+
+    def _find_child(self, shards: list[Found]) -> Found | None:
+        child = next((found for found in shards if found.shard.name == self._name), None)
+        if child is not None and child.shard.databases != self._databases:
+            raise UsageError(
+                f"the shard {self._name} exists, and was split off with {spell(child.shard.databases)}"
+            )
+        return child
+
+    def _await_service(self, child: Found) -> bool:
+        replies = ask_all(self._contact, child.reports, ["RAFT", "STATUS"], ASK_SECONDS)
+        if any(pairs(reply).get("ready") for reply in replies.values()):
+            say(f"the shard {self._name} serves {self._what} at {','.join(child.shard.servers)}")
+            return True
+        self._note(f"the split is decided; {self._name} serves once a majority of its nodes runs", "decided")
+        return False
+
+
+def _first(found: Found) -> str:
+    return next(iter(found.shard.servers), "ADDRESS")
+
+
+def _describe_lag(report: Report, target: int) -> str:
+    if report.snapshot_bytes:
+        return f"has {report.received_bytes >> 20:,} of {report.snapshot_bytes >> 20:,} MiB of a snapshot"
+    return f"has applied {report.applied_index:,} of {target:,} log entries"

@@ -1,0 +1,62 @@
+"""Decides which shard a core talks to, and what becomes of its session when that changes (rule D4)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from balsadb.client.core.call import Address
+from balsadb.client.core.call_queue import CallQueue
+from balsadb.client.core.server_selector import ServerSelector
+from balsadb.client.core.session import Session
+from balsadb.client.core.topology import Topology
+from balsadb.client.protocol.handshake import read_hello
+from balsadb.kv.protocol.reply import ErrorReply
+
+WRONG_SHARD: Final = ErrorReply(b"ELSEWHERE it belongs to a shard that does not have the database")
+
+
+class Route:
+    """A core follows its database. Without shards, it never leaves the first topology."""
+
+    def __init__(
+        self, given: Sequence[Address], database: int, selector: ServerSelector, calls: CallQueue
+    ) -> None:
+        self.is_free = False
+        """Set for a command that any shard can answer, until the next `select`."""
+        self._given = given
+        self._database = database
+        self._selector = selector
+        self._calls = calls
+        self._sessions: dict[Topology, Session | None] = {}
+        """The idle sessions in other shards, for a client that selects a database there again."""
+
+    def select(self, database: int, current: Topology) -> bool:
+        """Note the connection's database; tell whether another shard has it."""
+        self._database, self.is_free = database, False
+        return current.directory.owner(database) is not current
+
+    def follow(self, current: Topology) -> Topology:
+        """Return the shard to talk to. If that is another one, switch the servers and the session."""
+        directory = current.directory
+        wanted = directory.owner(self._database)
+        if self.is_free:
+            wanted = directory.after(current) if self._selector.has_failed_round else current
+        if wanted is current:
+            return current
+        if wanted is directory.root or not (wanted.members and self._calls.options.discover):
+            self._selector.begin(self._given, wanted, ())
+        else:
+            self._selector.begin(wanted.members, wanted, self._given)
+        # A session with unanswered writes goes along: their shard was split, and the child has inherited it.
+        session = self._calls.session
+        if session is None or (session.id and session.is_idle):
+            self._sessions[current], other = session, self._sessions.pop(wanted, None)
+            self._calls.session = None if other is None or other.is_over else other
+        return wanted
+
+    def take_members(self, reply: Any, has_tag: bool, current: Topology, is_current: bool) -> None:
+        """Learn from the reply to a core's own query. An older connection may belong to another shard."""
+        _, members, _, shards = read_hello(reply) if has_tag else [None, reply, None, None]
+        if shards is not None or is_current or current is current.directory.root:
+            current.directory.take_hello(members, shards, current, True)

@@ -1,0 +1,268 @@
+"""The internal command that changes the shard map, which RAFT SHARD puts into the log.
+
+    JOIN family shard id peer-address client-address    a node wants to become a member of a new shard
+    FORGET id                                           it was removed
+    FENCE shard database [database ...]                 a split begins; the reply is the entry's index
+    PREPARED index id                                   a newcomer has synced the state at that fence
+    ABORT index                                         the split does not happen
+    SERVERS [address ...]                               this shard's voters; a new shard also drops other data
+    MERGE map [catalog]                                 what another shard knows; the reply is the new map
+    AS nonce user born command [argument ...]           another shard's client changes users or functions
+
+The last PREPARED decides a split, unless the fence was aborted before (rule D3). Each of these commands may
+be repeated, or arrive late.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from balsadb.kv.apply.acl import decode_users
+from balsadb.kv.commands import acl
+from balsadb.kv.commands.arguments import take_integer
+from balsadb.kv.commands.crossing import changes_catalog, end_catalog_change, set_map
+from balsadb.kv.commands.databases import database_number
+from balsadb.kv.commands.functions import function
+from balsadb.kv.commands.sessions import Attempt
+from balsadb.kv.protocol.batch import ONCE
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, unknown_command
+from balsadb.kv.protocol.limits import SESSION_NONCE_BYTES_MAX
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.kv.protocol.shard_map import (
+    HOME,
+    NODES_MAX,
+    SHARDS_MAX,
+    Fence,
+    Newcomer,
+    Shard,
+    ShardMap,
+    decode_map,
+    is_address,
+    is_shard_name,
+)
+from balsadb.kv.protocol.wrappers import unwrap_once
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.session_record import CommandRecord, checksum_of
+from balsadb.kv.state.shared import SharedState
+from balsadb.kv.store.databases import DATABASES
+from balsadb.lua import Kept
+from balsadb.util.messagepack import Decoder
+
+SHARD: Final = b"RAFT.SHARD"
+FORWARDED_TTL_MS: Final = 600_000
+"""For this long, home recognizes a change of the catalog that is forwarded again."""
+
+_CATALOG: Final = Decoder(tuple[bytes, tuple[Kept, ...]])
+_ONLY_NODES: Final = ErrorReply(b"NOPERM only nodes and the user default may send this RAFT SHARD command")
+_OTHER_FAMILY: Final = ErrorReply(b"ERR this shard belongs to another cluster")
+_SPLITTING: Final = ErrorReply(b"TRYAGAIN another split is in progress; nothing was done", by_node=True)
+
+
+def encode_catalog(state: SharedState) -> bytes:
+    """Return the users and functions as MERGE takes them."""
+    return msgspec.msgpack.encode((state.users.data, state.libraries.kept))
+
+
+def shard(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `RAFT.SHARD action [argument ...]`."""
+    if not space.features.shards:
+        return unknown_command(argv)
+    action = argv[1][:16].upper()
+    handler, least, most = _ACTIONS.get(action, (_join, 1, 0))
+    if not least <= len(argv) - 2 <= most:
+        return SYNTAX_ERROR
+    if space.caller is not None and action != b"FENCE":
+        return _ONLY_NODES
+    try:
+        return handler(space, space.state.shards.map, argv[2:])
+    except msgspec.MsgspecError:
+        return SYNTAX_ERROR
+
+
+def _refusal(text: str) -> ErrorReply:
+    return ErrorReply(b"ERR " + text.encode())
+
+
+def _text(word: bytes, is_valid: Callable[[str], bool]) -> str:
+    text = word.decode("latin-1")
+    if not is_valid(text):
+        raise CommandFailed(SYNTAX_ERROR)
+    return text
+
+
+# ------------------------------------------------------------------------------ splits
+
+
+def _join(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    name, node = _text(words[1], is_shard_name), take_integer(words[2])
+    new = Newcomer(name, node, _text(words[3], is_address), _text(words[4], is_address))
+    if not 0 < node < 2**16:
+        return SYNTAX_ERROR
+    if not shards.shards:
+        shards = ShardMap(_text(words[0], is_shard_name), shards=(Shard(HOME, 0, tuple(range(DATABASES))),))
+    if new in shards.newcomers:
+        return OK
+    if shards.named(name) is not None:
+        return _refusal(f"the shard {name} exists already")
+    if any(one.id == node or one.peer_address == new.peer_address for one in shards.newcomers):
+        return _refusal(f"another new node has the id {node} or the address {new.peer_address}")
+    if len(shards.newcomers) >= NODES_MAX or len(shards.shards) >= SHARDS_MAX:
+        return _refusal(f"a cluster has at most {SHARDS_MAX} shards, and {NODES_MAX} nodes that wait for one")
+    # A split in progress would leave the node behind.
+    fence = None if shards.fence is not None and shards.fence.shard == name else shards.fence
+    set_map(space, replace(shards, newcomers=(*shards.newcomers, new), fence=fence))
+    return OK
+
+
+def _forget(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    node, fence = take_integer(words[0]), shards.fence
+    left = tuple([one for one in shards.newcomers if one.id != node])
+    set_map(space, replace(shards, newcomers=left, fence=None if fence and node in fence.nodes else fence))
+    return OK
+
+
+def _fence(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    name = _text(words[0], is_shard_name)
+    databases = tuple(sorted({database_number(word) for word in words[1:]}))
+    nodes = tuple(sorted([one.id for one in shards.newcomers if one.shard == name]))
+    if shards.fence is not None:
+        is_same = (shards.fence.shard, shards.fence.databases) == (name, databases)
+        return shards.fence.index if is_same else _SPLITTING
+    if not nodes or shards.named(name) is not None:
+        return _refusal(f"no node waits here to become the shard {name}")
+    owned = shards.owned_by(shards.itself)
+    if 0 in databases or not set(databases) < set(owned):
+        return _refusal("a split moves databases of this shard, but neither database 0 nor the last one")
+    set_map(space, replace(shards, fence=Fence(space.index, name, databases, nodes)))
+    return space.index
+
+
+def _prepared(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    index, node, fence = take_integer(words[0]), take_integer(words[1]), shards.fence
+    if fence is None or fence.index != index or node not in fence.nodes:
+        return OK
+    prepared = tuple(sorted({*fence.prepared, node}))
+    if prepared == fence.nodes:
+        _take(space, after_split(shards, fence))
+    else:
+        set_map(space, replace(shards, fence=replace(fence, prepared=prepared)))
+    return OK
+
+
+def after_split(shards: ShardMap, fence: Fence) -> ShardMap:
+    """Return the parent's map once a split is decided."""
+    servers = tuple([one.client_address for one in shards.newcomers if one.id in fence.nodes])
+    child = Shard(fence.shard, fence.index, fence.databases, servers, 0, shards.itself.catalog)
+    others = tuple([one for one in shards.newcomers if one.id not in fence.nodes])
+    return replace(shards.having(child), newcomers=others, fence=None)
+
+
+def _abort(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    if shards.fence is not None and shards.fence.index == take_integer(words[0]):
+        set_map(space, replace(shards, fence=None))
+    return OK
+
+
+def _take(space: Keyspace, shards: ShardMap) -> None:
+    """Replace the map, and delete the databases that belong to other shards by it."""
+    before = space.state.shards
+    set_map(space, replace(shards, is_swept=True))
+    dropped = before.foreign if before.map.is_swept else 0
+    lost, selected = space.state.shards.foreign & ~dropped, space.database
+    for number in range(DATABASES):
+        if lost >> number & 1:
+            space.select(number)
+            space.clear_database()
+    space.select(selected)
+    space.check_memory()
+
+
+# ----------------------------------------------------------------------- between shards
+
+
+def _servers(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    own, servers = shards.itself, tuple([_text(word, is_address) for word in words])
+    if servers != own.servers:
+        own = replace(own, servers=servers, servers_version=own.servers_version + 1)
+    if shards.shards:
+        _take(space, shards.having(own))
+    return OK
+
+
+def _merge(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    other = decode_map(words[0])
+    if not other.shards or other.shards[0].born:
+        return SYNTAX_ERROR
+    if other.family != shards.family:
+        return _OTHER_FAMILY
+    merged, own = shards.merged(other), shards.itself
+    if len(merged.shards) > SHARDS_MAX:
+        return SYNTAX_ERROR
+    if merged.owned_by(merged.itself) != shards.owned_by(own):
+        merged = replace(merged, fence=None)  # `balsadb recover` has lost a split
+    version = other.shards[0].catalog
+    if len(words) > 1 and space.state.shards.is_child and version > own.catalog:
+        _take_catalog(space, *_CATALOG.decode(words[1]))
+        merged = replace(merged.having(replace(merged.itself, catalog=version)), fence=None)
+    _take(space, merged)
+    if not space.state.shards.is_child and any(one.catalog > own.catalog for one in merged.shards):
+        end_catalog_change(space)  # `balsadb recover` has lost a change, which the others must lose too
+    return space.state.shards.data
+
+
+def _take_catalog(space: Keyspace, users: bytes, libraries: tuple[Kept, ...]) -> None:
+    state = space.state
+    kept = {(user.name, user.born) for user in decode_users(users)}
+    for user in list(state.users):
+        if (user.name, user.born) not in kept:
+            state.sessions.end_former(user.name, space.index)
+    state.users.load(users)
+    if libraries != state.libraries.kept:
+        space.change_state(libraries=Libraries(libraries))
+
+
+def _run_as(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    """Run a command once for each nonce, with a user's permissions. The result is a list of its reply."""
+    nonce, born, command = words[0], take_integer(words[2]), words[3:]
+    least = acl.WRITES.get(command[0], (function, 2))[1]
+    if not changes_catalog(command) or unwrap_once(command) is not command or len(command) < least:
+        return SYNTAX_ERROR
+    if not 0 < len(nonce) <= SESSION_NONCE_BYTES_MAX:
+        return SYNTAX_ERROR
+    session = space.state.sessions.open(nonce, FORWARDED_TTL_MS, (space.index, space.position))
+    if isinstance(session, ErrorReply):
+        return session
+    attempt = Attempt(CommandRecord(checksum_of(command)))
+    reply = attempt.begin(space, [ONCE, session, b"1", b"1"])
+    if attempt.admitted:
+        reply = attempt.end(space, _change_catalog(space, words[1], born, command))
+    elif isinstance(reply, ErrorReply) and reply.by_node:
+        return reply
+    return [reply]
+
+
+def _change_catalog(space: Keyspace, user: bytes, born: int, command: list[bytes]) -> Reply:
+    account = space.state.users.find(user, born)
+    refusal = None if account is None else account.refuse(command, space.features.level)
+    try:
+        return refusal or acl.WRITES.get(command[0], (function, 2))[0](space, command)
+    except CommandFailed as refused:
+        return refused.refusal
+
+
+_ACTIONS: Final[dict[bytes, tuple[Callable[[Keyspace, ShardMap, list[bytes]], Reply], int, int]]] = {
+    b"JOIN": (_join, 5, 5),
+    b"FORGET": (_forget, 1, 1),
+    b"FENCE": (_fence, 2, 1 + DATABASES),
+    b"PREPARED": (_prepared, 2, 2),
+    b"ABORT": (_abort, 1, 1),
+    b"SERVERS": (_servers, 0, NODES_MAX),
+    b"MERGE": (_merge, 1, 2),
+    b"AS": (_run_as, 5, 2**31),
+}
+"""Each action's handler, with the least and the most arguments."""

@@ -1,0 +1,153 @@
+"""Which shard owns which database, as one shard's log records it (docs/architecture/shards.md).
+
+A database only ever moves from a shard to a new child of it, whose log continues the parent's. So among the
+shards that were born with a database, the one with the highest birth index owns it, and two maps merge by
+taking the union.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from balsadb.util.messagepack import Decoder
+
+HOME: Final = "home"
+"""The name of the original cluster. It keeps database 0, and orders the changes of users and functions."""
+HOME_KEY: Final = "home@0"
+SHARDS_MAX: Final = 256
+NODES_MAX: Final = 64
+"""Limit on the addresses of one shard, and on the newcomers of one parent."""
+
+_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,39}")
+_ADDRESS: Final = re.compile(r"[\w.\-\[\]:%]{1,260}:\d{1,5}", re.ASCII)
+
+
+class Shard(msgspec.Struct, frozen=True):
+    """One Raft group."""
+
+    name: str
+    born: int
+    """The index of the fence in its parent's log; 0 for home."""
+    databases: tuple[int, ...]
+    """The databases that it had at its birth."""
+    servers: tuple[str, ...] = ()
+    """The client addresses of its voters."""
+    servers_version: int = 0
+    catalog: int = 0
+    """The version of the users and functions that it has committed, at least."""
+
+    @property
+    def key(self) -> str:
+        """What identifies the shard, even if two parents have used its name at the same time."""
+        return f"{self.name}@{self.born}"
+
+
+class Newcomer(msgspec.Struct, frozen=True):
+    """A node that follows its parent as a learner, to become a member of a new shard."""
+
+    shard: str
+    id: int
+    peer_address: str
+    client_address: str
+
+
+class Fence(msgspec.Struct, frozen=True):
+    """A split that is not decided yet."""
+
+    index: int
+    shard: str
+    databases: tuple[int, ...]
+    nodes: tuple[int, ...]
+    prepared: tuple[int, ...] = ()
+    """Those of `nodes` that have synced the state at `index`."""
+
+
+class ShardMap(msgspec.Struct, frozen=True):
+    """What one shard knows of all. It is empty until the first newcomer joins."""
+
+    family: str = ""
+    """Home's cluster id at that time. Only maps of one family merge."""
+    own: str = HOME_KEY
+    """The key of the shard whose map this is."""
+    shards: tuple[Shard, ...] = ()
+    """In the order of their birth indexes, so home is the first."""
+    newcomers: tuple[Newcomer, ...] = ()
+    fence: Fence | None = None
+    is_swept: bool = True
+    """False while a new shard still has its parent's other databases."""
+
+    def find(self, key: str) -> Shard | None:
+        """Return the shard with a key."""
+        return next((shard for shard in self.shards if shard.key == key), None)
+
+    def named(self, name: str) -> Shard | None:
+        """Return the shard with a name."""
+        return next((shard for shard in self.shards if shard.name == name), None)
+
+    @property
+    def itself(self) -> Shard:
+        """The shard whose map this is."""
+        return self.find(self.own) or Shard(HOME, 0, ())
+
+    def owner(self, database: int) -> Shard | None:
+        """Return the shard that owns a database; None if the map is empty."""
+        return next((shard for shard in reversed(self.shards) if database in shard.databases), None)
+
+    def owned_by(self, shard: Shard) -> tuple[int, ...]:
+        """Return the databases that a shard owns now."""
+        return tuple([number for number in shard.databases if self.owner(number) == shard])
+
+    def having(self, shard: Shard) -> ShardMap:
+        """Return a copy in which a shard is added or replaced."""
+        shards = [*[one for one in self.shards if one.key != shard.key], shard]
+        return replace(self, shards=tuple(sorted(shards, key=lambda one: (one.born, one.name))))
+
+    def merged(self, other: ShardMap) -> ShardMap:
+        """Return a copy with what another map knows of the shards, except this shard's catalog version."""
+        merged = self
+        for theirs in other.shards:
+            ours = merged.find(theirs.key) or theirs
+            newer = theirs if theirs.servers_version > ours.servers_version else ours
+            catalog = ours.catalog if ours.key == self.own else max(ours.catalog, theirs.catalog)
+            merged = merged.having(replace(newer, catalog=catalog))
+        return merged
+
+
+_DECODER: Final = Decoder(ShardMap)
+
+
+def encode_map(shards: ShardMap) -> bytes:
+    """Return the stored form of a map; empty for the empty map."""
+    return msgspec.msgpack.encode(shards) if shards.shards else b""
+
+
+def decode_map(data: bytes) -> ShardMap:
+    """Decode the output of `encode_map`. Raises MsgspecError if it is malformed or exceeds a limit."""
+    found = _DECODER.decode(data) if data else ShardMap()
+    if len(found.shards) > SHARDS_MAX or not all(_is_sound(shard) for shard in found.shards):
+        raise msgspec.ValidationError("a shard is malformed, or there are too many")
+    return found
+
+
+def _is_sound(shard: Shard) -> bool:
+    numbers = shard.born, shard.servers_version, shard.catalog
+    return (
+        is_shard_name(shard.name)
+        and all(0 <= number < 2**62 for number in numbers)
+        and len(shard.servers) <= NODES_MAX
+        and all(is_address(server) for server in shard.servers)
+    )
+
+
+def is_shard_name(text: str) -> bool:
+    """Tell whether a shard can have this name."""
+    return _NAME.fullmatch(text) is not None
+
+
+def is_address(text: str) -> bool:
+    """Tell whether a text can be HOST:PORT, and has no separator of the replies that list addresses."""
+    return _ADDRESS.fullmatch(text) is not None

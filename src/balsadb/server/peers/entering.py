@@ -1,0 +1,38 @@
+"""The first start of a node that joins: it finds its cluster, and later asks to be added."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+from balsadb.errors import UsageError
+from balsadb.replica.replica import Replica
+from balsadb.server.config import ServeConfig
+from balsadb.server.peers import joining
+from balsadb.server.peers.client_ports import ClientPorts
+from balsadb.server.peers.shard_discovery import make_discovery
+
+
+async def find_cluster(config: ServeConfig, ports: ClientPorts) -> joining.Found:
+    """Ask for the cluster's members, which a new data directory does not know."""
+    if config.join is None and config.name is None and config.shard is None:
+        raise UsageError("this node does not know where its cluster is; start it with --join once more")
+    server = None if config.shard else config.join
+    return await joining.find(server or (await make_discovery(config, ports).find()).server, config.id, ports)
+
+
+def ask_in(
+    stack: contextlib.AsyncExitStack,
+    replica: Replica,
+    found: joining.Found,
+    config: ServeConfig,
+    introduce: Callable[[], Awaitable[None]],
+    ports: ClientPorts,
+) -> None:
+    """Start asking to be added, unless the node is a member already. One with `--shard` always is."""
+    if not found.known and config.shard is None:
+        asking = joining.ask_in(
+            replica, found.servers, config.peer_address, config.advertise, introduce, ports
+        )
+        stack.callback(asyncio.get_running_loop().create_task(asking, name="join").cancel)

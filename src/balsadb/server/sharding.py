@@ -1,0 +1,169 @@
+"""Runs a node's `shards.agent.Agent`, and does its I/O."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
+
+from balsadb.errors import BalsaError, LocalFault
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.state.ownership import Crossings, Ownership
+from balsadb.kv.store.metadata import StateMetadata
+from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.peers import joining
+from balsadb.server.peers.client_ports import ClientPorts
+from balsadb.server.peers.snapshots import SnapshotReceiver
+from balsadb.server.runtime.checkpoints import CheckpointWriter
+from balsadb.server.runtime.driver import Driver
+from balsadb.server.runtime.failure import stop_process
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.shards.agent import Agent
+from balsadb.shards.reports import directory_of
+from balsadb.shards.surroundings import Rewrite, make_report
+from balsadb.storage.directory.split import PreparedSplit
+
+
+class Sharding:
+    """Implements `Surroundings` for the agent, and `ShardView` for commands. Idle without shards."""
+
+    def __init__(
+        self,
+        driver: Driver,
+        checkpoints: CheckpointWriter,
+        split: PreparedSplit,
+        registry: ClientRegistry,
+        ports: ClientPorts,
+        receiver: SnapshotReceiver,
+    ) -> None:
+        self._receiver = receiver
+        self._replica = driver.replica
+        self._driver = driver
+        self._checkpoints = checkpoints
+        self._split = split
+        self._registry = registry
+        self._ports = ports
+        self._loop = asyncio.get_running_loop()
+        self._timer: asyncio.Handle | None = None
+        self._asking: set[asyncio.Task[None]] = set()
+        self._writing: set[asyncio.Task[None]] = set()
+        self._foreign = self.ownership.foreign
+        self.agent = Agent(self._replica, self, split.read())
+        self.is_adopted = asyncio.Event()
+        """Set when the node must start again, as a member of a new shard."""
+
+    def start(self) -> None:
+        """Begin to follow the shard map."""
+        self._replica.queues.shards.on_change = self._hurry
+        self._hurry()
+
+    async def stop(self) -> None:
+        """End all work, and wait for that on files."""
+        self._replica.queues.shards.on_change = lambda: None
+        if self._timer is not None:
+            self._timer.cancel()
+        for task in self._asking:
+            task.cancel()
+        await asyncio.gather(*self._asking, *self._writing, return_exceptions=True)
+
+    def _hurry(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_soon(self._step)
+
+    def _step(self) -> None:
+        self._send_listeners_away()
+        seconds = self.agent.step(int(self._loop.time() * 1000))
+        self._timer = None if seconds is None else self._loop.call_later(seconds, self._step)
+
+    def _send_listeners_away(self) -> None:
+        """Close the subscribers and client-side caches of a database that has moved."""
+        shards = self.ownership
+        lost, self._foreign = shards.foreign & ~self._foreign, shards.foreign
+        for connection in self._registry.cut_off.listeners() if lost else ():
+            refusal = shards.moved(connection.state.database)
+            if refusal is not None and lost >> connection.state.database & 1:
+                connection.flush()
+                if not connection.say_goodbye(refusal.text):
+                    connection.discard_and_close()
+
+    # --------------------------------------------------------------- `ShardView`
+
+    @property
+    def ownership(self) -> Ownership:
+        """The shard map, and the databases that this shard serves."""
+        return self._replica.view.shards
+
+    @property
+    def crossings(self) -> Crossings:
+        """The commands that have used two databases since this node started."""
+        return self._replica.machine.state.crossings
+
+    def directory(self) -> Reply:
+        """Return the shards as CLERK HELLO lists them."""
+        return directory_of(self.ownership.map, self._replica.configuration.cluster_id.hex())
+
+    def report(self) -> bytes:
+        """Return the reply to RAFT SHARDS."""
+        return make_report(self._replica, self._receiver.progress)
+
+    # ------------------------------------------------------------ `Surroundings`
+
+    def ask(
+        self, address: str, words: Sequence[bytes], seconds: float, done: Callable[[Reply], None]
+    ) -> None:
+        """Send a command to a client port."""
+        self._begin(self._asking, self._ask(address, words, seconds, done))
+
+    async def _ask(
+        self, address: str, words: Sequence[bytes], seconds: float, done: Callable[[Reply], None]
+    ) -> None:
+        reply: Reply = None
+        try:
+            async with asyncio.timeout(seconds):
+                reply = await joining.ask(address, words, self._ports)
+        except (OSError, BalsaError):
+            pass  # `balsadb doctor` reports a shard that can't be reached
+        done(reply)
+
+    def prepare(self, rewrite: Rewrite, done: Callable[[StateMetadata | None], None]) -> None:
+        """Copy the newest checkpoint in a worker thread."""
+        self._begin(self._writing, self._prepare(rewrite, done))
+
+    async def _prepare(self, rewrite: Rewrite, done: Callable[[StateMetadata | None], None]) -> None:
+        child = None
+        try:
+            child = await asyncio.to_thread(self._split.make, self._checkpoints.store, rewrite)
+        except (OSError, LocalFault) as error:
+            if await asyncio.to_thread(self._split.read) is not None:
+                stop_process(str(error))  # rule W4: the copy is there, and may not be durable
+            event_log.say("split-aborted", "warning", message=f"the state could not be copied: {error}")
+        done(child)
+
+    def discard(self, done: Callable[[], None]) -> None:
+        """Delete the copy in a worker thread."""
+        self._begin(self._writing, self._change(self._split.discard, done))
+
+    def adopt(self) -> None:
+        """Choose the copy, and set `is_adopted`."""
+        self._begin(self._writing, self._change(self._split.choose, self.is_adopted.set))
+
+    async def _change(self, work: Callable[[], None], done: Callable[[], None]) -> None:
+        try:
+            await asyncio.to_thread(work)
+        except LocalFault as error:
+            stop_process(str(error))
+        done()
+
+    def _begin(self, tasks: set[asyncio.Task[None]], work: Coroutine[Any, Any, None]) -> None:
+        task = self._loop.create_task(work, name="shards")
+        tasks.add(task)
+        task.add_done_callback(tasks.discard)
+
+    def wake(self) -> None:
+        """Let the replica run a turn."""
+        self._driver.wake()
+
+    def say(self, event: str, message: str) -> None:
+        """Write to the event log."""
+        event_log.say_always(event, "info", message=message)

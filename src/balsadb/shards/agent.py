@@ -1,0 +1,48 @@
+"""All that one node does for shards, besides applying the log."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.store.metadata import StateMetadata
+from balsadb.replica.replica import Replica
+from balsadb.shards.forwarding import Forwarding
+from balsadb.shards.gossip import Gossip
+from balsadb.shards.newcomer import Newcomer
+from balsadb.shards.parent import Parent
+from balsadb.shards.surroundings import Surroundings
+
+BUSY_SECONDS: Final = 0.01
+IDLE_SECONDS: Final = 0.1
+
+
+class Agent:
+    """Call `step` at the start, soon after `ShardRequests.on_change`, and when `step` asks for it."""
+
+    def __init__(self, replica: Replica, surroundings: Surroundings, prepared: StateMetadata | None) -> None:
+        """`prepared` is the metadata of the copy that an earlier process has made for a split."""
+        self._replica = replica
+        self._newcomer = Newcomer(replica, surroundings, prepared)
+        self._parent = Parent(replica, surroundings)
+        self._gossip = Gossip(replica, surroundings)
+        self._forwarding = Forwarding(replica, surroundings)
+
+    @property
+    def is_prepared(self) -> bool:
+        """Tell whether this node has a copy for a split. If so, it may be a member of the new shard."""
+        return self._newcomer.child is not None
+
+    def step(self, now_ms: int) -> float | None:
+        """Do what is due, and return the seconds until the next step; None in a cluster without shards."""
+        replica = self._replica
+        shards = replica.view.shards
+        self._newcomer.step(now_ms)
+        if not shards.map.shards:
+            return IDLE_SECONDS if self.is_prepared else None
+        self._forwarding.step(shards.map, now_ms)
+        is_current = replica.machine.applied_term == replica.node.term and not replica.is_broken
+        if replica.view.is_leader and is_current:
+            self._parent.lead(shards.map, now_ms)
+            self._gossip.lead(shards.map, now_ms)
+        is_busy = shards.holds_others or self.is_prepared or not replica.queues.shards.is_idle()
+        return BUSY_SECONDS if is_busy else IDLE_SECONDS

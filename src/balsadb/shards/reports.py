@@ -1,0 +1,75 @@
+"""What a node tells other nodes, clients and the command line about shards."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+import msgspec
+
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.shard_map import ShardMap
+
+ASK_FOR_REPORT = b"RAFT", b"SHARDS"
+ASK_FOR_TRAFFIC = b"RAFT", b"TRAFFIC"
+
+_T = TypeVar("_T")
+
+
+class Report(msgspec.Struct, frozen=True):
+    """The reply to RAFT SHARDS: one node's applied state, which may be stale."""
+
+    cluster_id: str
+    applied_index: int
+    map: ShardMap
+    received_bytes: int = 0
+    snapshot_bytes: int = 0
+    """The size of the snapshot that the node is receiving, if any."""
+
+
+class Crossing(msgspec.Struct, frozen=True):
+    """A kind of command, or of message, that has used two databases."""
+
+    what: str
+    one: int
+    other: int
+    seconds_ago: int
+
+
+class PlainClient(msgspec.Struct, frozen=True):
+    """A connection that would not follow its database to another shard."""
+
+    address: str
+    name: str
+    database: int
+
+
+class Traffic(msgspec.Struct, frozen=True):
+    """The reply to RAFT TRAFFIC: what one node has seen that a split could break."""
+
+    crossings: tuple[Crossing, ...]
+    clients: tuple[PlainClient, ...]
+
+
+def read_report(reply: object) -> Report | None:
+    """Decode a reply to RAFT SHARDS; None if it is anything else."""
+    return _read(reply, Report)
+
+
+def read_traffic(reply: object) -> Traffic | None:
+    """Decode a reply to RAFT TRAFFIC; None if it is anything else."""
+    return _read(reply, Traffic)
+
+
+def _read(reply: object, kind: type[_T]) -> _T | None:
+    try:
+        return msgspec.json.decode(reply, type=kind) if isinstance(reply, bytes) else None
+    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
+        return None
+
+
+def directory_of(shards: ShardMap, cluster_id: str) -> Reply:
+    """Return the last part of CLERK HELLO: the family, this shard, and each shard's databases and servers."""
+    rows: list[Reply] = [
+        [shard.key.encode(), [*shard.databases], ",".join(shard.servers).encode()] for shard in shards.shards
+    ]
+    return [(shards.family or cluster_id).encode(), shards.own.encode(), rows]

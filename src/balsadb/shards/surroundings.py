@@ -1,0 +1,66 @@
+"""What a node's `Agent` needs of its process, and of its replica."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Protocol, TypeAlias
+
+import msgspec
+
+from balsadb.kv.apply.splitting import SHARD
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.store.metadata import StateMetadata
+from balsadb.replica.replica import Replica
+from balsadb.replica.requests.request import Request
+from balsadb.shards.reports import Report
+
+Rewrite: TypeAlias = Callable[[StateMetadata], StateMetadata | None]
+"""Turns a parent's metadata into its child's; None if the state is not that at a fence."""
+
+
+class Surroundings(Protocol):
+    """A node's I/O. No method blocks, and each callback runs later, on the event loop."""
+
+    def ask(
+        self, address: str, words: Sequence[bytes], seconds: float, done: Callable[[Reply], None]
+    ) -> None:
+        """Send a command to a client port as the user `default`. Without an answer, `done` gets None."""
+
+    def prepare(self, rewrite: Rewrite, done: Callable[[StateMetadata | None], None]) -> None:
+        """Make a durable copy of the newest checkpoint with other metadata. `done` gets that, or None."""
+
+    def discard(self, done: Callable[[], None]) -> None:
+        """Delete that copy."""
+
+    def adopt(self) -> None:
+        """Durably choose that copy as the node's data, and start again with it."""
+
+    def wake(self) -> None:
+        """Let the replica run a turn."""
+
+    def say(self, event: str, message: str) -> None:
+        """Write to the event log."""
+
+
+def make_report(replica: Replica, receiving: tuple[int, int] | None = None) -> bytes:
+    """Return the reply to RAFT SHARDS. `receiving` is the progress of a snapshot, in bytes."""
+    view, cluster_id = replica.view, replica.configuration.cluster_id.hex()
+    return msgspec.json.encode(
+        Report(cluster_id, view.applied_index, view.shards.map, *(receiving or (0, 0)))
+    )
+
+
+class Proposer:
+    """Proposes one RAFT.SHARD command at a time. Its owner repeats one until the state shows its effect."""
+
+    def __init__(self, replica: Replica, surroundings: Surroundings) -> None:
+        self._queues = replica.queues
+        self._surroundings = surroundings
+        self._request: Request | None = None
+
+    def propose(self, *words: bytes) -> None:
+        """Propose a command, unless the last one is still in flight."""
+        if self._request is None or self._request.replies is not None:
+            self._request = self._queues.requests.own([SHARD, *words], sum(map(len, words)))
+            self._queues.proposals.add(self._request)
+            self._surroundings.wake()
