@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from balsadb.errors import UsageError
-from balsadb.sim.faults import draw_for_leases, draw_for_proxy
+from balsadb.sim.faults import draw_for_leases, draw_for_proxy, draw_for_shards
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Draw, Kind, Outcome, describe, run_many, run_seed
 
@@ -30,13 +30,15 @@ def sim(
     jobs: int | None,
     proxy: bool,
     leases: bool = False,
+    shards: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    if proxy and leases:
-        raise UsageError("--proxy and --leases both say what to run; give one of them")
-    draw = draw_for_proxy if proxy else draw_for_leases if leases else None
+    kinds = {"--proxy": proxy, "--leases": leases, "--shards": shards}
+    if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
+        raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
+    draw = draw_for_proxy if proxy else draw_for_leases if leases else draw_for_shards if shards else None
     if runs is None and minutes is None:
         if seed is None:
             raise UsageError("say what to run: --seed N for one seed, --runs M or --minutes T for many")

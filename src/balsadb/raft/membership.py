@@ -97,6 +97,8 @@ def _check_names(old: Configuration, add: Sequence[Member], remove: Collection[N
         there = old.member(member.id)
         if member.id in old.removed:
             reason = f"node {member.id} was removed once, and an id never comes back; choose a new one"
+        elif member.id in old.learners and member.id not in old.promote:
+            reason = f"node {member.id} waits to become a member of a new shard"
         elif there is not None and there.peer_address != member.peer_address:
             reason = f"node {member.id} is a member already, with the peer address {there.peer_address}"
         elif addresses.get(member.peer_address, member.id) != member.id:

@@ -9,21 +9,30 @@ from balsadb.replica.replica import Replica
 from balsadb.shards.forwarding import Forwarding
 from balsadb.shards.gossip import Gossip
 from balsadb.shards.newcomer import Newcomer
-from balsadb.shards.parent import Parent
+from balsadb.shards.parent import FENCE_MS_MAX, Parent
 from balsadb.shards.surroundings import Surroundings
 
 BUSY_SECONDS: Final = 0.01
 IDLE_SECONDS: Final = 0.1
+REPORT_MS: Final = 100
 
 
 class Agent:
     """Call `step` at the start, soon after `ShardRequests.on_change`, and when `step` asks for it."""
 
-    def __init__(self, replica: Replica, surroundings: Surroundings, prepared: StateMetadata | None) -> None:
+    def __init__(
+        self,
+        replica: Replica,
+        surroundings: Surroundings,
+        prepared: StateMetadata | None,
+        fence_ms: int = FENCE_MS_MAX,
+    ) -> None:
         """`prepared` is the metadata of the copy that an earlier process has made for a split."""
         self._replica = replica
-        self._newcomer = Newcomer(replica, surroundings, prepared)
-        self._parent = Parent(replica, surroundings)
+        self._surroundings = surroundings
+        self._report_ms = 0
+        self._newcomer = Newcomer(replica, surroundings, prepared, fence_ms)
+        self._parent = Parent(replica, surroundings, fence_ms)
         self._gossip = Gossip(replica, surroundings)
         self._forwarding = Forwarding(replica, surroundings)
 
@@ -39,6 +48,10 @@ class Agent:
         self._newcomer.step(now_ms)
         if not shards.map.shards:
             return IDLE_SECONDS if self.is_prepared else None
+        if shards.fenced and now_ms >= self._report_ms:  # the newcomers wait for this node's checksum
+            self._report_ms = now_ms + REPORT_MS
+            replica.repair.reports.wanted = replica.repair.due = True
+            self._surroundings.wake()
         self._forwarding.step(shards.map, now_ms)
         is_current = replica.machine.applied_term == replica.node.term and not replica.is_broken
         if replica.view.is_leader and is_current:

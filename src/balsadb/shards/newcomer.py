@@ -27,7 +27,9 @@ ASK_SECONDS: Final = 1.0
 class Newcomer:
     """Does nothing on a node that is no newcomer."""
 
-    def __init__(self, replica: Replica, surroundings: Surroundings, prepared: StateMetadata | None) -> None:
+    def __init__(
+        self, replica: Replica, surroundings: Surroundings, prepared: StateMetadata | None, fence_ms: int
+    ) -> None:
         """`prepared` is the metadata of the copy that an earlier process has made."""
         self._replica = replica
         self._surroundings = surroundings
@@ -36,7 +38,8 @@ class Newcomer:
         """The shard map in the copy, while there is one."""
         self._is_busy = False
         """True while the copy is being made, deleted or adopted."""
-        self._ask_ms = self._asked = 0
+        self._fence_ms = fence_ms
+        self._ask_ms = self._asked = self._give_up_ms = 0
         fence, view = replica.view.shards.map.fence, replica.view
         if fence is not None and fence.index == view.applied_index and view.id in fence.nodes:
             replica.gate.hold(fence.index)
@@ -47,7 +50,7 @@ class Newcomer:
             return
         if self.child is None:
             self._ask_ms = now_ms + 2 * ASK_MS
-            self._prepare()
+            self._prepare(now_ms)
             return
         view, born = self._replica.view, self.child.itself.born
         if self._replica.gate.held <= born:
@@ -62,15 +65,22 @@ class Newcomer:
             self._ask_ms = now_ms + ASK_MS
             self._ask(self.child)
 
-    def _prepare(self) -> None:
+    def _prepare(self, now_ms: int) -> None:
         replica = self._replica
         index = replica.gate.held
-        if index and replica.snapshot_index >= index:
+        if not index:
+            self._give_up_ms = 0
+            return
+        self._give_up_ms = self._give_up_ms or now_ms + self._fence_ms
+        if now_ms >= self._give_up_ms:
+            self._release()  # the leader aborts the split
+        elif replica.snapshot_index < index:
+            if all(checkpoint.index < index for checkpoint in replica.store.checkpoints):
+                replica.take_snapshot()
+                self._surroundings.wake()
+        elif replica.repair.is_confirmed(index):  # a diverged copy would become the child's truth (rule S10)
             self._is_busy = True
             self._surroundings.prepare(make_child, self._prepared)
-        elif index and all(checkpoint.index < index for checkpoint in replica.store.checkpoints):
-            replica.take_snapshot()
-            self._surroundings.wake()
 
     def _prepared(self, child: StateMetadata | None) -> None:
         self._is_busy = False
@@ -80,6 +90,7 @@ class Newcomer:
             self.step(0)
 
     def _release(self) -> None:
+        self._give_up_ms = 0
         if self._replica.gate.held:
             self._replica.gate.hold(0)
             self._surroundings.wake()

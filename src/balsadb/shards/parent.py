@@ -21,7 +21,8 @@ FAREWELL_MS: Final = 1_000
 class Parent:
     """Any leader can take over, since it decides by the replicated state alone."""
 
-    def __init__(self, replica: Replica, surroundings: Surroundings) -> None:
+    def __init__(self, replica: Replica, surroundings: Surroundings, fence_ms: int) -> None:
+        self._fence_ms = fence_ms
         self._replica = replica
         self._surroundings = surroundings
         self._proposer = Proposer(replica, surroundings)
@@ -37,7 +38,7 @@ class Parent:
             self._fence = fence.index, now_ms
         voters = [member for member in configuration.members if configuration.is_voter(member.id)]
         servers = tuple([one.client_address for one in voters if is_address(one.client_address)])
-        if fence is not None and now_ms >= self._fence[1] + FENCE_MS_MAX:
+        if fence is not None and now_ms >= self._fence[1] + self._fence_ms:
             self._proposer.propose(b"ABORT", b"%d" % fence.index)
         elif unfit := [one for one in shards.newcomers if _is_unfit(one, configuration)]:
             self._proposer.propose(b"FORGET", b"%d" % unfit[0].id)

@@ -124,6 +124,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Adds the workload of blocking commands, subscribers and change feeds, `workloads.feeds`."""
     bulk: bool = False
     """Runs `workloads.bulk` instead of the other workloads, except for `types` and `any_command`."""
+    shards: bool = False
+    """Splits database 1 off, which Clerks and a proxy use, instead of the other workloads (`sim.shards`)."""
     small_caches: bool = False
     """Use tiny log entry caches and batches, so that entries are often read back from disk (rule B2)."""
 
@@ -225,6 +227,16 @@ def draw_for_leases(seed: int) -> FaultPlan:
     plan = draw(random.Random(seed))
     plan = msgspec.structs.replace(plan, nodes=max(3, plan.nodes))
     return _with_leases(plan, random.Random(f"lease plan of {seed}"))
+
+
+def draw_for_shards(seed: int) -> FaultPlan:
+    """Return the plan of a seed with a split. Most have few servers, since the newcomers are more."""
+    plan, rng = draw(random.Random(seed)), random.Random(f"shard plan of {seed}")
+    nodes = min(plan.nodes, rng.choice((1, 3, 3, 3, 3, 5)))
+    # Heartbeats would take most of the time.
+    return msgspec.structs.replace(
+        plan, shards=True, nodes=nodes, election_ticks=max(20, plan.election_ticks)
+    )
 
 
 def draw_for_proxy(seed: int) -> FaultPlan:

@@ -270,7 +270,7 @@ class Nemesis:
         """
         plan = self._world.plan
         fragile = plan.bit_flips or plan.state_losses
-        return not fragile or node in self._victims or node > plan.nodes
+        return not fragile or node in self._victims or node not in self._world.configuration.voters
 
     def _draw_change(self, known: Configuration, leaving: list[NodeId]) -> list[bytes] | None:
         rng = self._rng
@@ -296,12 +296,15 @@ class Nemesis:
 
     def _newcomer(self, known: Configuration, learners: list[NodeId]) -> list[bytes]:
         """Return the RAFT ADD arguments for one of `learners` or, if there are none, for a new server."""
-        node = self._rng.choice(learners) if learners else max(self._world.servers) + 1
+        node = self._rng.choice(learners) if learners else self._new_id()
         if node not in self._world.servers:
             server = self._world.build(node, known)
             # Start the new server after a random delay, so that it may come up before or long after RAFT ADD.
             self._later(self._rng.choice(DOWN_US_MAX), self._restart, server)
         return [b"%d" % node, b"peer:%d" % node, b"client:%d" % node]
+
+    def _new_id(self) -> NodeId:
+        return max(self._world.servers) + 1
 
     def _lose_state(self) -> None:
         if not self._victims:

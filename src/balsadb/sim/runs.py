@@ -19,6 +19,7 @@ from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan, draw_for_leases
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
+from balsadb.sim.shards.world import SplitWorld
 from balsadb.sim.trace import explaining
 from balsadb.sim.world import World
 from balsadb.version import __version__
@@ -73,7 +74,7 @@ class Outcome(msgspec.Struct, frozen=True):
 def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
     """Run one seed to its end."""
     began = time.process_time()
-    world = World(seed, plan)
+    world = SplitWorld(seed, plan) if plan is not None and plan.shards else World(seed, plan)
     kind, problem = Kind.PASSED, ""
     failure: Exception | None = None
     try:
@@ -100,7 +101,7 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
         trace_hash=world.trace_hash,
         simulated_us=world.scheduler.now_us,
         cpu_seconds=time.process_time() - began,
-        operations=sum(len(client.history) for client in world.clients),
+        operations=sum(len(client.history) for client in (*world.clients, *getattr(world, "movers", ()))),
         faults=world.nemesis.count,
         members=world.members.counts,
     )
@@ -143,7 +144,9 @@ def describe(outcome: Outcome) -> str:
     """Return a report with everything needed to understand and reproduce a failure."""
     plan = msgspec.structs.asdict(outcome.plan)
     again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * outcome.plan.proxy_only
-    if outcome.plan == draw_for_leases(outcome.seed):
+    if outcome.plan.shards:
+        again = f"balsadb sim --seed {outcome.seed} --shards"
+    elif outcome.plan == draw_for_leases(outcome.seed):
         again += " --leases"
     after = f"after {outcome.simulated_us / 1e6:.3f} simulated s"
     lines = [

@@ -11,6 +11,7 @@ from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend
+from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
 from balsadb.raft.types import NodeId
@@ -79,6 +80,19 @@ class Reference(StateMachine):
         super().apply_membership(index, term, time_ms, members, removed, payload, skips)
         if self.on_applied is not None:
             self.on_applied(None)
+
+    def write_all(self) -> MemoryBackend:
+        """Write a checkpoint, and return the store that then has the whole state."""
+        checkpoint, base = self.freeze(), self.store.base
+        assert isinstance(base, MemoryBackend)
+        while self.store.key_count.count(checkpoint):
+            pass
+        batch = base.batch()
+        for _ in checkpoint.build(batch):
+            pass
+        base.write(batch)
+        self.written(checkpoint)
+        return base
 
     def take_messages(self) -> list[Publication]:
         """Return the Pub/Sub messages published since the last call, and discard the recorded key changes."""

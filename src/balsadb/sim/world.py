@@ -52,6 +52,7 @@ from balsadb.sim.workloads.feeds import Feeds
 from balsadb.sim.workloads.gapless import GaplessClient
 from balsadb.sim.workloads.long_reads import LongReadClient
 from balsadb.sim.workloads.prober import Prober
+from balsadb.sim.workloads.probes import make_probes
 from balsadb.sim.workloads.proxy import ProxyProcess
 from balsadb.sim.workloads.sessions import SessionClient
 from balsadb.sim.workloads.types import TypesClient
@@ -76,19 +77,28 @@ DIGEST_EVERY = 16
 class World:
     """The cluster, clients, nemesis and checkers of one run."""
 
-    def __init__(self, seed: int, plan: FaultPlan | None = None) -> None:
+    database = 0
+    """The database of the liveness probes."""
+
+    def __init__(
+        self,
+        seed: int,
+        plan: FaultPlan | None = None,
+        scheduler: Scheduler | None = None,
+        configuration: Configuration | None = None,
+    ) -> None:
         self.seed = seed
         rng = random.Random(seed)
         drawn = draw(rng)
         self.plan = plan or drawn
-        self.scheduler = Scheduler()
+        self.scheduler = scheduler or Scheduler()
         self.network = Network(self.scheduler, self._fork(rng), self.plan, self._deliver)
         self.connections = Connections(self, random.Random(f"connections of {seed}"))
         self._events: list[Event | tuple[int, PeerMessage]] = []
         """The trace. Message arrivals are stored unformatted, because there are so many."""
         self._hash = 0
-        voters = tuple(range(1, self.plan.nodes + 1))
-        self.configuration: Configuration = Configuration(
+        voters = configuration.voters if configuration else tuple(range(1, self.plan.nodes + 1))
+        self.configuration: Configuration = configuration or Configuration(
             voters=voters, members=tuple(Member(node, f"peer:{node}") for node in voters)
         )
         self.log_checker: LogChecker = LogChecker()
@@ -101,9 +111,9 @@ class World:
         self._log_time = LogTime()
         self.servers: dict[NodeId, Server] = {}
         for node in voters:
-            self.servers[node] = Server(self, node, self._fork(rng))
+            self.servers[node] = self._make_server(node, self._fork(rng), None)
         self._builder = random.Random(f"newcomers of {seed}")
-        self.nemesis = Nemesis(self, self._fork(rng))
+        self.nemesis: Nemesis = Nemesis(self, self._fork(rng))
         self.healthy = False
         self._rewrites = rng.random() < 0.5
         keys = tuple(b"key-%d" % number for number in range(rng.randint(1, 4)))
@@ -140,9 +150,9 @@ class World:
         ]
         self.clients += self._long_readers
         self._probes: dict[Request, NodeId] = {}
-        self._probed: dict[NodeId, int] = {}
-        """When each server was last probed."""
-        self._finals: list[Operation] = []
+        self._probed: dict[NodeId, int] | None = None
+        """When each server was last probed; None until the probes begin."""
+        self.finals: list[Operation] = []
         self._answered: set[NodeId] = set()
         """The liveness probes that were answered. Each server gets two.
 
@@ -180,9 +190,12 @@ class World:
         """Derive a separate random generator, so that one component's draws don't affect the others'."""
         return random.Random(rng.getrandbits(64))
 
+    def _make_server(self, node: NodeId, rng: random.Random, joins: Configuration | None) -> Server:
+        return Server(self, node, rng, joins)
+
     def build(self, node: NodeId, joins: Configuration) -> Server:
         """Create a server that will join the cluster, whose current configuration is `joins`."""
-        self.servers[node] = Server(self, node, self._fork(self._builder), joins)
+        self.servers[node] = self._make_server(node, self._fork(self._builder), joins)
         return self.servers[node]
 
     def ask(self, server: Server, words: list[bytes]) -> None:
@@ -196,8 +209,8 @@ class World:
 
     # ----------------------------------------------------------------------- run
 
-    def run(self) -> None:
-        """Run the safety and liveness phases. Raises SafetyViolation, LivenessViolation or InvariantError."""
+    def begin(self) -> None:
+        """Start the servers and the clients."""
         for server in self.servers.values():
             server.start()
         for client in self.clients:
@@ -206,6 +219,10 @@ class World:
             pad(self, self._rng)
         if self.plan.leases:
             keep_leases(self, self._rng)
+
+    def run(self) -> None:
+        """Run the safety and liveness phases. Raises SafetyViolation, LivenessViolation or InvariantError."""
+        self.begin()
         self.nemesis.begin()
         try:
             self.scheduler.run(PROXY_SAFETY_US if self.plan.proxy_only else SAFETY_US)
@@ -217,6 +234,11 @@ class World:
 
     def settle(self) -> None:
         """Stop all faults and wait until every server answers a probe, or raise LivenessViolation."""
+        self.heal()
+        self.await_service()
+
+    def heal(self) -> None:
+        """Stop all faults and all clients."""
         self.healthy = self.network.healthy = True
         self.nemesis.stop()
         for server in self.servers.values():
@@ -232,11 +254,14 @@ class World:
             client.stopped = True
         if self.plan.raises or self.plan.drifts:
             self.repairs.operate()
-        deadline = self.scheduler.now_us + LIVENESS_US
+
+    def await_service(self) -> None:
+        """Wait until every server answers a probe, or raise LivenessViolation."""
+        deadline, self._probed = self.scheduler.now_us + LIVENESS_US, {}
         for node, server in self.servers.items():
             self._probe(server, node)
         if not self.scheduler.run(deadline, self._settled):
-            raise LivenessViolation(self._describe_standstill())
+            raise LivenessViolation(_describe_standstill(self))
 
     def _probe(self, server: Server, node: NodeId) -> None:
         """Send a server a liveness probe (a write, reads of all keys) unless one is answered or pending."""
@@ -247,26 +272,18 @@ class World:
         asked = self._probes.values()
         if server.replica is None or server.replica.outside or node in asked or -node in asked:
             return
-        if not {node, -node} <= self._answered:
+        if self._probed is not None and not {node, -node} <= self._answered:
             self._probed[node] = self.scheduler.now_us
-            commands = [[b"GET", key] for key in self._keys]
-            reads = [(1, command) for command in commands]
-            order = ConnectionOrder(None)
-            request = Request(
-                order, RequestKind.WRITE, [[b"SET", b"probe", b"%d" % node]], reads, len(reads) + 1, 1
-            )
-            self._probes[request] = node
-            request.context = self.scheduler.now_us / 1e6
-            server.replica.submit(request)
-            # A read on its own takes a different code path than one pipelined behind a write, so probe both.
-            read = Request(ConnectionOrder(None), RequestKind.READ, commands[:1], [], 1, 1)
-            self._probes[read] = -node
+            write, read = make_probes(node, self._keys, self.database)
+            self._probes[write], self._probes[read] = node, -node
+            write.context = self.scheduler.now_us / 1e6
+            server.replica.submit(write)
             server.replica.submit(read)
             server.wake()
 
     def _settled(self) -> bool:
         """Tell whether every server has answered its liveness probe and has applied the whole log."""
-        configuration = self._newest_configuration()
+        configuration = self.newest_configuration()
         members = [self.servers[node] for node in configuration.everyone()]
         working = [server for server in members if server.broken is None]
         if configuration.changing and not any(server.broken for server in members):
@@ -278,7 +295,7 @@ class World:
         indexes = {s.replica.machine.applied_index if s.replica else -1 for s in working}
         return indexes == {self.log_checker.newest} and not self.repairs.is_outvoted(configuration)
 
-    def _newest_configuration(self) -> Configuration:
+    def newest_configuration(self) -> Configuration:
         """Return the configuration of the server with the highest applied index."""
         up = [server.replica for server in self.servers.values() if server.replica is not None]
         furthest = max(up, key=lambda replica: replica.machine.applied_index, default=None)
@@ -288,33 +305,14 @@ class World:
         """Check the clients' history, together with the final values, and compare the servers' digests."""
         for client in self.clients:
             client.finish()
-        history = [operation for client in self.clients for operation in client.history] + self._finals
-        final: dict[bytes, bytes | None] = {}
-        for operation in self._finals:
-            assert not isinstance(operation.result, int)
-            final[operation.key] = operation.result
-        check_ledger(history, final, self._rewrites)
-        finding = check(history, order=self.order.effects())
-        if finding.outcome is not CheckResult.LINEARIZABLE:
-            what = f"{finding.outcome.value}: key {finding.key!r}"
-            wrong = tuple(shortest_prefix(finding.operations))
-            raise SafetyViolation("linearizability", what, history=wrong)
+        history = [operation for client in self.clients for operation in client.history]
+        check_history(history, self.finals, self._rewrites, self.order)
+        self.compare_digests()
+
+    def compare_digests(self) -> None:
+        """Compare all servers' states with the reference."""
         for server in self.servers.values():
             self._compare_digest(server)
-
-    def _describe_standstill(self) -> str:
-        lines = [f"not everything was answered {LIVENESS_US // 1_000_000} s after the faults ended"]
-        if waiting := [type(client).__name__ for client in self.clients if client.waiting]:
-            lines.append(f"  still waiting: {', '.join(waiting)}")
-        for server in self.servers.values():
-            node = server.replica.node if server.replica else None
-            lines.append(
-                f"  server {server.id}: down"
-                if node is None
-                else f"  server {server.id}: {node.role.value} term {node.term} leader {node.leader} "
-                f"last {node.last_index} commit {node.commit_index} applied {node.applied_index}"
-            )
-        return "\n".join(lines)
 
     # ------------------------------------------------------------------- events
 
@@ -397,7 +395,7 @@ class World:
         if self.plan.leases and node.role is Role.LEADER:
             clocks = [(core, self.servers[core.id].monotonic_ms()) for core in self._cores()]
             check_leases(self.log_checker.newest_term, clocks)
-        if self.healthy and self.scheduler.now_us >= self._probed.get(server.id, 0) + PROBE_US:
+        if self._probed is not None and self.scheduler.now_us >= self._probed.get(server.id, 0) + PROBE_US:
             self._probe(server, server.id)
 
     def _cores(self) -> list[Core]:
@@ -469,9 +467,40 @@ class World:
                 if not isinstance(reply, bytes | None):
                     raise SafetyViolation("answers", f"get {key!r} was answered {reply!r}")
                 now = self.scheduler.now_us / 1e6
-                self._finals.append(Operation(-node, Action.GET, key, b"", reply, request.context, now))
+                self.finals.append(Operation(-node, Action.GET, key, b"", reply, request.context, now))
 
     @property
     def leaders(self) -> list[NodeId]:
         """The servers that consider themselves the leader."""
         return [s.id for s in self.servers.values() if s.replica and s.replica.node.role is Role.LEADER]
+
+
+def check_history(
+    history: list[Operation], finals: list[Operation], rewrites: bool, order: AppliedOrder
+) -> None:
+    """Check that the operations and the final reads are linearizable, and each append is there once."""
+    final: dict[bytes, bytes | None] = {}
+    for operation in finals:
+        assert not isinstance(operation.result, int)
+        final[operation.key] = operation.result
+    check_ledger(history + finals, final, rewrites)
+    finding = check(history + finals, order=order.effects())
+    if finding.outcome is not CheckResult.LINEARIZABLE:
+        what = f"{finding.outcome.value}: key {finding.key!r}"
+        wrong = tuple(shortest_prefix(finding.operations))
+        raise SafetyViolation("linearizability", what, history=wrong)
+
+
+def _describe_standstill(world: World) -> str:
+    lines = [f"not everything was answered {LIVENESS_US // 1_000_000} s after the faults ended"]
+    if waiting := [type(client).__name__ for client in world.clients if client.waiting]:
+        lines.append(f"  still waiting: {', '.join(waiting)}")
+    for server in world.servers.values():
+        node = server.replica.node if server.replica else None
+        lines.append(
+            f"  server {server.id}: down"
+            if node is None
+            else f"  server {server.id}: {node.role.value} term {node.term} leader {node.leader} "
+            f"last {node.last_index} commit {node.commit_index} applied {node.applied_index}"
+        )
+    return "\n".join(lines)

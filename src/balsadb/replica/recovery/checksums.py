@@ -112,6 +112,12 @@ class Checksums:
                 return False
         return True
 
+    def is_confirmed(self, index: Index, halves: Halves) -> bool:
+        """Tell whether a majority of other nodes has reported this node's checksum at `index`."""
+        checksum = self.own.at(index)
+        agreeing = [one for one, other in self._others.items() if other.at(index) == checksum]
+        return checksum is not None and is_quorum_of(halves, agreeing)
+
     def first_difference(self, node: NodeId) -> Index:
         """Return the first index at which the checksum of `node` is known to differ from this node's."""
         own, other = self.own, self._others[node]

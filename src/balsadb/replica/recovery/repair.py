@@ -126,6 +126,10 @@ class Repair:
 
     # ---------------------------------------------------------------- this node's state
 
+    def is_confirmed(self, index: Index) -> bool:
+        """Tell whether a majority of other nodes is known to have this node's state at `index`."""
+        return self._checksums.is_confirmed(index, self._node.core.halves)
+
     def _compare(self, effects: Effects, now_ms: int) -> None:
         """Find out whether this node has diverged (rule S10)."""
         checksums = self._checksums

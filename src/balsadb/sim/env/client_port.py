@@ -27,6 +27,7 @@ from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.reply_queue import ReplyQueue
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.telemetry.counters import CommandCounts
+from balsadb.shards.reports import directory_of
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.views import ServerView
 
@@ -55,6 +56,10 @@ class _View:
     @property
     def level(self) -> int:
         return self._replica.machine.level
+
+    @property
+    def shards(self) -> SimpleNamespace:
+        return SimpleNamespace(ownership=self._replica.view.shards)
 
     def may_batch(self, argv: list[bytes]) -> bool:
         return self._replica.view.may_batch(argv)
@@ -166,7 +171,12 @@ class ClientPort(asyncio.Protocol):
                 return self._members()
             case [b"CLERK", b"HELLO"]:
                 state.tag = self._token + b" "
-                return [self._token, self._members(), 0]
+                return [
+                    self._token,
+                    self._members(),
+                    0,
+                    directory_of(self._replica.view.shards.map, "family"),
+                ]
             case [b"HEARTBEAT"]:
                 if not state.heartbeat:
                     state.heartbeat, self._order.gapless = b"HEARTBEAT " + self._token, True

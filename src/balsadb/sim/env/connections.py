@@ -173,6 +173,10 @@ class Connections:
         """The simulated network under the connections."""
         return self._world.network
 
+    def share(self, other: Connections) -> None:
+        """Keep one list of the open ends with another group's connections, whose clients call ours too."""
+        self._ends = other._ends
+
     def draw_delay(self) -> int:
         """Return a random one-way delay in microseconds."""
         return self.network.draw_delay(self._rng)

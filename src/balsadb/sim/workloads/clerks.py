@@ -43,7 +43,12 @@ class ClerkClient:
         self._rng = rng
         self._keys = keys
         self._rewrites = rewrites
-        self._core = ClerkCore(draw_addresses(world, rng), replace(OPTIONS, sessions=rng.random() < 0.7), rng)
+        self._core = ClerkCore(
+            draw_addresses(world, rng),
+            replace(OPTIONS, sessions=rng.random() < 0.7),
+            rng,
+            database=int(world.plan.shards),
+        )
         self._sockets = SimulatedSockets(world, client_loop(world, rng), rng, self._core, self._deliver)
         self._ordered = rng.random() < 0.7 and not world.plan.old_ports
         """True if the calls must take effect in the order submitted, which needs nodes with heartbeats."""

@@ -44,7 +44,7 @@ class Application:
 
     def __init__(self, proxy: Proxy, number: int, rng: random.Random, tasks: Tasks) -> None:
         self.tasks = tasks
-        self.socket = Socket(proxy.clients, proxy.loop, rng)
+        self.socket = Socket(proxy.clients, proxy.loop, rng, int(proxy.plan.shards))
         self.running = ""
         """The name of the current task; empty between tasks."""
         self._proxy = proxy
@@ -63,7 +63,7 @@ class Application:
             return
         self.running, task = chosen
         if self.socket.is_ending or self.socket.client.is_closed:
-            self.socket = Socket(proxy.clients, proxy.loop, rng)
+            self.socket = Socket(proxy.clients, proxy.loop, rng, int(proxy.plan.shards))
         self._send(task, next(task))
         if rng.random() < MISHAPS:
             socket = self.socket

@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeAlias
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.sim.checkers.ledger import SEPARATOR
 from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.workloads.probes import signed
 
 JOURNAL = b"proxy:journal"
 """Every transaction and script appends its unique value to this key."""
@@ -53,13 +54,13 @@ class Book:
         self.results: Counter[str] = Counter()
         """How often each kind of task had each result."""
 
-    def check(self, final: StateMachine) -> None:
+    def check(self, final: StateMachine, database: int = 0) -> None:
         """Compare the outcomes with the state after the last entry."""
-        journal, copy = _values(final, JOURNAL), _values(final, COPY)
+        journal, copy = _values(final, JOURNAL, database), _values(final, COPY, database)
         _check_once(journal, self.journaled, 0)
         if copy != journal:
             raise SafetyViolation("proxy", f"an update is lost: {sorted(set(journal) ^ set(copy))}")
-        queue = final.read([b"LRANGE", QUEUE, b"0", b"-1"])
+        queue = final.read(signed([b"LRANGE", QUEUE, b"0", b"-1"], database))
         assert isinstance(queue, list)
         left = [element for element in queue if isinstance(element, bytes)]
         _check_once(self.popped + left, self.pushed, self.open_pops)
@@ -70,8 +71,8 @@ class Book:
                 raise SafetyViolation("proxy", f"XREAD from $ has missed {missed}")
 
 
-def _values(final: StateMachine, key: bytes) -> list[bytes]:
-    value = final.read([b"GET", key])
+def _values(final: StateMachine, key: bytes, database: int) -> list[bytes]:
+    value = final.read(signed([b"GET", key], database))
     assert isinstance(value, bytes | None)
     return [piece + SEPARATOR for piece in (value or b"").split(SEPARATOR)[:-1]]
 

@@ -38,7 +38,8 @@ class Watched(Reachable, Protocol):
 
     reference: Reference
 
-    def note(self, what: str) -> None: ...
+    @property
+    def note(self) -> Callable[[str], None]: ...
 
 
 class ProxyProcess:
@@ -141,7 +142,7 @@ class ProxyProcess:
 
     def finish(self) -> None:
         """Check what the applications were told."""
-        self.book.check(self._world.reference)
+        self.book.check(self._world.reference, int(self.plan.shards))
         if not self.plan.old_ports:
             for one in self._applications:
                 check_applied_order(one.tasks.written, self._world.order.effects())

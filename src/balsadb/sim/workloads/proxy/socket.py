@@ -19,7 +19,9 @@ ABORTED = ErrorReply(b"UNKNOWN the connection was aborted")
 class Socket:
     """Sends commands to a `ProxyClient`, one pipeline at a time, and is its `Output`."""
 
-    def __init__(self, clients: Clients, loop: ProcessLoop, rng: random.Random) -> None:
+    def __init__(self, clients: Clients, loop: ProcessLoop, rng: random.Random, database: int = 0) -> None:
+        self._database = database
+        """The database that is still to be selected; 0 for none."""
         self.client = ProxyClient(clients, self)
         self.is_ending = False
         """True once the connection is being ended on purpose, so that commands may fail."""
@@ -33,6 +35,10 @@ class Socket:
 
     def send(self, commands: list[list[bytes]], done: Callable[[list[Reply]], None]) -> None:
         """Send a pipeline, sometimes in two pieces. `done` gets a reply for each command."""
+        if self._database:
+            select, self._database = [b"SELECT", b"%d" % self._database], 0
+            self.send([select, *commands], lambda replies: done(replies[1:]))
+            return
         self._expected, self._replies, self._done = len(commands), [], done
         if self.client.is_closed:
             self.close()
