@@ -170,7 +170,7 @@ mutants: $(TEST)
 	$(BIN)/python $(PYTEST) tests/mutants
 
 # Runs the newest versions of popular Redis applications on a cluster and on Redis. NAMES="rq celery" selects some,
-# and PACKAGES="celery==5.3.* redis==4.6.*" installs other versions.
+# and PACKAGES="celery==5.3.* redis==4.6.*" installs other versions. NAMES=--shard runs them in a shard.
 programs: $(TOOLS)
 	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python $(PROGRAMS)
 	$(BIN)/uv pip install --quiet --upgrade --python $(PROGRAMS)/bin/python -e '.[programs]' $(PACKAGES)

@@ -14,13 +14,16 @@ from typing import Any
 from urllib.parse import urlsplit
 
 URL = os.environ.get("REDIS_URL", "redis://127.0.0.1:7001")
-"""Of the server, without a database."""
+"""Of the server, perhaps with a database."""
 SENTINELS = [
     (host, int(port)) for host, port in re.findall(r"([^,:]+):(\d+)", os.environ.get("SENTINELS", ""))
 ]
 """Where `killed/` asks for the master; empty: it has the URL."""
 _FIRST = urlsplit(URL.partition(",")[0])
 HOST, PORT = _FIRST.hostname or "127.0.0.1", _FIRST.port or 6379
+DATABASE = int(_FIRST.path.strip("/") or 0)
+CACHE_URL = URL if DATABASE else f"{URL}/1"
+"""With a database other than 0, as Django's manual has it."""
 
 
 @contextlib.contextmanager

@@ -3,6 +3,7 @@
     python tests/programs/run.py [NAME ...]
     python tests/programs/run.py --url redis://HOST:PORT [NAME ...]    on a server of yours, which is emptied
     python tests/programs/run.py --proxy [NAME ...]                    on three nodes behind `balsadb proxy`
+    python tests/programs/run.py --shard [NAME ...]                    the same, in a shard of their own
 
 They use the packages of the Python that runs this. `make programs` has the newest in an environment of its
 own, and `make programs PACKAGES="celery==5.3.* redis==4.6.*"` has others.
@@ -34,7 +35,7 @@ inspect.iscoroutine(done) and asyncio.run(done)
 def run(name: str, url: str) -> str | None:
     """Run one program on an empty server; return what it said when it failed."""
     with redis.Redis.from_url(url) as server:
-        server.flushall()
+        server.flushdb() if url.count("/") > 2 else server.flushall()
     with tempfile.TemporaryFile("w+", errors="replace") as output:
         try:
             done = subprocess.run(
@@ -85,12 +86,18 @@ def run_on_both(names: list[str]) -> int:
         return sum(done.result() for done in running)
 
 
-def run_through_proxy(names: list[str]) -> int:
-    """Run programs on a cluster through a proxy."""
+def run_through_proxy(names: list[str], in_shard: bool) -> int:
+    """Run programs on a cluster through a proxy, which knows only the addresses of home."""
+    from balsadb.cli.shard.split import Split
+    from balsadb.client.tools.contact import Contact
     from balsadb.testing import LocalCluster
     from local_proxy import local_proxy
 
     with LocalCluster(nodes=3) as cluster, local_proxy(cluster.servers) as proxy:
+        if in_shard:
+            cluster.start_shard("programs")
+            Split(Contact(",".join(cluster.servers)), "programs", [1], 3, 60).run(dry_run=False, force=False)
+            return run_all("shard", f"redis://127.0.0.1:{proxy.port}/1", names)
         return run_all("proxy", f"redis://127.0.0.1:{proxy.port}", names)
 
 
@@ -99,13 +106,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Run programs that use Redis.")
     parser.add_argument("--url", help="redis://HOST:PORT of a server whose data may be deleted")
     parser.add_argument("--proxy", action="store_true", help="through balsadb proxy")
+    parser.add_argument(
+        "--shard", action="store_true", help="through the proxy, in a database that was split off"
+    )
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(PROGRAMS))
     options = parser.parse_args()
-    names = options.names or PROGRAMS
+    names, options.proxy = options.names or PROGRAMS, options.proxy or options.shard
     if options.url:
         failed = run_all("", options.url, names)
     else:
-        failed = run_through_proxy(names) if options.proxy else run_on_both(names)
+        failed = run_through_proxy(names, options.shard) if options.proxy else run_on_both(names)
     runs = len(names) * (1 if options.url or options.proxy else 2)
     print(f"{runs - failed} passed, {failed} failed")
     sys.exit(failed and 1)

@@ -5,7 +5,7 @@ import threading
 from apscheduler.jobstores.redis import RedisJobStore
 from apscheduler.schedulers.background import BackgroundScheduler
 
-from programs.place import HOST, PORT
+from programs.place import DATABASE, HOST, PORT
 
 done = threading.Event()
 
@@ -15,7 +15,7 @@ def work():
 
 
 def main():
-    scheduler = BackgroundScheduler(jobstores={"default": RedisJobStore(host=HOST, port=PORT)})
+    scheduler = BackgroundScheduler(jobstores={"default": RedisJobStore(db=DATABASE, host=HOST, port=PORT)})
     scheduler.start()
     scheduler.add_job(work, "interval", seconds=0.5, id="often")
     assert done.wait(20)

@@ -3,12 +3,12 @@
 import django
 from django.conf import settings
 
-from programs.place import URL
+from programs.place import CACHE_URL
 
 settings.configure(
     INSTALLED_APPS=["django.contrib.contenttypes", "django.contrib.auth", "cacheops"],
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
-    CACHEOPS_REDIS=f"{URL}/1",
+    CACHEOPS_REDIS=CACHE_URL,
     CACHEOPS={"auth.*": {"ops": "all", "timeout": 60}},
 )
 django.setup()

@@ -4,11 +4,11 @@ from aiocache import Cache
 from cachelib import RedisCache
 from dogpile.cache import make_region
 
-from programs.place import HOST, PORT, URL
+from programs.place import DATABASE, HOST, PORT, URL
 
 
 async def main():
-    cache = Cache(Cache.REDIS, endpoint=HOST, port=PORT)
+    cache = Cache(Cache.REDIS, endpoint=HOST, port=PORT, db=DATABASE)
     await cache.set("a", "x", ttl=30)
     assert await cache.get("a") == "x"
     assert await cache.increment("n", 2) == 2
@@ -22,6 +22,6 @@ async def main():
     region.delete("b")
     assert region.get_or_create("b", lambda: [2]) == [2]
 
-    simple = RedisCache(HOST, PORT, key_prefix="simple:")
+    simple = RedisCache(HOST, PORT, db=DATABASE, key_prefix="simple:")
     assert simple.set("c", 1, timeout=30)
     assert simple.inc("c", 2) == 3

@@ -8,7 +8,7 @@ from programs.place import URL
 settings.configure(
     INSTALLED_APPS=["constance"],
     CONSTANCE_CONFIG={"PRICE": (42, "of a thing")},
-    CONSTANCE_REDIS_CONNECTION=f"{URL}/0",
+    CONSTANCE_REDIS_CONNECTION=URL,
 )
 django.setup()
 

@@ -3,10 +3,10 @@
 import django
 from django.conf import settings
 
-from programs.place import URL
+from programs.place import CACHE_URL
 
 settings.configure(
-    CACHES={"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"{URL}/1"}},
+    CACHES={"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": CACHE_URL}},
     SESSION_ENGINE="django.contrib.sessions.backends.cache",
     SECRET_KEY="x",
 )

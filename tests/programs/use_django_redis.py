@@ -3,9 +3,9 @@
 import django
 from django.conf import settings
 
-from programs.place import URL
+from programs.place import CACHE_URL
 
-settings.configure(CACHES={"default": {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": f"{URL}/1"}})
+settings.configure(CACHES={"default": {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": CACHE_URL}})
 django.setup()
 
 

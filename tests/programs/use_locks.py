@@ -5,7 +5,7 @@ import redis
 import redis_lock
 from redlock import Redlock
 
-from programs.place import HOST, PORT, URL
+from programs.place import DATABASE, HOST, PORT, URL
 
 
 def main():
@@ -22,7 +22,7 @@ def main():
             pass
         else:
             raise AssertionError("two have the lock")
-    manager = Redlock([{"host": HOST, "port": PORT}], retry_count=1)
+    manager = Redlock([{"host": HOST, "port": PORT, "db": DATABASE}], retry_count=1)
     lock = manager.lock("d", 10_000)
     assert lock
     assert not manager.lock("d", 10_000)

@@ -2,9 +2,9 @@
 
 from walrus import Database, IntegerField, Model, TextField
 
-from programs.place import HOST, PORT
+from programs.place import DATABASE, HOST, PORT
 
-database = Database(host=HOST, port=PORT)
+database = Database(host=HOST, port=PORT, db=DATABASE)
 
 
 class Person(Model):

@@ -164,6 +164,9 @@ class Sharding:
         """Let the replica run a turn."""
         self._driver.wake()
 
-    def say(self, event: str, message: str) -> None:
-        """Write to the event log."""
-        event_log.say_always(event, "info", message=message)
+    def decided(self, shard: str, is_split: bool) -> None:
+        """Log the outcome of a split."""
+        if is_split:
+            event_log.say_always("split", "info", message=f"this node becomes a member of the shard {shard}")
+        else:
+            event_log.say("split-aborted", "warning", message=f"the split for the shard {shard} was aborted")

@@ -121,11 +121,11 @@ class Newcomer:
         own = child.itself
         if shards.find(own.key) is not None:
             self._is_busy = True
-            self._surroundings.say("split", f"this node becomes a member of the shard {own.name}")
+            self._surroundings.decided(own.name, True)
             self._surroundings.adopt()
         elif parent_index >= own.born and (shards.fence is None or shards.fence.index != own.born):
             self._is_busy = True
-            self._surroundings.say("split-aborted", f"the split for the shard {own.name} was aborted")
+            self._surroundings.decided(own.name, False)
             self._surroundings.discard(self._discarded)
         return self._is_busy
 

@@ -14,8 +14,8 @@ from balsadb.shards.surroundings import Proposer, Surroundings
 
 FENCE_MS_MAX: Final = 2_500
 """How long a leader waits for the newcomers. It is half of a request's default timeout."""
-FAREWELL_MS: Final = 1_000
-"""Former newcomers stay learners for this long, so that they learn of the decision from the log."""
+FAREWELL_SHARE: Final = 0.4
+"""Former newcomers stay learners for this part of that, so that they learn of the decision from the log."""
 
 
 class Parent:
@@ -52,7 +52,7 @@ class Parent:
         leaving = set(old.learners) - set(old.promote) - {one.id for one in shards.newcomers}
         if leaving != self._leaving[0]:
             self._leaving = leaving, now_ms
-        if now_ms < self._leaving[1] + FAREWELL_MS:
+        if now_ms < self._leaving[1] + FAREWELL_SHARE * self._fence_ms:
             leaving = set()
         if not (coming or leaving):
             return

@@ -38,8 +38,8 @@ class Surroundings(Protocol):
     def wake(self) -> None:
         """Let the replica run a turn."""
 
-    def say(self, event: str, message: str) -> None:
-        """Write to the event log."""
+    def decided(self, shard: str, is_split: bool) -> None:
+        """Log the outcome of a split."""
 
 
 def make_report(replica: Replica, receiving: tuple[int, int] | None = None) -> bytes:

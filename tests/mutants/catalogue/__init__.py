@@ -16,6 +16,7 @@ from mutants.catalogue.reads import READS
 from mutants.catalogue.replica import REPLICA
 from mutants.catalogue.replication import REPLICATION
 from mutants.catalogue.sessions import SESSIONS
+from mutants.catalogue.shards import SHARD_BUGS
 from mutants.catalogue.snapshots import SNAPSHOTS
 from mutants.catalogue.storage import STORAGE
 from mutants.catalogue.transfer import TRANSFER
@@ -45,4 +46,5 @@ MUTANTS = (
     *PROXY_BUGS,
     *FEED_BUGS,
     *VERDICTS,
+    *SHARD_BUGS,
 )

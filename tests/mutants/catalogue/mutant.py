@@ -110,6 +110,16 @@ HEALTHY_PROXY = structs.asdict(FaultPlan(proxy=True, proxy_only=True, proxy_cuts
 """The same on a healthy cluster, where no command may fail."""
 LEASES = structs.asdict(FaultPlan(leases=True, clock_drift=DRIFT_MAX, ambushes=120.0, election_ticks=20))
 """Leaders with leases that are often replaced, on drifting clocks. Other faults would leave few leases."""
+SPLITS = structs.asdict(FaultPlan(shards=True, election_ticks=20, delay_us_max=5_000, proxy_cuts=0.1))
+"""A split with few faults besides those that aim at its steps, so that clients get much done."""
+ROUGH_SPLITS = SPLITS | {
+    "small_checkpoints": True,
+    "crashes": 60.0,
+    "coups": 60.0,
+    "clogs": 30.0,
+    "clock_jumps": 60.0,
+}
+"""Newcomers that fall behind and take snapshots, and leaders that change during a fence."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,
@@ -129,5 +139,7 @@ FOCUSES = {
     "leases": LEASES,
     "proxy": PROXY,
     "healthy proxy": HEALTHY_PROXY,
+    "splits": SPLITS,
+    "rough splits": ROUGH_SPLITS,
 }
 """The fault mixes by name. The unmodified code must pass under each."""

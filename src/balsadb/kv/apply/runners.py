@@ -112,7 +112,7 @@ LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
 LOGGED[SAY_FULL] = _of_nodes(say_full), 2, 2
 LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1
 LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
-READS[BARRIER] = lambda space, argv: OK, 1, 1
+READS[BARRIER] = _of_nodes(lambda space, argv: OK), 1, 1
 LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT
 # The internal commands added above are not in the command table, so no client can send them,
 # even in a transaction or a ONCE. A node may end a transaction with CONFIG.SET (`kv.apply.transactions`).

@@ -85,7 +85,7 @@ def shard(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _refusal(text: str) -> ErrorReply:
-    return ErrorReply(b"ERR " + text.encode())
+    return ErrorReply(b"ERR the shard map can't change: %b" % text.encode())
 
 
 def _text(word: bytes, is_valid: Callable[[str], bool]) -> str:
@@ -173,12 +173,13 @@ def _take(space: Keyspace, shards: ShardMap) -> None:
     before = space.state.shards
     set_map(space, replace(shards, is_swept=True))
     dropped = before.foreign if before.map.is_swept else 0
-    lost, selected = space.state.shards.foreign & ~dropped, space.database
+    lost = space.state.shards.foreign & ~dropped
+    space.check_memory()
     for number in range(DATABASES):
-        if lost >> number & 1:
-            space.select(number)
-            space.clear_database()
-    space.select(selected)
+        # Unlike FLUSHDB, this tells no change feed or client-side cache that its keys may have changed.
+        if lost >> number & 1 and space.databases.size(number, len(space.records)):
+            space.writable.drop(*space.databases.drop(number, len(space.records)))
+    space.select(space.database)
     space.check_memory()
 
 

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, Protocol, cast
 
-from balsadb.raft.types import Index, NodeId
+from balsadb.raft.types import NO_NODE, Index, NodeId
 from balsadb.server.peers.calls import PROBE_SECONDS
 from balsadb.server.peers.snapshots import Inbox, SnapshotReceiver, TransferChannel
 from balsadb.sim.env.network import Network
@@ -230,6 +230,13 @@ class Connections:
         """Reset all connections between two nodes."""
         for end in [end for end in self._ends if (end.node, end.other.node) in ((a, b), (b, a))]:
             end.reset()
+
+    def lose_replies(self, duration_us: int) -> None:
+        """Let all clients' commands arrive, but no reply, and then reset their connections."""
+        for end in [end for end in self._ends if end.node == NO_NODE]:
+            end.pause_reading()
+            self.scheduler.after(duration_us, end.reset)
+            self.scheduler.after(duration_us, end.other.reset)
 
     def ended(self, host: Host, *, silently: bool) -> None:
         """Close all connections of a process. With `silently`, the peers are not notified."""

@@ -26,6 +26,7 @@ LOOK_US_MAX = 100_000
 BEGIN_US_MAX = 600_000
 CATALOG_US_MAX = (100_000, 800_000, 3_000_000)
 """Upper bounds, one picked for a run, for the time between two changes of the catalog."""
+DEAF_US = 80_000
 PATIENCE_US = 1_000_000
 
 
@@ -34,6 +35,9 @@ class Shards(Protocol):
 
     @property
     def parent(self) -> Group: ...
+
+    @property
+    def is_over(self) -> bool: ...
 
     def groups(self) -> list[Group]: ...
 
@@ -45,9 +49,14 @@ class Shards(Protocol):
 class Splitter:
     """Starts newcomers and asks for fences until the split is done, and sometimes aborts one."""
 
-    def __init__(self, shards: Shards, rng: random.Random) -> None:
+    def __init__(self, shards: Shards, rng: random.Random, burst: Callable[[], None]) -> None:
+        """`burst` makes a client send many writes at once."""
         self._shards = shards
         self._rng = rng
+        self._burst = burst
+        self._deafness = rng.choice((0.0, 0.7))
+        """Probability that the replies to the last writes before a fence are lost."""
+        self.is_stopped = False
         self._wanted = rng.choice((1, 1, 2, 3, 3))
         self._newcomers: list[NodeId] = []
         self._begin_us = inf
@@ -67,7 +76,7 @@ class Splitter:
         """Take the next step, and come back later."""
         world, rng = self._shards.parent, self._rng
         shards = world.reference.state.shards.map
-        if shards.named(NAME.decode()) is not None:
+        if shards.named(NAME.decode()) is not None or self.is_stopped:
             return
         world.scheduler.after(rng.randrange(LOOK_US_MAX), self.look)
         if not world.reference.features.shards:
@@ -82,7 +91,22 @@ class Splitter:
             self._ask(b"JOIN", b"family", NAME, b"%d" % node, b"peer:%d" % node, b"client:%d" % node)
         are_ready = all(world.servers[node].replica and node in configuration.learners for node in joined)
         if world.scheduler.now_us >= self._begin_us and joined and (are_ready or self._is_hasty):
-            self._ask(b"FENCE", NAME, b"1", done=self._fenced)
+            is_deaf = shards.fence is None and not self._shards.is_over and rng.random() < self._deafness
+            if is_deaf:
+                world.connections.lose_replies(DEAF_US + rng.randrange(DEAF_US))
+            world.scheduler.after(DEAF_US * is_deaf, self._fence)
+
+    def _fence(self) -> None:
+        world, rng = self._shards.parent, self._rng
+        if self.is_stopped:
+            return
+        self._ask(b"FENCE", NAME, b"1", done=self._fenced)
+        if not world.healthy and rng.random() < self._aborts:
+            self._burst()
+            # Any change of the users aborts a split, so this need not wait for the fence's index.
+            server = world.servers[rng.choice(sorted(world.servers))]
+            delay_us = rng.randrange(2 * world.plan.delay_us_max)
+            world.scheduler.after(delay_us, submit, server, [b"ACL.DELUSER", b"nobody"], lambda _: None)
 
     def _start(self, node: NodeId) -> None:
         if (server := self._shards.parent.servers[node]).replica is None:
@@ -115,7 +139,10 @@ class Revoker:
 
     def _go(self, attempt: int) -> None:
         world = self._shards.parent
-        if attempt != self._attempt or world.healthy:
+        if attempt != self._attempt or self._shards.is_over:
+            return
+        if world.healthy and len(self._shards.references()) == 1:
+            self.begin()  # each change would abort the split
             return
         self._count += 1
         name = self._user or b"user%d" % self._count

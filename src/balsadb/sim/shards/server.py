@@ -101,9 +101,9 @@ class ShardServer(Server):
         seconds = self._agent.step(self.monotonic_ms())
         self._timer = None if seconds is None else self._loop.call_later(seconds, self._step_agent)
 
-    def say(self, event: str, message: str) -> None:
-        """Add an event to the trace."""
-        self._world.note(f"server {self.id}: {message}", self.id)
+    def decided(self, shard: str, is_split: bool) -> None:
+        """Add the outcome of a split to the trace."""
+        self._world.note(f"server {self.id} learns of the {'split' if is_split else 'abort'}", self.id)
 
     # ------------------------------------------------------------------ the copy
 
@@ -127,7 +127,7 @@ class ShardServer(Server):
             state = self.state.base.copy()
             if state.data and (child := rewrite(decode_metadata(state.data))) is not None:
                 state.data, self.copy = encode_metadata(child), state
-                self.say("", f"has a copy of entry {child.index}")
+                self._world.note(f"server {self.id} has a copy of entry {child.index}", self.id)
 
         self._soon(copy, lambda: done(None if self.copy is None else decode_metadata(self.copy.data)))
 

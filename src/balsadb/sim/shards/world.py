@@ -30,15 +30,17 @@ from balsadb.sim.trace import Event
 from balsadb.sim.watched import Reference
 from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.workloads.clients import Client
+from balsadb.sim.workloads.gapless import GaplessClient
 from balsadb.sim.workloads.probes import signed
 from balsadb.sim.workloads.proxy import ProxyProcess
 from balsadb.sim.world import LIVENESS_US, check_history
 
 CALM_US_MAX = 1_500_000
 """Most runs have no faults until the newcomers have joined or the first fence, or few splits would happen."""
-SAFETY_US = 2_000_000
+SAFETY_US = 1_500_000
+"""If no split is decided after this long, the parent's faults end."""
 AFTERMATH_US = 800_000
-"""The faults end this long after the decision, or else after `SAFETY_US`."""
+"""All faults end this long after the decision."""
 AIMED = 0.4
 AIMED_US_MAX = (3_000, 30_000, 200_000)
 _OTHER_WORKLOADS = "users", "types", "any_command", "clerks", "gapless", "feeds", "bulk", "proxy"
@@ -105,7 +107,11 @@ class SplitWorld(Group):
         ]
         """The clients of database 1."""
         self.movers.append(ProxyProcess(outside, self._fork(rng), self._keys, self._rewrites))
-        self._splitter = Splitter(self, self._fork(rng))
+        gapless = GaplessClient(self, self._fork(rng), self.order)
+        # A verdict may skip a write whose client only got -UNKNOWN, which would look like a gap.
+        has_gapless = not (plan.raises or plan.drifts)
+        self.clients += [gapless] * has_gapless
+        self._splitter = Splitter(self, self._fork(rng), gapless.burst if has_gapless else lambda: None)
         self._beginnings: list[Callable[[], None]] = []
         if rng.random() < 0.6:
             self._beginnings.append(Revoker(self, self._fork(rng)).begin)
@@ -118,6 +124,11 @@ class SplitWorld(Group):
     def parent(self) -> Group:
         """This group."""
         return self
+
+    @property
+    def is_over(self) -> bool:
+        """Tell whether all faults have ended."""
+        return self._outside.healthy
 
     def groups(self) -> list[Group]:
         """Return the parent, and the child once its first server has started."""
@@ -161,6 +172,8 @@ class SplitWorld(Group):
                 raise SafetyViolation(
                     "durability", "a split is decided, and a newcomer has no copy of the fence"
                 )
+            if self._at_fence[0].users.data != reference.users.data:
+                raise SafetyViolation("catalog", "a shard is born with other users than its parent has")
             self._outside.reference = self._at_fence[0]
             self._aim()
 
@@ -172,7 +185,7 @@ class SplitWorld(Group):
     def _hit(self) -> None:
         rng, newcomers = self._rng, [node for node in self.servers if node not in self.configuration.voters]
         server = self.find(rng.choice(rng.choice((self.leaders or newcomers, newcomers))))
-        if self.healthy or not server.up:
+        if self._outside.healthy or not server.up or (self.healthy and not self._is_decided()):
             return
         self.nemesis.count += 1
         if rng.random() < 0.7:
@@ -190,6 +203,8 @@ class SplitWorld(Group):
             raise SafetyViolation(
                 "ownership", f"server {server.id} does not begin at the fence {first.index}"
             )
+        if decode_metadata(state.data).log_time_ms < first.log_time_ms:
+            raise SafetyViolation("log time", f"server {server.id} begins before the log time of the fence")
         child = self.child = self.child or self._make_child(reference, first)
         new = child.server(server.id)
         new.state.lose()
@@ -204,17 +219,16 @@ class SplitWorld(Group):
         child.reference, child.database, child.clients = reference, 1, []
         child.connections.share(self.connections)
         child.log_checker.applied(0, first.index, first.term, b"", first.term)
-        child.healthy = child.network.healthy = self.healthy
+        child.healthy = child.network.healthy = self._outside.healthy
         for node in child.servers:
             child.server(node).is_elsewhere = True
-        (child.nemesis.stop if self.healthy else child.nemesis.begin)()
+        (child.nemesis.stop if child.healthy else child.nemesis.begin)()
         return child
 
     def _is_split(self) -> bool:
         shards, child = self.reference.state.shards.map, self.child
         if child is None:
-            # Newcomers wait in vain for a majority's checksum if the voters disagree.
-            return self.reference.drifted and shards.named(NAME.decode()) is None
+            return shards.fence is None and not self._is_decided()
         has_left = not any(child.server(node).is_elsewhere for node in child.servers)
         return has_left and child.reference.state.shards.map.is_swept
 
@@ -226,7 +240,8 @@ class SplitWorld(Group):
             self._run_with_faults()
             self._outside.healthy = True
             for group in self.groups():
-                group.heal()
+                if not group.healthy:
+                    group.heal()
             for mover in self.movers:
                 mover.stopped = True
             if not self.scheduler.run(self.scheduler.now_us + LIVENESS_US, self._is_done):
@@ -264,8 +279,17 @@ class SplitWorld(Group):
         self._aim()
         for begin in self._beginnings:
             begin()
-        if scheduler.run(scheduler.now_us + SAFETY_US, lambda: self._outside.reference is not self.reference):
-            scheduler.run(scheduler.now_us + AFTERMATH_US)
+        if not scheduler.run(scheduler.now_us + SAFETY_US, self._is_decided):
+            self.heal()
+            # Newcomers wait in vain for a majority's checksum if the voters disagree.
+            if not scheduler.run(scheduler.now_us + LIVENESS_US, self._is_decided):
+                if not self.reference.drifted:
+                    raise LivenessViolation(f"no split is decided: {self.reference.state.shards.map}")
+                self._splitter.is_stopped = True
+        scheduler.run(scheduler.now_us + AFTERMATH_US)
+
+    def _is_decided(self) -> bool:
+        return self._outside.reference is not self.reference
 
     def _is_done(self) -> bool:
         return not any(mover.waiting for mover in self.movers) and self._is_split()
@@ -279,8 +303,6 @@ class SplitWorld(Group):
             if len(owner) != owner.read(signed([b"DBSIZE"], 1)) or self.reference.databases.keys[1]:
                 raise SafetyViolation("ownership", "a shard has kept keys of the other")
             finals = self.child.finals
-        elif owner.state.shards.fenced:
-            return
         else:
             values = {key: owner.read(signed([b"GET", key], 1)) for key in self._keys}
             finals = [

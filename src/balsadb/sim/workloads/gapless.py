@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 
+from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
@@ -17,6 +18,7 @@ from balsadb.sim.views import WorldView
 
 KEY = b"gapless"
 THINK_US_MAX = 80_000
+BURST_WRITES = 10
 RECONNECTS = 0.04
 """Probability of a new connection before a write."""
 
@@ -35,14 +37,24 @@ class GaplessClient:
         self._server: NodeId | None = None
         self._order = ConnectionOrder(self)
         self._open: dict[Request, NodeId] = {}
+        self._asker = (DEFAULT, 0, 1) if world.plan.shards else None
 
     def begin(self) -> None:
         """Schedule the next write."""
         self._world.scheduler.after(self._rng.randrange(THINK_US_MAX), self._go)
 
+    def burst(self) -> None:
+        """Send many writes on a new connection, within a few round trips."""
+        self._server = None
+        for _ in range(BURST_WRITES):
+            self._world.scheduler.after(self._rng.randrange(4 * self._world.plan.delay_us_max), self._write)
+
     def _go(self) -> None:
-        if self.stopped:
-            return
+        if not self.stopped:
+            self._write()
+            self.begin()
+
+    def _write(self) -> None:
         if self._server is None or self._rng.random() < RECONNECTS:
             self._server = self._rng.choice(list(self._world.servers))
             self._order = ConnectionOrder(self)
@@ -54,10 +66,9 @@ class GaplessClient:
         elif not server.paused:
             value = b"%d;%d" % (len(self._connections), len(sent))
             sent.append(Request(self._order, RequestKind.WRITE, [[b"SET", KEY, value]], [], 1, len(value)))
-            self._open[sent[-1]] = server.id
+            self._open[sent[-1]], sent[-1].asker = server.id, self._asker
             server.replica.submit(sent[-1], server.monotonic_ms())
             server.wake()
-        self.begin()
 
     def answered(self, request: Request) -> None:
         """Note that a write has its reply."""

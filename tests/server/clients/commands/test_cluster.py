@@ -56,8 +56,11 @@ def test_an_address_that_an_older_version_took_and_that_can_not_be_shown_counts_
 
 def test_learners_are_listed_too(ask, node):
     members = (*node.now.configuration.members, Member(4, "10.0.0.4:8001", "10.0.0.4:7001"))
-    node.becomes(configuration=Configuration(voters=(1, 2, 3), learners=(4,), members=members))
+    node.becomes(configuration=Configuration(voters=(1, 2, 3), learners=(4,), promote=(4,), members=members))
     assert hosts(ask) == ["10.0.0.2", "10.0.0.1", "10.0.0.3", "10.0.0.4"]
+    # This one waits for a split, and will leave.
+    node.becomes(configuration=Configuration(voters=(1, 2, 3), learners=(4,), members=members))
+    assert hosts(ask) == ["10.0.0.2", "10.0.0.1", "10.0.0.3"]
 
 
 def test_a_server_that_listens_everywhere_is_told_by_its_peer_address(ask, node):

@@ -1,0 +1,56 @@
+"""What a process learns about shards, and where its cores go (rule D4)."""
+
+import random
+
+import pytest
+
+from balsadb.client.core.call import ClerkOptions, Connect
+from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.topology import Topology
+from balsadb.client.protocol import operations
+
+HOME = [b"home@0", list(range(16)), b"a:1"]
+CACHE = [b"cache@10", [1, 2], b"b:1,[fd00::2]:1"]
+YOUNG = [b"young@20", [2], b"c:1"]
+
+
+def hello(root, *rows, family=b"one", own=b"home@0"):
+    return root.directory.take_hello(None, [family, own, list(rows)], root, True)
+
+
+def test_the_youngest_shard_has_a_database_in_whatever_order_the_news_comes():
+    root = Topology()
+    hello(root, HOME, YOUNG)
+    hello(root, HOME, CACHE)
+    owners = [root.directory.owner(database) for database in range(3)]
+    assert owners[0] is root
+    assert [owner.members for owner in owners[1:]] == [[("b", 1), ("fd00::2", 1)], [("c", 1)]]
+
+
+def test_a_cluster_that_was_restored_has_no_shards():
+    root = Topology()
+    hello(root, HOME, CACHE)
+    hello(root, family=b"two")
+    assert root.directory.owner(1) is root
+
+
+@pytest.mark.parametrize(
+    "row", [[b"x", [1], b"b:1"], [b"x@-1", [1], b""], [b"x@" + b"9" * 5000, [1], b""], 7, [1, 2, 3]]
+)
+def test_a_malformed_row_is_ignored(row):
+    root = Topology()
+    hello(root, row)
+    assert root.directory.owner(1) is root
+
+
+def test_a_core_asks_the_given_servers_when_all_that_it_knows_of_its_shard_are_gone():
+    root = Topology()
+    assert root.directory.take_refusal(b"ELSEWHERE database 1 is in shard cache@10 at b:1; connect there")
+    core = ClerkCore([("a", 1)], ClerkOptions(), random.Random(1), database=1, topology=root)
+    call, tried = core.submit(operations.get(b"k").command, 1000.0), []
+    for now in range(8):
+        (connect,) = [action for action in core.actions(now) if isinstance(action, Connect)]
+        tried.append(connect.address[0])
+        core.connect_failed(connect.number, "refused", now, lasting=True)
+    assert tried[:7] == ["b"] * 6 + ["a"]
+    assert not call.done, "the nodes of a new shard refuse connections while they restart"

@@ -1,0 +1,201 @@
+"""A database moves to a shard of real processes, and programs follow it."""
+
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+import redis
+
+import balsadb.redis
+from balsadb import BlockingClerk
+from balsadb.client.tools.ask import ask, pairs
+from balsadb.errors import AuthenticationError, CommandError, OutcomeUnknown
+from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
+from local_proxy import local_proxy
+
+LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 7 end)"
+
+
+def eventually(probe):
+    deadline = time.monotonic() + 60
+    while not (found := probe()):
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+    return found
+
+
+def shard(cluster, *words):
+    command = [sys.executable, "-m", "balsadb", "shard", *words, "--servers", ",".join(cluster.servers)]
+    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
+
+def split(cluster, name, *databases, nodes=1):
+    new = cluster.shards.get(name) or cluster.start_shard(name, nodes)
+    done = shard(cluster, "split", name, "--nodes", str(nodes), *[f"--database={one}" for one in databases])
+    assert done.returncode == 0, done.stdout + done.stderr
+    return new
+
+
+def plain(server, database):
+    return redis.Redis.from_url(f"redis://{server}/{database}", socket_timeout=30)
+
+
+def count(client, key, stop):
+    """Increment a key until told to stop. No increment may fail, be lost or run twice."""
+    done = 0
+    while not stop.is_set():
+        done += 1
+        assert client.execute_command("INCR", key) == done
+        time.sleep(0.005)
+    return done
+
+
+def hear(subscriber, publisher):
+    def attempt():
+        publisher.publish("news", "hello")
+        return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.1)
+
+    return eventually(attempt)["data"]
+
+
+@pytest.mark.promise
+def test_programs_follow_their_database_and_need_no_other_shard():
+    with (
+        LocalCluster(nodes=1) as cluster,
+        local_proxy(cluster.servers) as proxy,
+        BlockingClerk(cluster.servers, db=1, timeout=60) as clerk,
+        balsadb.redis.Redis.from_url(f"balsadb://{cluster.servers[0]}/1") as ours,
+        plain(f"127.0.0.1:{proxy.port}", 1) as proxied,
+        proxied.pubsub() as subscriber,
+        proxied.pipeline() as kept,
+        proxied.pipeline() as spoiled,
+        ThreadPoolExecutor() as pool,
+    ):
+        cluster.start_shard("cache", 1)
+        stop = threading.Event()
+        counters = {key: pool.submit(count, one, key, stop) for key, one in (("a", ours), ("b", proxied))}
+        try:
+            clerk.execute("CONFIG", "SET", "notify-keyspace-events", "d")
+            revision = clerk.execute("CHANGES", "k", "$")[0]
+            clerk.execute("SET", "k", "v", "EX", 1000)
+            popping = pool.submit(clerk.execute, "BLPOP", "queue", 0)
+            subscriber.subscribe("news")
+            kept.watch("k")
+            spoiled.watch("other")
+            cluster.shards["cache"].wait_ready()
+            split(cluster, "cache", 1)
+            cluster.kill()
+            ours.rpush("queue", "job")
+            assert popping.result(60) == [b"queue", b"job"]
+        finally:
+            stop.set()
+        assert {key: int(clerk.get(key)) for key in counters} == {
+            key: one.result() for key, one in counters.items()
+        }
+        assert 800 < clerk.execute("TTL", "k") <= 1000
+        assert [change[1] for change in clerk.execute("CHANGES", "k", revision)[1]] == [b"k"]
+        assert hear(subscriber, ours) == b"hello"
+        ours.set("other", "changed")
+        kept.multi()
+        assert kept.set("k", "new").execute() == [True]
+        spoiled.multi()
+        with pytest.raises(redis.WatchError):
+            spoiled.set("k", "lost").execute()
+        with plain(f"127.0.0.1:{proxy.port}", 1) as late:  # its SELECT is answered although home is down
+            assert late.get("k") == b"new"
+
+
+@pytest.mark.extra
+def test_split_names_what_it_would_break_and_can_be_repeated():
+    with LocalCluster(nodes=1) as cluster, plain(cluster.servers[0], 1) as client:
+        assert "balsadb serve --join" in shard(cluster, "split", "cache", "--database=1", "--dry-run").stderr
+        new = cluster.start_shard("cache", 1)
+        client.client_setname("worker")
+        client.set("k", "v")
+        client.copy("k", "k", destination_db=0)
+        with plain(cluster.servers[0], 0) as other, other.pubsub() as subscriber:
+            subscriber.subscribe("news")
+            hear(subscriber, client)
+        new.wait_ready()
+        foretold = shard(cluster, "split", "cache", "--database=1", "--dry-run")
+        refused = shard(cluster, "split", "cache", "--database=1")
+        assert (foretold.returncode, refused.returncode, client.get("k")) == (0, 1, b"v")
+        for text in (
+            "COPY went from database 1 to 0",
+            "message went from database 1 to 0",
+            "127.0.0.1 worker",
+            "--force",
+        ):
+            assert text in foretold.stdout
+            assert text in refused.stderr
+        for flags in ["--force"], []:
+            assert shard(cluster, "split", "cache", "--database=1", *flags).returncode == 0
+        assert shard(cluster, "split", "cache", "--database=2").returncode == 2
+        with pytest.raises(redis.ResponseError, match=f"ELSEWHERE .* at {new.servers[0]}; .*balsadb proxy"):
+            client.get("k")
+        with plain(new.servers[0], 1) as direct:
+            assert direct.get("k") == b"v"
+        listed = [line.split()[:2] for line in shard(new, "list").stdout.splitlines()[1:]]
+        assert listed == [["home", "0,2-15"], ["cache", "1"]]
+
+
+@pytest.mark.extra
+def test_users_and_functions_are_the_same_in_a_grandchild():
+    with LocalCluster(nodes=1, settings={"request-timeout-ms": 1500}) as cluster:
+        middle = split(cluster, "middle", 1, 2)
+        last = split(middle, "last", 2)
+        with (
+            BlockingClerk(cluster.servers, db=2, timeout=60) as clerk,
+            BlockingClerk(last.servers) as at_home,
+        ):
+            clerk.execute("ACL", "SETUSER", "reader", "on", ">secret", "+get", "+select", "~*")
+            assert clerk.execute("FUNCTION", "LOAD", LIBRARY) == b"lib"
+            assert at_home.execute("FCALL", "f", 0) == 7
+            with BlockingClerk(middle.servers, db=2, username="reader", password="secret") as reader:
+                assert reader.get("k") is None
+                with pytest.raises(CommandError, match="NOPERM"):
+                    reader.execute("FUNCTION", "FLUSH")
+                middle.kill()
+                with pytest.raises(OutcomeUnknown, match="the shard middle has not confirmed"):
+                    at_home.execute("ACL", "DELUSER", "reader")
+                with pytest.raises((AuthenticationError, CommandError)):
+                    reader.get("k")
+            middle.start()
+            middle.wait_ready()
+            eventually(lambda: ask(parse_address(middle.servers[0]), ["ACL", "USERS"], 10) == [b"default"])
+
+
+@pytest.mark.long
+def test_a_node_of_a_shard_restarts_and_is_replaced_with_the_same_flags(tmp_path):
+    with LocalCluster(nodes=1) as cluster, BlockingClerk(cluster.servers, db=1, timeout=60) as clerk:
+        clerk.put("k", "v")
+        new = split(cluster, "cache", 1, nodes=3)
+        new.kill()
+        new.nodes[1].data_dir.rename(tmp_path / "lost")
+        new.start()
+        new.wait_ready()
+
+        def is_replaced():
+            status = pairs(ask(parse_address(new.servers[0]), ["RAFT", "STATUS"], 10))
+            return (
+                len(status["voters"]) == 3 and len(status["removed"]) == 1 and not status["outgoing_voters"]
+            )
+
+        eventually(is_replaced)
+        new.kill(2)
+        assert clerk.get("k") == b"v"
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_queues_and_counters_survive_splits_with_faults():
+    script = Path(__file__).parents[1] / "programs/split.py"
+    done = subprocess.run(
+        [sys.executable, script, "--splits", "8"], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr

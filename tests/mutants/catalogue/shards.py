@@ -1,0 +1,180 @@
+"""Splits (rules D1 to D6)."""
+
+from mutants.catalogue.mutant import ROUGH_SPLITS, SPLITS, mutant
+
+_ANY_INDEX = ("shards.birth:make_child", "fence is None or fence.index != parent.index", "fence is None")
+_NO_WAIT = ("shards.newcomer:Newcomer._prepare", "replica.repair.is_confirmed(index)", "True")
+
+SHARD_BUGS = (
+    mutant(
+        "ownership is checked only on arrival",
+        "D1",
+        60,
+        (
+            "kv.apply.execution:Execution._run_uncommon",
+            "if space.state.shards.closed and",
+            "if space.state.shards.foreign and",
+        ),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a read does not check ownership",
+        "D1",
+        60,
+        ("kv.apply.reads:run_read", "if space.state.shards.closed and", "if False and"),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a read view does not check ownership",
+        "D1",
+        200,
+        (
+            "kv.apply.stored:_Shards.load",
+            "if source.metadata.shards !=",
+            "if not space.on_view and source.metadata.shards !=",
+        ),
+        focus=SPLITS | {"long_reads": 1.0, "slow_sync": 0.1},
+    ),
+    mutant(
+        "a blocked command stays at the parent",
+        "D1",
+        60,
+        ("replica.requests.queues:_waits_in", "request.waits and", "False and"),
+        (
+            "replica.blocking.blocked:BlockedCommands.keep_sessions",
+            "if session is None:",
+            "if session is None: continue\n        if False:",
+        ),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a newcomer applies past the fence",
+        "D2",
+        60,
+        ("replica.recovery.gate:ApplyGate._find_limit", "limit = self.held or _ALL", "limit = _ALL"),
+        _ANY_INDEX,
+        focus=SPLITS,
+    ),
+    mutant(
+        "a newcomer copies a snapshot from after the fence",
+        "D2",
+        200,
+        (
+            "replica.applying.responder:Responder._follow_shards",
+            "fence.index == self._machine.applied_index and ",
+            "",
+        ),
+        _ANY_INDEX,
+        _NO_WAIT,
+        focus=ROUGH_SPLITS,
+    ),
+    mutant(
+        "a split is decided before all newcomers have synced",
+        "D3",
+        20,
+        (
+            "shards.newcomer:Newcomer._prepare",
+            "    if now_ms >= self._give_up_ms:",
+            "    self._proposer.propose(b'PREPARED', b'%d' % index, b'%d' % replica.view.id)\n"
+            "    if now_ms >= self._give_up_ms:",
+        ),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a newcomer acts on a decision that is not committed",
+        "D3",
+        100,
+        (
+            "shards.newcomer:Newcomer._judge",
+            "if shards.find(own.key) is not None:",
+            "if shards.find(own.key) or (shards.fence and self._proposer._request and "
+            "len(shards.fence.prepared) == len(shards.fence.nodes) - 1):",
+        ),
+        focus=ROUGH_SPLITS,
+    ),
+    mutant(
+        "a newcomer that was removed never learns of the decision",
+        "D3",
+        200,
+        ("shards.newcomer:Newcomer._told", "if report is not None and", "if False and"),
+        focus=ROUGH_SPLITS,
+    ),
+    mutant(
+        "only the leader of a fence aborts it",
+        "D3",
+        200,
+        (
+            "shards.parent:Parent.lead",
+            "if fence is not None and now_ms >=",
+            "if fence is not None and fence.index >= self._replica.node.core.state.first_index and now_ms >=",
+        ),
+        focus=ROUGH_SPLITS,
+    ),
+    mutant(
+        "the child drops its parent's sessions",
+        "D4",
+        60,
+        (
+            "kv.apply.stored:_Shards.load",
+            "    if source.metadata.shards !=",
+            "    if not decode_map(source.metadata.shards).is_swept:\n"
+            "        for session in space.state.sessions._by_id.values():\n"
+            "            session.done.clear()\n"
+            "    if source.metadata.shards !=",
+        ),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a retry at the child gets a new number",
+        "D4",
+        60,
+        (
+            "client.core.route:Route.follow",
+            "    session = self._calls.session\n",
+            "    session = self._calls.session\n"
+            "    for call in self._calls.queued():\n"
+            "        if call.session is not None:\n"
+            "            call.sequence = call.session.next_number()\n",
+        ),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a write overtakes one that a fence has refused",
+        "D4",
+        200,
+        ("kv.apply.execution:Execution._charge", "for one in HALTING", "for one in HALTING[:2]"),
+        focus=SPLITS,
+    ),
+    mutant(
+        "the child starts from its wall clock",
+        "D5",
+        20,
+        ("shards.birth:make_child", "origins=(),", "origins=(), log_time_ms=0,"),
+        focus=ROUGH_SPLITS,
+    ),
+    mutant(
+        "home acknowledges a revocation before the other shards have it",
+        "D6",
+        20,
+        ("replica.requests.shard_requests:ShardRequests.holds_replies", "if not any(", "if True or any("),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a revocation during a fence does not reach the child",
+        "D6",
+        100,
+        ("kv.commands.crossing:end_catalog_change", "fence=None", "fence=shards.fence"),
+        focus=SPLITS,
+    ),
+    mutant(
+        "a forwarded change runs again at home",
+        "D6",
+        200,
+        (
+            "shards.forwarding:Forwarding._make_nonce",
+            "argv[1:3] if in_session else",
+            "argv[1:3] if False else",
+        ),
+        focus=ROUGH_SPLITS,
+    ),
+)

@@ -1,0 +1,20 @@
+"""Simulated splits (rules D1 to D6). `balsadb sim --shards` runs many more."""
+
+import pytest
+
+from balsadb.sim.faults import draw_for_shards
+from balsadb.sim.runs import Kind, describe, run_seed
+from tiers import few
+
+
+@pytest.mark.parametrize("seed", few([2, 15, *range(20, 38)], 2))
+def test_a_database_moves_and_its_clients_follow(seed):
+    outcome, world = run_seed(seed, draw_for_shards(seed))
+    assert outcome.kind is Kind.PASSED, describe(outcome)
+    assert world.child is not None or world.reference.drifted
+
+
+@pytest.mark.long
+def test_a_seed_decides_the_run():
+    first, second = (run_seed(2, draw_for_shards(2))[1] for _ in range(2))
+    assert (first.trace_hash, first.child.trace_hash) == (second.trace_hash, second.child.trace_hash)
