@@ -27,7 +27,8 @@ Identity: TypeAlias = tuple[tuple[bytes, ...], tuple[bytes, ...], int]
 `Handshake`."""
 ANONYMOUS: Final[Identity] = (), (), 0
 
-_NAMING: Final = [b"CLIENT", b"SETNAME"], [b"CLIENT", b"SETINFO"]
+_OF_ONE_NODE: Final = b"CACHING", b"ID", b"INFO", b"LIST", b"TRACKING"
+"""The subcommands of CLIENT whose reply or effect depends on the node."""
 _INVISIBLE: Final = b"LIB-NAME", b"LIB-VER"
 """The settings that have no effect on other commands."""
 
@@ -72,8 +73,10 @@ class ConnectionState:
 
     def suits_any_shard(self, argv: list[bytes]) -> bool:
         """Tell whether a command only sets up the connection, so that any shard can answer it."""
-        words = [word[:8].upper() for word in argv[:2]]
-        sets_up = words[0] in (b"AUTH", b"HELLO", b"SELECT") or words in _NAMING
+        name, subcommand = [word[:16].upper() for word in (*argv, b"")[:2]]
+        sets_up = (
+            subcommand not in _OF_ONE_NODE if name == b"CLIENT" else name in (b"AUTH", b"HELLO", b"SELECT")
+        )
         return sets_up and not (self.listens or self.watched or self.database)
 
     def confirmations(self, argv: list[bytes]) -> int:
