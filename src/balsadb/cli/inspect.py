@@ -12,10 +12,12 @@ from typing import Any, Final
 import msgspec
 
 from balsadb.cli.output import say_value
+from balsadb.cli.shard.listing import spell
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Pairs, Reply, SetReply, Status
+from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.kv.store.databases import keys_among
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.types import Configuration, Index, Term
@@ -145,7 +147,7 @@ def _where(report: Report) -> tuple[str, Meta, Current | None]:
         raise UsageError(f"{report.directory} is not the data of a node")
     state = report.state
     return (
-        f"{report.directory}/group-0",
+        report.group,
         report.meta,
         None if state is None else Current(state.path, state.installed),
     )
@@ -155,9 +157,9 @@ def _plain(value: Any) -> Any:
     """Convert a report to JSON types: structs become dicts, and bytes become hex strings."""
     if isinstance(value, StateMetadata):
         fields = msgspec.structs.asdict(value)
-        # Omit the binary Raft configuration: the report has it in decoded form too. State digests are already
-        # text, so they are not hex-encoded.
-        del fields["configuration"]
+        # Omit the binary Raft configuration and shard map: the report has them in decoded form too. State
+        # digests are already text, so they are not hex-encoded.
+        del fields["configuration"], fields["shards"]
         fields["digests"] = {index: digest.decode() for index, digest in value.digests}
         return _plain(fields)
     if isinstance(value, msgspec.Struct):
@@ -183,6 +185,12 @@ def _lines(report: Report) -> Iterable[str]:
     if report.state is not None:
         yield ""
         yield from _state_lines(report.state)
+    if report.state is not None and report.state.shards is not None:
+        yield from _shard_lines(report.state.shards)
+    if report.prepared is not None and (child := report.prepared.shards) is not None:
+        yield ""
+        yield f"copy for the shard {_shard(child, child.itself)}; the node does not know the split's outcome"
+        yield f"  {report.prepared.path}: as of entry {child.itself.born}"
     if report.diverged:
         yield ""
         yield "states that had diverged and were replaced; the node does not need them"
@@ -269,6 +277,22 @@ def _state_lines(state: StateReport) -> Iterable[str]:
         yield f"  origin {node}: boot {boot}, last payload {last}"
     if held.digests:
         yield f"  digests kept of entries {', '.join(str(index) for index, _ in held.digests)}"
+
+
+def _shard_lines(shards: ShardMap) -> Iterable[str]:
+    yield f"  shard: {_shard(shards, shards.itself)}"
+    for other in shards.shards:
+        if other.key != shards.own:
+            yield f"  other shard: {_shard(shards, other)}, at {','.join(other.servers)}"
+    for one in shards.newcomers:
+        yield f"  node {one.id} at {one.client_address} waits to become the shard {one.shard}"
+    if (fence := shards.fence) is not None:
+        yield f"  the split of {fence.shard} has begun at entry {fence.index}"
+
+
+def _shard(shards: ShardMap, shard: Shard) -> str:
+    owned = shards.owned_by(shard)
+    return f"{shard.name}, with database{'s' * (len(owned) != 1)} {spell(owned)}"
 
 
 def _configuration(configuration: Configuration) -> str:

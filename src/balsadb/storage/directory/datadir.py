@@ -35,7 +35,7 @@ def random_store_id() -> bytes:
     return secrets.token_bytes(STORE_ID_BYTES)
 
 
-SPLIT, SPLIT_TEMPORARY, SPLIT_WON, _SPLIT_OLD = "split", "split.tmp", "split-won", "split-old"
+SPLIT, SPLIT_TEMPORARY, SPLIT_WON, SPLIT_OLD = "split", "split.tmp", "split-won", "split-old"
 """See `split.py`."""
 FORMER, UNUSED = "former", "unused"
 PEER_PLAINTEXT = "PEER-PLAINTEXT"
@@ -96,6 +96,11 @@ def read_meta(path: str, files: Files) -> Meta:
         return decode_meta(path, file.read(file.size, 0))
     finally:
         file.close()
+
+
+def after_split(meta: Meta) -> Meta:
+    """Return the identity of a newcomer in its new shard, whose cluster id it takes from the state."""
+    return msgspec.structs.replace(meta, cluster_id=b"", met={}, admitted=True)
 
 
 class DataDirectory:
@@ -163,18 +168,16 @@ class DataDirectory:
 
     def _finish_split(self) -> None:
         """Replace the parent's data by that of the new shard, if a split has been decided (rule D3)."""
-        files, won, old = self._files, f"{self.path}/{SPLIT_WON}", f"{self.path}/{_SPLIT_OLD}"
+        files, won, old = self._files, f"{self.path}/{SPLIT_WON}", f"{self.path}/{SPLIT_OLD}"
         names = files.list(self.path)
         if SPLIT_WON in names:
-            # The node takes the new cluster id from its state.
-            meta = read_meta(f"{self.path}/META", files)
-            self.update_meta(msgspec.structs.replace(meta, cluster_id=b"", met={}, admitted=True))
+            self.update_meta(after_split(read_meta(f"{self.path}/META", files)))
             if "group-0" in names:
                 files.rename(self.group_path, old)
                 files.sync_directory(self.path)
             files.rename(won, self.group_path)
             files.sync_directory(self.path)
-        if SPLIT_WON in names or _SPLIT_OLD in names:
+        if SPLIT_WON in names or SPLIT_OLD in names:
             shutil.rmtree(old, ignore_errors=True)
 
     def _read(self, node_id: NodeId, cluster_text: str) -> Meta | None:

@@ -19,12 +19,20 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, ProtocolError
+from balsadb.kv.protocol.shard_map import ShardMap, decode_map
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, HardState, Index, Term
-from balsadb.storage.directory.datadir import check_ours
+from balsadb.storage.directory.datadir import (
+    SPLIT,
+    SPLIT_OLD,
+    SPLIT_TEMPORARY,
+    SPLIT_WON,
+    after_split,
+    check_ours,
+)
 from balsadb.storage.directory.meta import META_BYTES_MAX, Meta, decode_meta
 from balsadb.storage.directory.opening import fit
 from balsadb.storage.io.files import OsFiles
@@ -117,6 +125,8 @@ class StateReport(msgspec.Struct):
     This field's name is also a key in the output of `balsadb inspect --json`.
     """
     configuration: Configuration | None = None
+    shards: ShardMap | None = None
+    """The shard map; None if it is empty."""
 
 
 class Start(msgspec.Struct):
@@ -138,9 +148,13 @@ class Report(msgspec.Struct):
     directory: str
     process: int | None
     """Pid of the process that holds the directory's lock; None if there is none or it is unknown."""
+    group: str = ""
+    """The directory of the log and the state: `group-0`, unless the next start replaces that."""
     meta: Meta | None = None
     log: LogReport | None = None
     state: StateReport | None = None
+    prepared: StateReport | None = None
+    """The copy for a split whose decision the node does not know yet."""
     start: Start | None = None
     """The position from which a node would start; None if it would refuse to start."""
     left_over: list[str] = []
@@ -219,12 +233,19 @@ class _Inspection:
 
     def __init__(self, directory: str) -> None:
         os.listdir(directory)  # raise for a missing directory, instead of reporting it as a finding
-        self._group = f"{directory}/group-0"
-        self.report = report = Report(directory, _holder(f"{directory}/LOCK"), findings=[], left_over=[])
+        has_won = os.path.isdir(f"{directory}/{SPLIT_WON}")
+        self._group = group = f"{directory}/{SPLIT_WON if has_won else 'group-0'}"
+        self.report = report = Report(
+            directory, _holder(f"{directory}/LOCK"), group, findings=[], left_over=[]
+        )
         self._index = LogIndex()
         report.meta = self._meta(f"{directory}/META")
+        if has_won:
+            self._note(group, "a split is decided; the next start replaces group-0 by this")
+            report.meta = report.meta and after_split(report.meta)
         recovered = self._log(f"{self._group}/wal")
-        state_known = self._state(f"{self._group}/state")
+        report.state, state_known = self._state(f"{self._group}/state")
+        report.prepared, _ = self._state(f"{directory}/{SPLIT}/state")
         if recovered is not None and state_known:
             self._fit(recovered)
             self._name_entries(recovered)
@@ -352,8 +373,8 @@ class _Inspection:
 
     # ----------------------------------------------------------------- state
 
-    def _state(self, directory: str) -> bool:
-        """Add the state to the report. Return False if it is corrupt or unreadable."""
+    def _state(self, directory: str) -> tuple[StateReport | None, bool]:
+        """Describe a state, if there is one. The second result is False if it is corrupt or unreadable."""
         pointer = f"{directory}/{POINTER}"
         names = OsFiles().list(directory)
         try:
@@ -361,27 +382,31 @@ class _Inspection:
             current = read_pointer(pointer, data, names)
         except DataError as error:
             self._damage(error)
-            return False
+            return None, False
         if data is None:
-            return True  # there is no state yet; the first start creates it
-        state = self.report.state = StateReport(current.path, current.installed)
+            return None, True  # there is no state yet; the first start creates it
+        state = StateReport(current.path, current.installed)
         try:
             with open_state(current) as store:
                 state.bookkeeping = metadata = None if store is None else store.metadata
                 sizes = [entry.stat().st_size for entry in os.scandir(current.path) if entry.is_file()]
                 state.files, state.size = len(sizes), sum(sizes)
+            state.shards = decode_map(metadata.shards) if metadata and metadata.shards else None
+        except msgspec.MsgspecError as error:
+            self._damage(DataError(current.path, None, f"the shard map can't be read: {error}", REPLACE))
+            return state, False
         except DataError as error:
             self._damage(DataError(current.path, None, error.problem, error.remedy))
-            return False
+            return state, False
         except LocalFault as error:
             remedy = "Start the version of BalsaDB that wrote it"
             self._damage(DataError(current.path, None, str(error), remedy))
-            return False
+            return state, False
         except FileNotFoundError:
-            return True
+            return state, True
         if metadata is not None and metadata.configuration:
             state.configuration = decode_configuration(metadata.configuration)
-        return True
+        return state, True
 
     def _fit(self, recovered: Recovered) -> None:
         state = self.report.state
@@ -420,9 +445,10 @@ class _Inspection:
 
     def _left_overs(self, directory: str) -> None:
         files = OsFiles()
-        left = [
-            f"{directory}/{name}" for name in ("META.tmp", "restoring") if files.exists(f"{directory}/{name}")
+        paths = [
+            f"{directory}/{name}" for name in ("META.tmp", "restoring", SPLIT_TEMPORARY, SPLIT_OLD, "group-0")
         ]
+        left = [path for path in paths if path != self._group and files.exists(path)]
         wal, states = f"{self._group}/wal", f"{self._group}/state"
         left += [f"{wal}/{name}" for name in files.list(wal) if name.endswith(".tmp")]
         current = "" if self.report.state is None else os.path.basename(self.report.state.path)
