@@ -377,6 +377,12 @@ def restore(
     only_list: Annotated[
         bool, typer.Option("--list", envvar="BALSADB_LIST", help="Show a directory's backups, and no more.")
     ] = False,
+    one_shard: Annotated[
+        bool,
+        typer.Option(
+            "--one-shard", envvar="BALSADB_ONE_SHARD", help="Accept that a node's data lacks other shards."
+        ),
+    ] = False,
     timeout: Silence = 90.0,
 ) -> None:
     """Create the data directory for one node of a new cluster from a backup.
@@ -402,9 +408,8 @@ def restore(
     if only_list:
         commands.list_saved(file, timeout)
         return
-    commands.restore(
-        file, {"id": id, "name": name, "data_dir": data_dir, "cluster": cluster}, config, at, timeout
-    )
+    settings = {"id": id, "name": name, "data_dir": data_dir, "cluster": cluster}
+    commands.restore(file, settings, config, at, timeout, one_shard)
 
 
 app.command("import")(import_)

@@ -183,9 +183,8 @@ class Node:
 
     def _guard_disk(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
         """Start to watch the free space, before anything is written."""
-        self._backups = Backups(
-            self._driver, self._checkpoints, f"{self._data.directory.group_path}/outgoing/backup"
-        )
+        outgoing = f"{self._data.directory.group_path}/outgoing/backup"
+        self._backups = Backups(self._driver, self._checkpoints, outgoing, self.credentials)
         self._disk_guard = DiskGuard(
             self.replica,
             self._data.wal,
@@ -338,7 +337,7 @@ class Node:
             self.config.backup_keep,
         )
         self._introspection.backup_schedule = schedule
-        task = asyncio.get_running_loop().create_task(schedule.run(), name="backups")
+        task = asyncio.create_task(_run_schedule(schedule, self._introspection, self.config), name="backups")
         stack.push_async_callback(_end, task)
 
     # -------------------------------------------------------------------- stop
@@ -515,6 +514,14 @@ def _tell_start(node: Node, cluster_id: bytes) -> None:
         last_index=log.last_index,
         snapshot_index=node.replica.snapshot_index,
     )
+
+
+async def _run_schedule(schedule: BackupSchedule, introspection: Introspection, config: ServeConfig) -> None:
+    """Take scheduled backups, unless the node belongs to another shard than home, or waits to."""
+    if config.shard is None:
+        await schedule.run()
+    introspection.backup_schedule = None
+    event_log.caution("--backup-dir is not used here: the nodes of home that have it back up all shards")
 
 
 async def _ask_for_backups(replica: Replica, credentials: Credentials) -> Sequence[Report]:

@@ -47,7 +47,10 @@ class Place:
     async def copy(self):
         yield SimpleNamespace(path="/copy")
 
-    async def run(self, what, *words, stall_seconds):
+    def login_at_shards(self):
+        return None
+
+    async def run(self, what, *words, stall_seconds, login):
         self.ran.append(what)
         self.stall_seconds = stall_seconds
         if self.hangs and what == "save":

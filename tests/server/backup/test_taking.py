@@ -33,7 +33,9 @@ class Server:
         self.view = self
         self.replica = self
         self.store = StateStore(str(make_state(path / "state", RECORDS)))
-        self.backups = Backups(self, SimpleNamespace(store=self.store), str(path / "outgoing" / "backup"))
+        self.backups = Backups(
+            self, SimpleNamespace(store=self.store), str(path / "outgoing" / "backup"), None
+        )
 
     def submit(self, request) -> None:
         self.requests.append(request)

@@ -28,7 +28,7 @@ class Copies:
         self.open = 0
         self.given_back = asyncio.Event()
 
-    async def stream(self):
+    async def stream(self, shard):
         if self.refusal:
             raise Unavailable(self.refusal)
         self.open += 1
@@ -311,7 +311,7 @@ def test_a_user_who_loses_the_right_to_a_backup_gets_no_more_of_it(monkeypatch, 
                     logins.accounts.users.change(b"alice", [b"on", b"nopass", b"+@all", b"~*"], b"salt", 9)
 
             class Slow(Copies):
-                async def stream(self):
+                async def stream(self, shard):
                     if when == "before the first frame":
                         take_away()
                     yield b"first"

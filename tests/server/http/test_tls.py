@@ -18,7 +18,7 @@ from certificates import client_tls
 class OneBackup:
     """Gives a state of one piece."""
 
-    async def stream(self):
+    async def stream(self, shard):
         yield b"everything"
 
 

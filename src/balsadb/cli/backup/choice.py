@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections import Counter
 from collections.abc import Sequence
 
 from balsadb.cli.backup.text import show_keys, show_time
@@ -36,7 +37,10 @@ def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str
     """Return the backups made up to the time `at`, newest first. The first is the one to restore."""
     labelled = [(one.label, one) for one in found if one.label]
     # Sort by log index, since a clock may have been set back between two backups.
-    labelled.sort(key=lambda pair: (pair[0].entry, pair[0].created_ms), reverse=True)
+    labelled.sort(key=lambda pair: pair[0].created_ms, reverse=True)
+    if all(one.info for one in found):
+        labelled.sort(key=lambda pair: _entries(pair[1]), reverse=True)
+    labelled.sort(key=lambda pair: pair[0].entry, reverse=True)
     candidates = [one for label, one in labelled if moment is None or label.created_ms < moment.stop]
     for one in found:
         if one.label is None:
@@ -46,11 +50,22 @@ def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str
         raise UsageError(
             f"{directory} has backups of {clusters} clusters, so name the file.{_offer(candidates)}"
         )
+    shards = {(part.name, part.cluster_id) for one in found if one.info for part in one.info.shards}
+    if recovered := [name for name, count in Counter(name for name, _ in shards).items() if count > 1]:
+        raise UsageError(
+            f"{directory} has backups from before and after a recovery of the shard {min(recovered)}, so "
+            f"name the file.{_offer(candidates)}"
+        )
     if not candidates:
         raise UsageError(f"no backup in {directory} is of {at} or before")
     if candidates[0].failure is not None:
         raise _failure(candidates[0], candidates, "It is the newest backup")
     return candidates
+
+
+def _entries(one: Saved) -> int:
+    """Return the log entries of all shards, which orders backups between which home was idle."""
+    return 0 if one.info is None else sum(part.index for part in one.info.shards)
 
 
 def unsound(error: DataError, others: Sequence[Saved], role: str = "It is the newest backup") -> DataError:
@@ -67,9 +82,10 @@ def _failure(one: Saved, others: Sequence[Saved], role: str) -> BalsaError:
 
 def _offer(candidates: Sequence[Saved]) -> str:
     """Return a suggested `balsadb restore` command for the newest backup of each cluster."""
-    lines: dict[bytes, str] = {}
+    lines: dict[frozenset[bytes], str] = {}
     for one in candidates:
         if (info := one.info) and one.label:
             facts = f"cluster {one.label.cluster}, {show_keys(info)}, {show_time(info.created_ms)} UTC"
-            lines.setdefault(info.cluster_id, f"\nbalsadb restore {shlex.quote(one.path)} ...   # {facts}")
+            ids = frozenset([info.cluster_id, *[part.cluster_id for part in info.shards]])
+            lines.setdefault(ids, f"\nbalsadb restore {shlex.quote(one.path)} ...   # {facts}")
     return "".join(lines.values())

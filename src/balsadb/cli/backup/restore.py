@@ -13,8 +13,9 @@ from pathlib import Path
 from balsadb.cli.alone import complete
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
 from balsadb.cli.backup.choice import choose, show_saved, unsound
-from balsadb.cli.backup.text import show_keys, show_time
+from balsadb.cli.backup.text import show_keys, show_parts, show_time
 from balsadb.errors import DataError, StorageError, UsageError
+from balsadb.kv.store.databases import DATABASES
 from balsadb.server.config import Identity, format_members, make_identity, read_config_file
 from balsadb.storage.backup.bucket import is_in_bucket
 from balsadb.storage.backup.file import SUFFIX, BackupInfo
@@ -40,7 +41,12 @@ def list_saved(path: str, seconds: float) -> None:
 
 
 def restore(
-    path: str, settings: Mapping[str, object], config_file: str | None, at: str | None, seconds: float
+    path: str,
+    settings: Mapping[str, object],
+    config_file: str | None,
+    at: str | None,
+    seconds: float,
+    one_shard: bool = False,
 ) -> None:
     """Create a data directory for one node of a new cluster, from a backup or a stopped node's data."""
     os.umask(0o077)
@@ -49,6 +55,8 @@ def restore(
             raise UsageError(f"--at chooses among the backups in a directory or bucket, and {path} is none")
         moment = None if at is None else _moment(at)
         of_node = is_data_directory(path)
+        if one_shard and not of_node:
+            raise UsageError(f"--one-shard is for the data directory of a node, and {path} is none")
         candidates: list[Saved] = []
         if _has_several(path) and not of_node:
             candidates = choose(path, _find_and_show(path, seconds), moment, at)
@@ -56,7 +64,9 @@ def restore(
         from_file = read_config_file(config_file) if config_file else {}
         given = {name: value for name, value in settings.items() if value is not None}
         identity = make_identity(complete({**from_file, **given}))
-        file = stack.enter_context(_moment_of(path, moment, identity.data_dir)) if of_node else path
+        file = (
+            stack.enter_context(_moment_of(path, moment, identity.data_dir, one_shard)) if of_node else path
+        )
         text, members = format_members(identity.cluster), list(identity.cluster)
         try:
             summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, members, seconds)
@@ -79,6 +89,9 @@ def _show(path: str, info: BackupInfo, identity: Identity, of_node: bool) -> Non
         f"as of entry {info.index}, which is of {show_time(info.log_time_ms)}."
         f"{info.log_time_ms % 1000:03} UTC. What was written later is not in it."
     )
+    if info.shards:
+        only = "only " * (sum(len(part.databases) for part in info.shards) < DATABASES)
+        say(f"The new cluster has no shards. It has {only}the databases of: {'; '.join(show_parts(info))}.")
     if os.stat(f"{directory}/META").st_uid == 0:
         say(f"It belongs to root. For a server of another user: chown -R USER: {shlex.quote(directory)}")
     if others := [str(member) for member in identity.cluster if member != identity.id]:
@@ -90,13 +103,13 @@ def _show(path: str, info: BackupInfo, identity: Identity, of_node: bool) -> Non
 
 
 @contextmanager
-def _moment_of(directory: str, moment: range | None, data_dir: str) -> Iterator[str]:
+def _moment_of(directory: str, moment: range | None, data_dir: str, one_shard: bool) -> Iterator[str]:
     """Yield the path of a temporary backup of a stopped node's data as of `moment` (None: the latest)."""
     if Path(data_dir).resolve().is_relative_to(Path(directory).resolve()):
         raise UsageError(f"{directory} is only read; restore into a directory outside of it")
     with workspace(tempfile.gettempdir(), "restore") as work:
         with tempfile.TemporaryDirectory(dir=work) as state:
-            left_out = write_moment(directory, moment, f"{work}/backup", state)
+            left_out = write_moment(directory, moment, f"{work}/backup", state, one_shard)
         if left_out:
             say(
                 f"The last {left_out:,} of the log's entries with commands are left out: this node does not "

@@ -1,46 +1,82 @@
-"""Fetches the snapshot for `balsadb backup` from the HTTP port of the first server that provides one."""
+"""Finds the HTTP ports from which `balsadb backup` fetches its snapshots."""
 
 from __future__ import annotations
 
-import base64
 import os
-import shutil
-from http.client import HTTPConnection, HTTPException, HTTPSConnection, RemoteDisconnected
+from dataclasses import replace
 from typing import Final
 
 from balsadb.cli.diagnosis import Answer
+from balsadb.cli.shard.family import ask_all
 from balsadb.cli.survey import answers_of
-from balsadb.client.config.credentials import Credentials
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
-from balsadb.client.tools.contact import TLS_SECONDS, Contact
-from balsadb.errors import (
-    AuthenticationError,
-    BalsaError,
-    CommandError,
-    DataError,
-    NoServer,
-    ProtocolError,
-    StorageError,
-    UsageError,
-)
-from balsadb.storage.io.files import OsFiles
-from balsadb.storage.state.transfer import Incoming
-from balsadb.util.address import format_address, is_loopback, parse_address, parse_addresses
-from balsadb.util.tls import is_spoken_at
-from balsadb.wire.frame import FrameDecoder
-from balsadb.wire.transfer import Chunk, Offer
+from balsadb.client.tools.contact import Contact
+from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, ProtocolError, UsageError
+from balsadb.kv.protocol.shard_map import Shard
+from balsadb.storage.backup.fetching import NO_HTTP_PORT, Fetcher, NoState, Server, http_ports
+from balsadb.util.address import is_loopback, parse_addresses
 
 DEFAULT_FROM: Final = "127.0.0.1:9001-9003"
 """The HTTP ports of `balsadb demo`."""
-READ_BYTES: Final = 256 * 1024
-REASON_BYTES_MAX: Final = 500
+ASK_SECONDS: Final = 5.0
+"""How long a server may take to say where its HTTP port is."""
 _NAME_THEM: Final = "if there is one, name it: --from HOST:9001"
 
 
-class _Refused(BalsaError):
-    """A server answered, but refused to provide a backup."""
+class Sources:
+    """The servers of one backup."""
+
+    def __init__(self, given: list[Address], contact: Contact, seconds: float) -> None:
+        """`given` are the HTTP ports of `--from`."""
+        self._given, self._contact, self._ask_seconds = given, contact, min(seconds, ASK_SECONDS)
+        login = None
+        if (who := contact.credentials) is not None:
+            password = who.password if isinstance(who.password, bytes) else who.password.encode()
+            login = os.fsencode(who.username or ""), password
+        self._fetcher = Fetcher(login, client_context(), seconds, describe_failure)
+        self.used: list[str] = []
+        """The HTTP ports that have sent a snapshot."""
+
+    def fetch_first(self, work: str) -> str:
+        """Receive the snapshot of any server into `work`, and return its directory."""
+        addresses = self._given or find_http_ports(self._contact, self._ask_seconds)
+        try:
+            return self._fetch(addresses, work, "")
+        except NoState as error:
+            if error.answered:
+                raise ProtocolError(f"no server gave a backup ({error})") from None
+            hint = "; start one: balsadb serve" if is_loopback(addresses) else ""
+            raise NoServer(f"no server answers on its HTTP port ({error}){hint}") from None
+
+    def fetch_shard(self, shard: Shard, work: str) -> str:
+        """Like `fetch_first`, for one shard. Raises NoState."""
+        reasons = []
+        try:
+            return self._fetch(self._given, work, shard.key)
+        except NoState as error:
+            reasons.append(str(error))
+        try:
+            addresses = [one for one in self._ports_of(shard) if one not in self._given]
+            return self._fetch(addresses, work, shard.key)
+        except NoState as error:
+            raise NoState("; ".join(filter(None, [str(error), *reasons])), error.answered) from None
+
+    def _ports_of(self, shard: Shard) -> list[Address]:
+        if not shard.servers:
+            raise NoState("its addresses are not known yet", answered=False)
+        try:
+            return find_http_ports(replace(self._contact, servers=",".join(shard.servers)), self._ask_seconds)
+        except AuthenticationError:
+            raise
+        except (ClientError, ProtocolError) as error:
+            raise NoState(str(error).removesuffix("; start one: balsadb serve"), answered=False) from None
+
+    def _fetch(self, addresses: list[Address], work: str, shard: str) -> str:
+        source, path = self._fetcher.fetch(addresses, work, shard)
+        self.used.append(source)
+        return path
 
 
 def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
@@ -51,124 +87,42 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
         raise
     except CommandError as error:
         raise CommandError(f"{error}; {_NAME_THEM}") from None
-    _check_one_cluster(answers)
-    found: list[Address] = []
-    known = [(parse_address(answer.address)[0], answer.facts) for answer in answers if answer.facts]
-    for reached, facts in sorted(known, key=lambda pair: pair[1]["role"] == "leader"):
-        if listening := facts.get("http_address"):
-            host, port = parse_address(listening)
-            if is_loopback([(host, port)]) and not is_loopback([(reached, port)]):
-                continue
-            # Prefer the host name that we connected to, which the server's TLS certificate covers.
-            found.append((reached, port))
-            if host not in ("0.0.0.0", "::"):
-                found.append((host, port))
+    _check_one_cluster(answers, contact, seconds)
+    found = http_ports(
+        Server(one.address, one.facts["role"] == "leader", one.facts.get("http_address") or "")
+        for one in answers
+        if one.facts
+    )
     if found:
-        return list(dict.fromkeys(found))
+        return found
     if contact.is_default:
         return parse_addresses(DEFAULT_FROM)
-    raise NoServer(
-        "no server says that it has an HTTP port which can be reached from here; "
-        f"start one with --http-listen HOST:9001, or {_NAME_THEM}"
-    )
+    raise NoServer(f"{NO_HTTP_PORT}; start one with --http-listen HOST:9001, or {_NAME_THEM}")
 
 
-def _check_one_cluster(answers: list[Answer]) -> None:
-    """Raise UsageError if the servers report different cluster ids.
+def _check_one_cluster(answers: list[Answer], contact: Contact, seconds: float) -> None:
+    """Raise UsageError if the servers report different cluster ids, except as shards of one cluster.
 
     A node that lost its data may be running as a new, empty cluster, and must not be backed up.
     """
-    clusters = {one.facts.get("cluster_id"): one.address for one in answers if one.facts}
-    named = [f"{address} to {cluster[:8]}" for cluster, address in clusters.items() if cluster]
-    if len(named) > 1:
+    ids = {one.address: id for one in answers if one.facts and (id := one.facts.get("cluster_id"))}
+    clusters = {id: address for address, id in ids.items()}
+    if len(clusters) > 1 and not _are_shards(ids, contact, seconds):
+        named = [f"{address} to {id[:8]}" for id, address in clusters.items()]
         raise UsageError(
             f"the servers belong to different clusters ({', '.join(named)}); "
             "name an HTTP port of the right one: --from HOST:9001"
         )
 
 
-def fetch_state(
-    addresses: list[Address], work: str, credentials: Credentials | None, seconds: float
-) -> tuple[str, str]:
-    """Receive a snapshot into `work`; return the server that sent it, and the snapshot's directory."""
-    failures: dict[str, str] = {}
-    answered = False
-    for host, port in addresses:
-        address = format_address(host, port)
-        shutil.rmtree(f"{work}/incoming", ignore_errors=True)
-        try:
-            _fetch(host, port, work, _headers(credentials), seconds)
-            return address, f"{work}/incoming/files"
-        except (_Refused, ProtocolError) as error:
-            answered = True
-            failures[address] = str(error)
-        except DataError:
-            answered = True
-            failures[address] = "what it sent fails its checksum"
-        except RemoteDisconnected:
-            answered = True
-            failures[address] = (
-                "speaks TLS; give --tls-ca FILE"
-                if client_context() is None and is_spoken_at(host, port, TLS_SECONDS)
-                else "closed the connection without an answer; is this its HTTP port?"
-            )
-        except OSError as error:
-            if error.filename is not None:
-                # The error comes from a local file, so trying another server would not help.
-                raise
-            failures[address] = describe_failure(error)
-        except HTTPException as error:
-            answered = True
-            failures[address] = f"the answer broke off ({type(error).__name__})"
-    reasons = "; ".join(f"{address}: {reason}" for address, reason in failures.items())
-    if answered:
-        raise ProtocolError(f"no server gave a backup ({reasons})")
-    hint = "; start one: balsadb serve" if is_loopback(addresses) else ""
-    raise NoServer(f"no server answers on its HTTP port ({reasons}){hint}")
-
-
-def _headers(credentials: Credentials | None) -> dict[str, str]:
-    if credentials is None:
-        return {}
-    user, password = credentials.username or "", credentials.password
-    pair = os.fsencode(user) + b":" + (password if isinstance(password, bytes) else password.encode())
-    return {"Authorization": "Basic " + base64.b64encode(pair).decode()}
-
-
-def _fetch(host: str, port: int, work: str, headers: dict[str, str], seconds: float) -> None:
-    """Receive the files of a snapshot into `work`, and verify them."""
-    # Servers use TLS on their HTTP port only if it is not bound to a loopback address.
-    tls = None if is_loopback([(host, port)]) else client_context()
-    if tls is None:
-        connection = HTTPConnection(host, port, timeout=seconds)
-    else:
-        connection = HTTPSConnection(host, port, timeout=seconds, context=tls)
-    try:
-        connection.request("POST", "/backup", headers=headers)
-        response = connection.getresponse()
-        if response.status != 200:
-            reason = response.read(REASON_BYTES_MAX).decode(errors="replace").strip()
-            if response.status == 404:
-                reason = "this is not the HTTP port of a BalsaDB server that makes backups"
-            if response.status == 401:
-                raise AuthenticationError(reason or "NOAUTH")
-            raise _Refused(reason or f"status {response.status}")
-        decoder = FrameDecoder()
-        decoder.expect_transfer()
-        incoming: Incoming | None = None
-        while data := response.read1(READ_BYTES):
-            for frame in decoder.feed(data):
-                if isinstance(frame, Offer) and incoming is None:
-                    incoming = Incoming(OsFiles(), work, frame)
-                elif isinstance(frame, Chunk) and incoming is not None:
-                    incoming.take(frame)
-                else:
-                    raise ProtocolError("the server sent something else than a state")
-        if incoming is None or not incoming.complete:
-            raise HTTPException
-    finally:
-        connection.close()
-    try:
-        incoming.verify()
-    except OSError as error:  # this is a local disk error, which the caller must not take for a network error
-        raise StorageError(f"{work}: could not read or sync: {error.strerror or error}") from error
+def _are_shards(ids: dict[str, str], contact: Contact, seconds: float) -> bool:
+    """Tell whether each cluster id is that of another shard of one family. `ids` is by server."""
+    families, shards, explained = set(), set(), set()
+    # Unlike RAFT SHARDS, this needs no permission.
+    for server, reply in ask_all(contact, ids, ["CLERK", "HELLO"], seconds).items():
+        match reply:
+            case [_, _, _, [bytes(family), bytes(shard), _], *_]:
+                families.add(family)
+                shards.add(shard)
+                explained.add(ids[server])
+    return len(families) == 1 and len(shards) >= len(explained) == len(set(ids.values()))

@@ -5,18 +5,20 @@ from __future__ import annotations
 import os
 import tempfile
 import time
-from contextlib import closing, suppress
+from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import Final
 
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
-from balsadb.cli.backup.source import fetch_state, find_http_ports
-from balsadb.cli.backup.text import show_keys, show_time
+from balsadb.cli.backup.source import Sources
+from balsadb.cli.backup.text import show_keys, show_parts, show_time
 from balsadb.cli.output import print_json
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import DataError, ProtocolError, StorageError, UsageError
 from balsadb.kv.store.databases import keys_among
 from balsadb.storage.backup.bucket import is_in_bucket
-from balsadb.storage.backup.file import SUFFIX, Summary, verify_backup, write_backup
+from balsadb.storage.backup.file import SUFFIX, State, Summary, verify_backup, write_backup
+from balsadb.storage.backup.gathering import PATIENCE_SECONDS, gather
+from balsadb.storage.backup.parts import is_part
 from balsadb.storage.backup.places import BucketPlace
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.workspace import workspace
@@ -24,28 +26,35 @@ from balsadb.storage.state.rocksdb import StateStore
 from balsadb.util.address import parse_addresses
 from balsadb.util.printable import say
 
-ASK_SECONDS: Final = 5.0
-"""How long a server may take to say where its HTTP port is."""
 _EXISTS: Final = "{} exists already; a backup gets a new file"
 
 
 def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_json: bool) -> None:
-    """Write a new backup file, from the snapshot of the first server that provides one."""
+    """Write a new backup file, from the snapshot of the first server of each shard that provides one."""
     addresses = [] if sources is None else parse_addresses(sources, "--from")
     with all_or_nothing("No backup was made", seconds) as done:
         target = _NewObject(path, seconds) if is_in_bucket(path) else _NewFile(path)
-        addresses = addresses or find_http_ports(contact, min(seconds, ASK_SECONDS))
+        servers, patience = Sources(addresses, contact, seconds), min(seconds, PATIENCE_SECONDS)
         with workspace(target.beside, "backup") as work:
-            source, files = fetch_state(addresses, work, contact.credentials, seconds)
+            files = servers.fetch_first(work)
             try:
-                with closing(StateStore(files, read_only=True)) as state:
+                with (
+                    closing(StateStore(files, read_only=True)) as first,
+                    _complete(first, servers, work, patience) as state,
+                ):
                     summary = target.put(state, work)
                     done()
             except DataError as error:
-                problem = f"the state that {source} gave is not sound ({error.problem})"
+                problem = f"the state that {' or '.join(servers.used)} gave is not sound ({error.problem})"
                 raise ProtocolError(f"{problem}; name another node: --from HOST:9001") from error
         target.tidy()
-    _show(path, summary, as_json, f" from {source}")
+    _show(path, summary, as_json, f" from {', '.join(servers.used)}")
+
+
+def _complete(
+    first: StateStore, servers: Sources, work: str, seconds: float
+) -> AbstractContextManager[State]:
+    return gather(first, servers.fetch_shard, work, seconds) if is_part(first) else nullcontext(first)
 
 
 class _NewFile:
@@ -58,7 +67,7 @@ class _NewFile:
         if not os.path.isdir(self.beside):
             raise UsageError(f"{self.beside} is not a directory; make it before the backup")
 
-    def put(self, state: StateStore, work: str) -> Summary:
+    def put(self, state: State, work: str) -> Summary:
         made = f"{work}/backup"
         summary = write_backup(made, state, int(time.time() * 1000))
         with suppress(DataError):
@@ -95,7 +104,7 @@ class _NewObject:
         if self._name in self._place.names() or self._place.has(self._name):
             raise UsageError(_EXISTS.format(path))
 
-    def put(self, state: StateStore, work: str) -> Summary:
+    def put(self, state: State, work: str) -> Summary:
         return self._place.put(self._name, state, int(time.time() * 1000), "")
 
     def tidy(self) -> None:
@@ -127,11 +136,22 @@ def _show(path: str, summary: Summary, as_json: bool, source: str = "") -> None:
             "created_ms": info.created_ms,
             "sha256": checksum,
         }
-        print_json(facts)
+        shards = [
+            {
+                "name": one.name,
+                "cluster_id": one.cluster_id.hex(),
+                "index": one.index,
+                "databases": one.databases,
+            }
+            for one in info.shards
+        ]
+        print_json(facts | ({"shards": shards} if shards else {}))
         return
     created = f"{show_time(info.created_ms)} UTC"
     say(f"{path}: a sound backup{source}")
     say(f"  state    as of entry {info.index} of term {info.term}, {show_keys(info)}")
     say(f"  cluster  {info.cluster_id.hex() or 'not named yet'}")
+    for part in show_parts(info):
+        say(f"  shard    {part}")
     say(f"  file     {summary.length:,} bytes, made {created}")
     say(f"  sha256   {checksum}")

@@ -1,9 +1,10 @@
-"""Formats times and key counts for the output of `backup` and `restore`."""
+"""Formats times, key counts and shards for the output of `backup` and `restore`."""
 
 from __future__ import annotations
 
 import time
 
+from balsadb.cli.shard.listing import spell
 from balsadb.kv.store.databases import keys_among
 from balsadb.storage.backup.file import BackupInfo
 
@@ -17,3 +18,8 @@ def show_keys(info: BackupInfo) -> str:
     """Format a backup's number of keys, as in "3 keys"."""
     number = keys_among(info.keys, info.databases)
     return f"{number:,} key{'s' * (number != 1)}"
+
+
+def show_parts(info: BackupInfo) -> list[str]:
+    """Format the shards of a backup, as in "cache (1-3) as of entry 207"."""
+    return [f"{part.name} ({spell(part.databases)}) as of entry {part.index}" for part in info.shards]

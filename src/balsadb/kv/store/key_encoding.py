@@ -112,6 +112,13 @@ def key_of(name: bytes) -> bytes:
     return unquoted(name) if needs_no_escape(name) or name < NAMED else name[len(key_prefix(0)) :]
 
 
+def in_generation(name: bytes, generation: int) -> bytes:
+    """Return the storage key that a user key or a page would have in another generation, which is not 0."""
+    if name < NAMED:
+        return key_prefix(generation) + unquoted(name)
+    return NAMED + _GENERATION.pack(generation) + name[_KIND_AT:]
+
+
 def pages_of(generation: int, collection_id: int) -> Range:
     """Return the range that holds all pages of a collection."""
     return _page_prefix(generation, collection_id), _page_prefix(generation, collection_id + 1)

@@ -114,6 +114,11 @@ def outline(collection: Collection) -> list[Any]:
     return [*collection.extra[:_GROUPS], groups, *collection.extra[_PRODUCERS:]]
 
 
+def all_consumers(collection: Collection) -> list[Consumer]:
+    """Return the consumers of all groups of a stream."""
+    return [Consumer(stored) for group in collection.extra[_GROUPS] for stored in group[_CONSUMERS]]
+
+
 class Stream:
     """A view of one stream, with its entries and consumer groups."""
 

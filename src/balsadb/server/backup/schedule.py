@@ -9,6 +9,8 @@ harmless, a missing one is not.
 A subprocess (`storage.backup.saved`) writes the file from a hard-linked snapshot. Failures show in the event
 log, /status and /metrics, and the node keeps running. A hung subprocess is killed. After any failure the node
 backs off, so that another node takes over.
+
+With shards, only home's nodes take backups, and each covers all shards (`of_shards`).
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ import msgspec
 from balsadb.errors import BalsaError
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Millis, NodeId
-from balsadb.server.backup.taking import STALL_SECONDS_MAX, Backups, Hung, Unavailable, run_process
+from balsadb.server.backup.taking import STALL_SECONDS_MAX, Backups, Hung, NodeLogin, Unavailable, run_process
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.peers import joining
 from balsadb.server.runtime.clock import Clock
@@ -132,8 +134,8 @@ class BackupSchedule:
         return min((now_ms - at_ms for at_ms in made_at_ms if at_ms is not None), default=-1)
 
     async def run(self) -> None:
-        """Take backups on schedule, forever."""
-        while True:
+        """Take backups on schedule, for as long as this node belongs to home."""
+        while not self._backups.is_in_child:
             try:
                 await self.look()
             except (Unavailable, BalsaError, OSError) as error:
@@ -214,7 +216,7 @@ class BackupSchedule:
         try:
             async with self._backups.copy() as copy:
                 where = self._directory, cluster, str(self._keep), str(node)
-                saved = await self._process("save", copy.path, *where)
+                saved = await self._process("save", copy.path, *where, login=self._backups.login_at_shards())
         finally:
             self.busy = False
         self._made_at_ms, self._known_ms, self.newest_bytes = began_ms, saved.newest_ms, saved.length
@@ -225,9 +227,9 @@ class BackupSchedule:
             event_log.caution(saved.retention)
         self.retention = saved.retention
 
-    async def _process(self, *words: str) -> Outcome:
+    async def _process(self, *words: str, login: NodeLogin | None = None) -> Outcome:
         try:
-            return await self._run(*words, stall_seconds=self._stall_seconds)
+            return await self._run(*words, stall_seconds=self._stall_seconds, login=login)
         except Hung:
             # The backup destination may just be slow. Double the timeout, so that not every backup fails.
             self._stall_seconds = min(2 * self._stall_seconds, STALL_SECONDS_MAX)

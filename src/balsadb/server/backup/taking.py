@@ -23,10 +23,12 @@ import msgspec
 from balsadb.errors import LocalFault
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
+from balsadb.server.auth.credentials import Credentials
 from balsadb.server.clients.services.read_barrier import ReadBarrier
 from balsadb.server.peers.snapshots import REST_SECONDS_MAX
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.tls.certificates import Files
 from balsadb.storage.backup.saved import Outcome
 from balsadb.storage.state.transfer import Outgoing
 from balsadb.wire.frame import encode_transfer
@@ -49,21 +51,50 @@ class Hung(Unavailable):
     """The backup subprocess was killed because it made no progress."""
 
 
+class NodeLogin(msgspec.Struct, frozen=True):
+    """What the backup subprocess needs to reach other shards as this node does."""
+
+    password: bytes
+    tls: Files | None
+    is_tls_optional: bool
+
+
 class Backups:
     """Provides snapshots for backups, one at a time."""
 
-    def __init__(self, driver: Driver, checkpoints: CheckpointWriter, directory: str) -> None:
+    def __init__(
+        self, driver: Driver, checkpoints: CheckpointWriter, directory: str, credentials: Credentials
+    ) -> None:
         """`directory` is where the snapshot's hard links are created."""
         self._driver = driver
         self._checkpoints = checkpoints
         self._directory = directory
+        self._credentials = credentials
         self.busy = False
 
-    async def stream(self) -> AsyncGenerator[bytes, None]:
-        """Yield an `Offer` frame, then the chunks of all files of the snapshot.
+    @property
+    def is_in_child(self) -> bool:
+        """True if this node belongs to another shard than home."""
+        return self._driver.replica.view.shards.is_child
+
+    def login_at_shards(self) -> NodeLogin | None:
+        """Return what `run_process` needs; None without shards. Call it after `copy`, for a split between."""
+        if len(self._driver.replica.view.shards.map.shards) < 2:
+            return None
+        password, tls = b"".join(self._credentials.client_ports.login[1:]), self._credentials.certificates
+        return (
+            NodeLogin(password, None, False)
+            if tls is None
+            else NodeLogin(password, tls.files, tls.is_optional)
+        )
+
+    async def stream(self, shard: str = "") -> AsyncGenerator[bytes, None]:
+        """Yield an `Offer` frame, then the chunks of all files of the snapshot. `shard` is the key wanted.
 
         Raises Unavailable. If no backup can be taken now, that happens before the first frame.
         """
+        if shard and shard != (shards := self._driver.replica.view.shards.map).own:
+            raise Unavailable(f"it is a node of the shard {shards.itself.name}")
         async with self.copy() as copy:
             yield encode_transfer(copy.offer)
             loop = asyncio.get_running_loop()
@@ -86,7 +117,7 @@ class Backups:
             directory = await asyncio.to_thread(tempfile.mkdtemp, dir=os.path.dirname(self._directory))
             try:
                 where = directory, cluster, "1", str(replica.view.id)
-                saved = await run_process("save", copy.path, *where)
+                saved = await run_process("save", copy.path, *where, login=self.login_at_shards())
                 with await asyncio.to_thread(open, saved.path, "rb") as file:
                     while piece := await asyncio.to_thread(file.read, FILE_PIECE_BYTES):
                         yield piece
@@ -142,16 +173,22 @@ class Backups:
             await asyncio.sleep(TICK_SECONDS)
 
 
-async def run_process(*words: str, stall_seconds: float = STALL_SECONDS_MAX) -> Outcome:
-    """Run `storage.backup.saved` in a subprocess and return its result.
+async def run_process(
+    *words: str, stall_seconds: float = STALL_SECONDS_MAX, login: NodeLogin | None = None
+) -> Outcome:
+    """Run `storage.backup.saved` in a subprocess, or with a `login` `of_shards`, and return its result.
 
     It may take any time, as long as it makes progress. Raises Unavailable.
     """
+    module = "balsadb.storage.backup.saved" if login is None else "balsadb.server.backup.of_shards"
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "balsadb.storage.backup.saved", *words),
-        stdin=asyncio.subprocess.DEVNULL,
+        *(sys.executable, "-m", module, *words),
+        stdin=asyncio.subprocess.DEVNULL if login is None else asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )
+    if process.stdin is not None:  # every user of the machine can read a process' arguments
+        process.stdin.write(msgspec.json.encode(login))
+        process.stdin.close()
     assert process.stdout is not None
     said = b""
     try:

@@ -263,7 +263,7 @@ async def _backup(request: web.Request) -> web.StreamResponse:
     if not access.knows(request):
         reason = "backups go beyond this machine only to those who show a certificate (--tls-cert, --tls-ca)"
         return web.Response(text=reason, status=403)
-    return await _send(request, request.app[_BACKUPS].stream(), refuse, {})
+    return await _send(request, request.app[_BACKUPS].stream(request.query.get("shard", "")), refuse, {})
 
 
 async def _download(request: web.Request) -> web.StreamResponse:

@@ -41,6 +41,8 @@ from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index, Millis, Term
 from balsadb.storage.backup import bucket
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
+from balsadb.storage.backup.merged import MergedState
+from balsadb.storage.backup.parts import PartInfo, is_part
 from balsadb.storage.state.reading import is_record
 from balsadb.storage.state.rocksdb import StateStore
 from balsadb.util.messagepack import Decoder
@@ -71,6 +73,9 @@ _ANOTHER: Final = "Use another backup"
 
 Pair: TypeAlias = tuple[bytes, bytes]
 """A RocksDB key, including its prefix byte, and its value."""
+
+State: TypeAlias = StateStore | MergedState
+"""What a backup is made of."""
 
 _DECODER: Final[msgspec.msgpack.Decoder[list[Pair]]] = msgspec.msgpack.Decoder(list[Pair])
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -104,6 +109,13 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     settings: tuple[tuple[bytes, bytes], ...] = ()
     """Without the entry that says that the disks are full. It and `events` are empty below level 5."""
     events: int = 0
+    shards: tuple[PartInfo, ...] = ()
+    """The shards whose states were merged, the oldest first; empty if the cluster had none."""
+
+    @property
+    def own_index(self) -> Index:
+        """The last entry that the backup includes of the log of the cluster `cluster_id`."""
+        return self.shards[0].index if self.shards else self.index
 
 
 _INFO_DECODER: Final = Decoder(BackupInfo)
@@ -127,7 +139,7 @@ class Sink(Protocol):
 
 
 def write_backup(
-    path: str, store: StateStore, created_ms: Millis, after_block: Callable[[BinaryIO], None] | None = None
+    path: str, store: State, created_ms: Millis, after_block: Callable[[BinaryIO], None] | None = None
 ) -> Summary:
     """Write all of a state into a new file, durably. The state must not change meanwhile.
 
@@ -169,11 +181,13 @@ def _records_version(level: int) -> int:
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
 
 
-def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
-    """Return the header for a backup of a state. Raises StorageError if there is no state yet."""
+def describe(store: State, created_ms: Millis) -> BackupInfo:
+    """Return the header for a backup of a state. Raises StorageError if there is none, or only a shard's."""
     metadata = store.metadata
     if metadata is None:
         raise StorageError(f"{store.path}: there is no state to be backed up yet")
+    if isinstance(store, StateStore) and is_part(store):
+        raise StorageError(f"{store.path}: this is the state of one shard, and a backup needs those of all")
     configuration = metadata.configuration
     has_settings = features_at(metadata.level).settings_in_backups
     return BackupInfo(
@@ -192,11 +206,12 @@ def describe(store: StateStore, created_ms: Millis) -> BackupInfo:
         kinds=metadata.kinds,
         settings=ClusterSettings(metadata.settings).with_disks(False).changed if has_settings else (),
         events=metadata.events if has_settings else 0,
+        shards=tuple(part.info for part in store.parts) if isinstance(store, MergedState) else (),
     )
 
 
 def write_records(
-    to: Sink, store: StateStore, info: BackupInfo, after_block: Callable[[], None] | None = None
+    to: Sink, store: State, info: BackupInfo, after_block: Callable[[], None] | None = None
 ) -> Summary:
     """Write a backup of `store` to the sink `to`, without syncing it."""
     return _Writer(to, info, after_block).write(store)
@@ -214,7 +229,7 @@ class _Writer:
         self._blocks = 0
         self._seed = 0
 
-    def write(self, store: StateStore) -> Summary:
+    def write(self, store: State) -> Summary:
         content = _ENCODER.encode(self._info)
         self._seed = google_crc32c.value(content)
         self._put(_HEADER.pack(MAGIC, FORMAT_VERSION, len(content), self._seed), content)

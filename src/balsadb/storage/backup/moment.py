@@ -17,7 +17,10 @@ from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.types import EntryKind, Millis
 from balsadb.replica.recovery.appliers import verdicts_in
-from balsadb.storage.backup.file import write_backup
+from balsadb.storage.backup.file import State, write_backup
+from balsadb.storage.backup.merged import MergedState
+from balsadb.storage.backup.parts import Part, is_part
+from balsadb.storage.directory.datadir import SPLIT_WON
 from balsadb.storage.repair.inspect import at_rest, inspect
 from balsadb.storage.repair.sole_voter import configuration_in_force
 from balsadb.storage.repair.view import apply_stored, first_members, read_entries, replay_log
@@ -28,10 +31,10 @@ from balsadb.storage.wal.index import LogIndex
 
 def is_data_directory(path: str) -> bool:
     """Tell whether a path is the directory of a node."""
-    return os.path.isdir(f"{path}/group-0")
+    return any(os.path.isdir(f"{path}/{name}") for name in ("group-0", SPLIT_WON))
 
 
-def write_moment(directory: str, moment: range | None, path: str, work: str) -> int:
+def write_moment(directory: str, moment: range | None, path: str, work: str, one_shard: bool = False) -> int:
     """Write to `path` a backup as of the last committed entry before the end of `moment`.
 
     `moment` is a range of log time in milliseconds; None selects the last committed entry. The same directory
@@ -39,8 +42,8 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
     number of command entries before the end of `moment` that are left out because the node does not know them
     to be committed.
 
-    Raises UsageError if the node is running or the moment is out of range, DataError if the directory is
-    corrupt.
+    Raises UsageError if the node is running or the moment is out of range, or if the cluster had other shards
+    by then and `one_shard` is false. Raises DataError if the directory is corrupt.
     """
     with at_rest(directory) as stopped:
         if not stopped:
@@ -52,7 +55,7 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
         if report.meta is None:
             raise UsageError(f"{directory} is not the data of a node")
         held = None if report.state is None else report.state.bookkeeping
-        wal, index = f"{directory}/group-0/wal", LogIndex()
+        wal, index = f"{report.group}/wal", LogIndex()
         recovered = replay_log(wal, report.meta.store_id, index)
         after = 1 if held is None else held.index + 1
         last = max(recovered.hard_state.commit, after - 1)
@@ -78,11 +81,24 @@ def write_moment(directory: str, moment: range | None, path: str, work: str) -> 
                     break
                 apply_stored(machine, entry, skips)
             _write_changes(machine, state)
-            write_backup(path, state, machine.log_time_ms)
+            write_backup(path, _own_databases(directory, state, one_shard), machine.log_time_ms)
         return sum(
             entry.kind == EntryKind.COMMANDS and (moment is None or entry.time_ms < moment.stop)
             for entry in read_entries(wal, index, last + 1, recovered.last_index)
         )
+
+
+def _own_databases(directory: str, state: StateStore, one_shard: bool) -> State:
+    """Return what is backed up of a state. Raises UsageError if that is less than the operator expects."""
+    if not is_part(state):
+        return state
+    part = Part(state)
+    if not one_shard:
+        raise UsageError(
+            f"{directory} has only the databases of the shard {part.shard.name}. Restore a backup to get "
+            "all, or give --one-shard for a new cluster with only those"
+        )
+    return MergedState([part])
 
 
 def _copy(source: str, target: str) -> None:

@@ -19,6 +19,7 @@ from balsadb.storage.backup.bucket import Bucket, is_in_bucket
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
 from balsadb.storage.backup.file import (
     SUFFIX,
+    State,
     Summary,
     describe,
     open_backup,
@@ -28,7 +29,6 @@ from balsadb.storage.backup.file import (
 )
 from balsadb.storage.io.files import OsFiles, free_bytes
 from balsadb.storage.io.writeback import REST_SECONDS, WRITE, sync_file_range
-from balsadb.storage.state.rocksdb import StateStore
 
 KEPT_FREE_SHARE: Final = 0.1
 KEPT_FREE_BYTES_MAX: Final = 1024 * 1024 * 1024
@@ -63,7 +63,7 @@ class Place(Protocol):
     def open(self, name: str) -> BinaryIO:
         """Open a file for reading from its beginning to its end."""
 
-    def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
+    def put(self, name: str, store: State, created_ms: int, owner: str) -> Summary:
         """Write a backup of a state atomically."""
 
     def remove(self, name: str) -> None:
@@ -99,7 +99,7 @@ class BucketPlace:
         """Check that the bucket can be listed; its free space is unknown."""
         self.names()
 
-    def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
+    def put(self, name: str, store: State, created_ms: int, owner: str) -> Summary:
         upload = self._bucket.upload(name, EXPANSION_MAX * store.size())
         named = False
         try:
@@ -178,7 +178,7 @@ class Directory:
         if free_bytes(path) < least_bytes:
             raise StorageError(f"{path}: less is free than the {least_bytes:,} bytes of the last backup")
 
-    def put(self, name: str, store: StateStore, created_ms: int, owner: str) -> Summary:
+    def put(self, name: str, store: State, created_ms: int, owner: str) -> Summary:
         part = f"{self._path}/.{owner}-{os.getpid()}.part"
         try:
             pace = _Pace(self._path, store.path)
@@ -235,24 +235,35 @@ class Throttle:
         time.sleep(max(REST_SECONDS, (self._used - before) * (1 / CPU_SHARE - 1)))
 
 
-class _Pace:
-    """Throttles a backup, starts the writeback of each block, and keeps disk space free for the node."""
+class Reserve:
+    """The space that a backup leaves free in a directory, if that is on the disk of the node's data."""
 
     def __init__(self, directory: str, data: str) -> None:
         usage = shutil.disk_usage(directory)
         shared = os.stat(directory).st_dev == os.stat(data).st_dev
         self._directory = directory
         self._kept_free = min(KEPT_FREE_BYTES_MAX, int(usage.total * KEPT_FREE_SHARE)) if shared else 0
-        self._hand_over = sync_file_range()
-        self._handed = 0
-        self._throttle = Throttle()
 
-    def after_block(self, file: BinaryIO) -> None:
+    def check(self) -> None:
+        """Raise StorageError if less is free."""
         if free_bytes(self._directory) < self._kept_free:
             raise StorageError(
                 f"{self._directory}: less than {self._kept_free:,} bytes are left on the disk, "
                 "which the node needs for its data"
             )
+
+
+class _Pace:
+    """Throttles a backup, starts the writeback of each block, and keeps disk space free for the node."""
+
+    def __init__(self, directory: str, data: str) -> None:
+        self._reserve = Reserve(directory, data)
+        self._hand_over = sync_file_range()
+        self._handed = 0
+        self._throttle = Throttle()
+
+    def after_block(self, file: BinaryIO) -> None:
+        self._reserve.check()
         file.flush()
         end = file.tell()
         if self._hand_over is not None:

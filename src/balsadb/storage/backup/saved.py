@@ -11,14 +11,14 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import suppress
-from typing import Final
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
+from typing import Final, TypeAlias
 
 import msgspec
 
-from balsadb.errors import DataError, LocalFault, StorageError, UsageError
-from balsadb.storage.backup.file import BackupReader, read_backup
+from balsadb.errors import BalsaError, DataError, StorageError
+from balsadb.storage.backup.file import BackupReader, State, read_backup
 from balsadb.storage.backup.names import Label, make_name, read_name
 from balsadb.storage.backup.places import Place, Throttle, find_place
 from balsadb.storage.io.stalls import watching
@@ -29,6 +29,9 @@ VERSIONS: Final = (
     "{} keeps versions, so removing old backups frees no space; "
     "add a lifecycle rule that expires noncurrent versions"
 )
+
+Complete: TypeAlias = Callable[[StateStore], AbstractContextManager[State]]
+"""Adds the other shards to a node's state."""
 
 
 class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -64,21 +67,20 @@ def check(where: str, cluster: str, least_bytes: int, node: int = 0, known_ms: i
     return Outcome()
 
 
-def save(copy: str, where: str, cluster: str, keep: int, node: int = 0) -> Outcome:
+def save(
+    copy: str, where: str, cluster: str, keep: int, node: int = 0, complete: Complete = nullcontext
+) -> Outcome:
     """Write a backup of the snapshot at `copy`, and then remove the oldest backups.
 
-    Raises LocalFault or UsageError if the backup could not be written.
+    Raises BalsaError if the backup could not be written.
     """
     place = find_place(where)
     place.check(0, f"{cluster}-{node}")
     created_ms = time.time_ns() // 1_000_000
-    store = StateStore(copy, read_only=True)
-    try:
+    with closing(StateStore(copy, read_only=True)) as store, complete(store) as state:
         index = 0 if store.metadata is None else store.metadata.index
         name = make_name(Label(created_ms, cluster, index))
-        summary = place.put(name, store, created_ms, f"{cluster}-{node}")
-    finally:
-        store.close()
+        summary = place.put(name, state, created_ms, f"{cluster}-{node}")
     retention = VERSIONS.format(where) if place.keeps_versions else ""
     try:
         _remove_oldest(place, name, cluster, summary.info.cluster_id, keep)
@@ -114,19 +116,19 @@ def _is_of(name: str, cluster: str) -> bool:
     return (label := read_name(name)) is not None and label.cluster == cluster
 
 
-def main(words: Sequence[str]) -> None:
+def main(words: Sequence[str], complete: Complete = nullcontext) -> None:
     """Run `check PLACE CLUSTER BYTES NODE KNOWN_MS` or `save COPY PLACE CLUSTER KEEP NODE`."""
     os.umask(0o077)
     os.nice(_NICE)
     try:
         match words:
             case ["save", copy, where, cluster, keep, node]:
-                outcome = save(copy, where, cluster, int(keep), int(node))
+                outcome = save(copy, where, cluster, int(keep), int(node), complete)
             case ["check", where, cluster, *numbers]:
                 outcome = check(where, cluster, *map(int, numbers))
             case _:
                 raise ValueError(words)
-    except (LocalFault, UsageError, OSError) as error:
+    except (BalsaError, OSError) as error:
         outcome = Outcome(problem=str(error))
     print(msgspec.json.encode(outcome).decode())
 
@@ -137,10 +139,17 @@ def _show_progress(stuck_seconds: float) -> None:
             os.write(sys.stdout.fileno(), b"\n")
 
 
-if __name__ == "__main__":
+@contextmanager
+def as_subprocess() -> Iterator[None]:
+    """Set up this process for work whose progress a node watches."""
     # Discard stderr: it is shared with the node's event log, which allows only lines in its own format.
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
     # SIGTERM raises KeyboardInterrupt, so that partial files and uploads are cleaned up.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with watching(_show_progress):
+        yield
+
+
+if __name__ == "__main__":
+    with as_subprocess():
         main(sys.argv[1:])

@@ -10,6 +10,7 @@ from rocksdict import RdictIter, Snapshot
 
 from balsadb.errors import LocalFault
 from balsadb.kv.protocol.errors import ViewClosed
+from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
@@ -83,6 +84,11 @@ class StateReader:
         return whole_records(
             (stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END, meter)
         )
+
+    def records_within(self, names: Range) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the encoded records of a range with their storage keys, in key order."""
+        stored = self._range(stored_key(names[0]), stored_key(names[1]))
+        return whole_records((stored_name(key), data) for key, data in stored)
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield the id and the encoded data of each session."""

@@ -1,0 +1,63 @@
+"""What one shard contributes to a backup: the databases that its state owns, by the state's own map."""
+
+from __future__ import annotations
+
+import msgspec
+
+from balsadb.errors import DataError, StorageError
+from balsadb.kv.protocol.shard_map import ShardMap, decode_map
+from balsadb.kv.store.databases import Databases
+from balsadb.raft.configuration import decode_configuration
+from balsadb.raft.types import Index
+from balsadb.storage.state.rocksdb import StateStore
+
+
+class PartInfo(msgspec.Struct, frozen=True):
+    """What a backup's header says of one shard."""
+
+    name: str
+    cluster_id: bytes
+    index: Index
+    """The last entry of this shard's log that the backup includes."""
+    databases: tuple[int, ...]
+
+
+def map_of(store: StateStore) -> ShardMap:
+    """Return the shard map of a state. Raises DataError if it is malformed."""
+    metadata = store.metadata
+    try:
+        return decode_map(b"" if metadata is None else metadata.shards)
+    except msgspec.MsgspecError as error:
+        problem = f"the shard map can't be read: {error}"
+        raise DataError(store.path, None, problem, "Take the backup from another node") from error
+
+
+def is_part(store: StateStore) -> bool:
+    """Tell whether a state lacks the databases of other shards."""
+    return len(map_of(store).shards) > 1
+
+
+class Part:
+    """One shard's state.
+
+    A parent owns a database during the fence: no child has acknowledged a write by then. A new shard does not
+    own its parent's other databases, although it still stores them.
+    """
+
+    def __init__(self, store: StateStore) -> None:
+        metadata = store.metadata
+        if metadata is None:
+            raise StorageError(f"{store.path}: there is no state to be backed up yet")
+        self.store = store
+        self.metadata = metadata
+        self.map = map_of(store)
+        self.shard = self.map.itself
+        self.owned = self.map.owned_by(self.shard)
+        self.databases = Databases()
+        self.databases.load(metadata.databases, metadata.births, metadata.kinds)
+
+    @property
+    def info(self) -> PartInfo:
+        """The entry for a backup's header."""
+        cluster_id = decode_configuration(self.metadata.configuration).cluster_id
+        return PartInfo(self.shard.name, cluster_id, self.metadata.index, self.owned)
