@@ -24,7 +24,10 @@ def recover(
         typer.Option(metavar="WORD", help="Do it: the word that the report ends with, for these very data."),
     ] = None,
     force: Annotated[
-        bool, typer.Option("--force", help="Do it although the directories named hold a majority.")
+        bool,
+        typer.Option(
+            "--force", help="Do it although the directories hold a majority, or a split may be lost."
+        ),
     ] = False,
     timeout: Seconds = 2.0,
     as_json: Json = False,
@@ -47,7 +50,7 @@ def recover(
     from balsadb.cli.recover import run as commands
 
     if directories:
-        possible = commands.from_directories(directories, confirm, force, as_json)
+        possible = commands.from_directories(directories, contact, confirm, force, timeout, as_json)
     else:
         possible = commands.from_servers(contact, confirm, timeout, as_json)
     if not possible:

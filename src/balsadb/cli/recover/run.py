@@ -16,9 +16,11 @@ from typing import Any
 
 from balsadb.cli.diagnosis import MANUAL
 from balsadb.cli.output import print_json, say_columns
+from balsadb.cli.recover.splits import Splits, find_splits, without_children
 from balsadb.cli.survey import answers_of
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageError
+from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.repair.inspect import Report, inspect
@@ -32,7 +34,14 @@ ID_BYTES = 16
 """Length of a cluster id, the same as when a cluster's first leader generates one."""
 
 
-def from_directories(directories: Sequence[str], confirm: str | None, force: bool, as_json: bool) -> bool:
+def from_directories(
+    directories: Sequence[str],
+    contact: Contact,
+    confirm: str | None,
+    force: bool,
+    seconds: float,
+    as_json: bool,
+) -> bool:
     """Report on the data directories of stopped nodes; if confirmed, recover from the most up-to-date log.
 
     A log is a candidate only if it certainly holds everything that its node acknowledged. Returns False if no
@@ -45,12 +54,20 @@ def from_directories(directories: Sequence[str], confirm: str | None, force: boo
     places = list(dict.fromkeys(os.path.normpath(directory) for directory in directories))
     reports = {place: inspect(place) for place in places}
     judgement = judge([survivor(report) for report in reports.values()])
+
+    def try_log(chosen: Survivor) -> Splits:
+        report = reports[chosen.place]
+        return find_splits(chosen, report, _try_log(report), contact, seconds)
+
     if confirm is None:
         command = shlex.join(["balsadb", "recover", *places, *(["--force"] if force else [])])
-        return _report(judgement, as_json, lambda: _next_step(judgement, reports, command, force))
-    chosen = _confirmed(judgement, confirm, force)
+        return _report(judgement, as_json, lambda: _next_step(judgement, try_log, command, force))
+    chosen = _possible(judgement, force)
     try:
-        new = make_sole_voter(OsFiles(), chosen, judgement.term + 1, secrets.token_bytes(ID_BYTES))
+        splits = try_log(chosen)
+        _check_confirmed(judgement, chosen, splits, confirm, force)
+        cluster_id = secrets.token_bytes(ID_BYTES)
+        new = make_sole_voter(OsFiles(), chosen, judgement.term + 1, cluster_id, splits.lost)
     except StoredEntryFailed as failure:
         raise LocalFault(f"nothing is recovered: {_raises(chosen, failure)}") from failure
     if as_json:
@@ -62,12 +79,14 @@ def from_directories(directories: Sequence[str], confirm: str | None, force: boo
         f"this is recovery {len(new.former)}."
     )
     say(f"The cluster has the id {new.cluster_id.hex()} now, and was {chosen.cluster_id.hex()}.")
+    for line in splits.findings():
+        say(line)
     say(
         f"Start node {chosen.node} with the command line that it always had, and let new nodes join it: on "
         "empty directories, with their --name as before, or else under new ids (balsadb serve --join)."
     )
-    if new.removed:
-        say(f"Never start {_nodes(new.removed)} again; the data of these ids counts no more.")
+    if gone := set(new.removed) - splits.moved:
+        say(f"Never start {_nodes(gone)} again; the data of these ids counts no more.")
     return True
 
 
@@ -76,7 +95,7 @@ def from_servers(contact: Contact, confirm: str | None, seconds: float, as_json:
     if confirm is not None:
         raise UsageError("--confirm needs the data directory: stop the node, and name its directory")
     found, stuck = [], 0
-    for answer in answers_of(contact, seconds):
+    for answer in without_children(answers_of(contact, seconds)):
         if isinstance(answer.failure, AuthenticationError):
             raise answer.failure
         if answer.facts is None:
@@ -131,14 +150,15 @@ def _live(place: str, status: Mapping[str, Any]) -> Survivor:
 # ----------------------------------------------------------------------------------- may it be done?
 
 
-def word_for(chosen: Survivor) -> str:
+def word_for(chosen: Survivor, splits: Splits) -> str:
     """Return the word that `--confirm` needs in order to recover from the node `chosen`."""
     cluster = chosen.cluster_id.hex()[:8]
-    return f"node-{chosen.node}-entry-{chosen.last_index}-term-{chosen.last_term}-of-{cluster}"
+    word = f"node-{chosen.node}-entry-{chosen.last_index}-term-{chosen.last_term}-of-{cluster}"
+    return "-without-".join([word, *[shard.name for shard in splits.lost.shards]])
 
 
-def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
-    """Return the node to recover from. Raises UsageError if the recovery must not happen."""
+def _possible(judgement: Judgement, force: bool) -> Survivor:
+    """Return the node to recover from. Raises UsageError if no recovery is possible or needed."""
     chosen = judgement.chosen
     if chosen is None:
         raise UsageError(f"nothing is recovered: {'; '.join(_unfit(judgement.survivors))}")
@@ -148,7 +168,16 @@ def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
         )
     if judgement.majority and not force:
         raise UsageError(f"nothing is recovered: {_needless(judgement)}")
-    if confirm != word_for(chosen):
+    return chosen
+
+
+def _check_confirmed(
+    judgement: Judgement, chosen: Survivor, splits: Splits, confirm: str, force: bool
+) -> None:
+    """Raise UsageError if the recovery must not happen."""
+    if refusal := splits.refusal(force):
+        raise UsageError(f"nothing is recovered: {refusal}")
+    if confirm != word_for(chosen, splits):
         # The error does not reveal the right confirmation word, so that the operator has to read the report.
         raise UsageError(
             f"nothing is recovered: {confirm!r} is not the word with which the report on these very data "
@@ -160,7 +189,6 @@ def _confirmed(judgement: Judgement, confirm: str, force: bool) -> Survivor:
                 f"nothing is recovered: process {one.process} uses {one.place}; stop every node of the "
                 "cluster, and never start another one than the recovered one again"
             )
-    return chosen
 
 
 def _recovered(judgement: Judgement) -> int:
@@ -181,18 +209,19 @@ def _needless(judgement: Judgement) -> str:
     )
 
 
-def _try_log(report: Report) -> None:
-    """Apply a node's whole log in memory, as a dry run of the recovery. Raises StoredEntryFailed."""
+def _try_log(report: Report) -> ShardMap:
+    """Apply a node's whole log in memory, as a dry run; return its shard map. Raises StoredEntryFailed."""
     assert report.meta is not None
     current = None if report.state is None else Current(report.state.path, report.state.installed)
     try:
-        with committed_machine(f"{report.directory}/group-0", report.meta, current, whole_log=True):
-            pass
+        with committed_machine(report.group, report.meta, current, whole_log=True) as machine:
+            return machine.state.shards.map
     except (DataError, FileNotFoundError):
         # Ignore a corrupt or missing file if the node is running: the node may have replaced its files while
         # they were being read.
         if report.process is None:
             raise
+        return ShardMap()
 
 
 def _raises(chosen: Survivor, failure: StoredEntryFailed) -> str:
@@ -210,7 +239,7 @@ def _raises(chosen: Survivor, failure: StoredEntryFailed) -> str:
 
 
 def _next_step(
-    judgement: Judgement, reports: Mapping[str, Report], command: str, force: bool
+    judgement: Judgement, try_log: Callable[[Survivor], Splits], command: str, force: bool
 ) -> tuple[str, str]:
     """Return what an operator should do now, and the word for --confirm if there is something to confirm."""
     chosen = judgement.chosen
@@ -221,17 +250,24 @@ def _next_step(
     if judgement.majority and not force:
         return f"A recovery is not needed: {_needless(judgement)}.", ""
     try:
-        _try_log(reports[chosen.place])
+        splits = try_log(chosen)
     except StoredEntryFailed as failure:
         return f"Nothing has been changed, and this log can't be recovered: {_raises(chosen, failure)}", ""
-    word = word_for(chosen)
+    if refusal := splits.refusal(force):
+        return f"Nothing has been changed, and this log is not recovered: {refusal}.", ""
+    word = word_for(chosen, splits)
     lines = [
+        *splits.findings(),
         "Nothing has been changed, and what comes now can't be undone. The newest backup may be the better "
         "choice.",
         "To go on from that log: stop every node of the cluster that still runs, make sure that no other one "
         "ever starts again, copy the directory, and give",
         f"  {command} --confirm {word}",
     ]
+    if splits.were_asked:
+        lines.append(
+            "Leave the nodes of other shards running, and add the flags for servers and login again."
+        )
     return "\n".join(lines), word
 
 

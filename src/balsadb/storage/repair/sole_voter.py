@@ -9,7 +9,8 @@ an installed snapshot. So startup needs no special case, and
 * the other nodes of the old cluster are refused, because the cluster id differs. The configuration lists the
   old cluster id, so that they can be told why, and marks their node ids as removed;
 * the term is above every term that any of the survivors knows, so no earlier proposal can take effect;
-* entries that were not known to be committed are committed, since no other node is left to decide.
+* entries that were not known to be committed are committed, since no other node is left to decide;
+* a shard stays in its family, without its newcomers, and without the databases of splits that its log lacks.
 
 The recovery takes effect atomically, when `state/CURRENT` is switched to the new state. If the process is
 killed before or after that, the next start or recovery removes the leftovers or finishes the work.
@@ -19,13 +20,15 @@ from __future__ import annotations
 
 import os.path
 import shutil
+from contextlib import closing
 from typing import Final
 
 import msgspec
 
 from balsadb.errors import InvariantError, UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.store.metadata import StateMetadata
+from balsadb.kv.protocol.shard_map import ShardMap, decode_map, encode_map
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, encode_metadata
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
@@ -35,6 +38,7 @@ from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.directory.meta import Meta
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.io.files import Files
+from balsadb.storage.repair.recovered_map import NO_SHARDS, after_recovery
 from balsadb.storage.repair.survivors import Survivor, initial
 from balsadb.storage.repair.view import apply_stored, first_members
 from balsadb.storage.state.rocksdb import Current, StateDirectory, StateStore, make_durable
@@ -47,12 +51,15 @@ CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
 """Amount of buffered changes that triggers a checkpoint, as in a running node (`replica.limits`)."""
 
 
-def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: bytes) -> Configuration:
+def make_sole_voter(
+    files: Files, chosen: Survivor, term: Term, cluster_id: bytes, lost: ShardMap = NO_SHARDS
+) -> Configuration:
     """Make the chosen node the sole voter of the cluster `cluster_id`; return the new configuration.
 
-    `term` must be above every term of the old cluster. Raises UsageError when the directory is in use or its
-    log has changed since it was inspected, DataError when it is corrupt, StorageError when a file operation
-    fails. Even after an error, the recovery has taken effect either completely or not at all.
+    `term` must be above every term of the old cluster. `lost` has the shards that were split off after the
+    end of the log. Raises UsageError when the directory is in use or its log has changed since it was
+    inspected, DataError when it is corrupt, StorageError when a file operation fails. Even after an error,
+    the recovery has taken effect either completely or not at all.
     """
     directory = DataDirectory.open(chosen.place, files, chosen.node, chosen.beginning)
     try:
@@ -64,6 +71,7 @@ def make_sole_voter(files: Files, chosen: Survivor, term: Term, cluster_id: byte
         work = f"{outgoing}/recovered"
         try:
             new, held = _build(files, directory, states.current(), chosen, work, term, cluster_id)
+            _rewrite_shards(work, held, lost)
             make_durable(files, work)
             states.clean()
             fresh = states.fresh()
@@ -117,6 +125,20 @@ def _build(
             wal.close()
     finally:
         store.close()
+
+
+def _rewrite_shards(path: str, held: StateMetadata, lost: ShardMap) -> None:
+    """Replace the shard map of the recovered state at `path`, if its cluster has one."""
+    if held.shards or lost.shards:
+        shards = after_recovery(decode_map(held.shards), lost, held.log_time_ms)
+        with closing(StateStore(path)) as store:
+            batch = store.batch()
+            batch.metadata(
+                encode_metadata(
+                    msgspec.structs.replace(held, version=STATE_VERSION, shards=encode_map(shards))
+                )
+            )
+            store.write(batch)
 
 
 def successor(old: Configuration, meta: Meta, cluster_id: bytes) -> Configuration:
