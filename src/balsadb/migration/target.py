@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 from balsadb.client.blocking import BlockingClerk
+from balsadb.client.tools.ask import parse_info
 from balsadb.client.tools.contact import Contact, MissingFlags, make_clerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
@@ -21,6 +22,7 @@ BATCH_BYTES: Final = 4 * 1024 * 1024
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
 _PROBE_SECONDS: Final = 10.0
+_HELLO_SECONDS: Final = 2.0
 
 
 class Stored(NamedTuple):
@@ -70,6 +72,28 @@ class Target:
         """Raise UsageError if a database of the import's target is not empty."""
         if count := self.clerk(database).execute("DBSIZE"):
             raise UsageError(f"database {database} has {count:,} keys here already. {advice}")
+
+    def databases_with_keys(self) -> set[int]:
+        """Return the databases that are not empty, of all shards."""
+        keyspace = parse_info(self.clerk(0).execute("INFO", "keyspace"))
+        found = {int(name.removeprefix("db")) for name in keyspace}
+        for number in self._split_off():
+            if (count := self.run(number, [["DBSIZE"]])[0]) and isinstance(count, int):
+                found.add(number)
+        return found
+
+    def _split_off(self) -> set[int]:
+        """Return the databases that are in other shards than database 0."""
+        for address in self._contact.addresses:
+            try:
+                hello = self._contact.ask(address, ["CLERK", "HELLO"], min(self._seconds, _HELLO_SECONDS))
+            except ClientError:
+                continue
+            match hello:
+                case [_, _, _, [_, _, [_, *children]], *_]:
+                    return {number for _, databases, *_ in children for number in databases}
+            break
+        return set()
 
     def clerk(self, database: int) -> BlockingClerk:
         """Return the Clerk for a database."""

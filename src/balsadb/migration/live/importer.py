@@ -14,7 +14,6 @@ from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from balsadb.client.tools.ask import parse_info
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import ROBUST
@@ -72,6 +71,7 @@ class Importer:
     def check(self, resume: bool) -> None:
         """Check the source, the login and the target databases before anything is written."""
         self.source.verify()
+        self.source.check_unsplit()
         self._target.check_login()
         for number in [self._selection.target(number) for number in self.databases()]:
             if not resume:
@@ -151,8 +151,7 @@ class Importer:
 
     def databases_only_here(self) -> list[int]:
         """Return the selected databases that have keys in the target, but had none in the source."""
-        keyspace = parse_info(self._target.clerk(0).execute("INFO", "keyspace"))
-        here = {int(name.removeprefix("db")) for name in keyspace}
+        here = self._target.databases_with_keys()
         if (only := self._selection.only) is not None:
             here &= {self._selection.target(only)}
         return sorted(here - set(map(self._selection.target, self._copiers)))

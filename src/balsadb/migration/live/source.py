@@ -35,6 +35,7 @@ class Source:
         login, first, info = _connect(login, seconds)
         self.name = first.name
         self.servers = [first]
+        self._is_balsadb = "balsadb_version" in info
         self._slots: _Slots = []
         self._owners: list[Server] = []
         """The master of each hash slot; empty for a standalone server."""
@@ -53,6 +54,12 @@ class Source:
             if len(self._owners) != SLOTS:
                 missing = SLOTS - len(self._owners)
                 raise SourceError(f"the source is a cluster in which {missing:,} slots have no master")
+
+    def check_unsplit(self) -> None:
+        """Raise SourceError if the source is one shard of a BalsaDB cluster, which would pass for all."""
+        match self.servers[0].ask_all(0, [["CLERK", "HELLO"]]) if self._is_balsadb else None:
+            case [[_, _, _, [_, _, [_, _, *_]], *_]]:
+                raise SourceError("the source is a BalsaDB with shards; export it, and import the file")
 
     def server_of(self, key: bytes) -> Server:
         """Return the server that owns a key."""
