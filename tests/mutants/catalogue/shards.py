@@ -1,6 +1,6 @@
-"""Splits (rules D1 to D6)."""
+"""Splits (rules D1 to D7)."""
 
-from mutants.catalogue.mutant import ROUGH_SPLITS, SPLITS, mutant
+from mutants.catalogue.mutant import ROUGH_SPLITS, SPLITS, mutant, scripted
 
 _ANY_INDEX = ("shards.birth:make_child", "fence is None or fence.index != parent.index", "fence is None")
 _NO_WAIT = ("shards.newcomer:Newcomer._prepare", "replica.repair.is_confirmed(index)", "True")
@@ -176,5 +176,15 @@ SHARD_BUGS = (
             "argv[1:3] if False else",
         ),
         focus=ROUGH_SPLITS,
+    ),
+    scripted(
+        "a split during a backup goes unnoticed",
+        "D7",
+        "storage/backup/test_shards.py::test_a_split_that_home_has_not_heard_of_is_followed",
+        (
+            "storage.backup.gathering:_Gathering._find_lack",
+            "if not owners:",
+            "if not owners and parts[0].map.owner(number).key not in self._parts:",
+        ),
     ),
 )

@@ -1,4 +1,4 @@
-"""Completes one shard's state with those of the others, until each database has exactly one owner.
+"""Completes one shard's state with those of the others, until each database has exactly one owner (rule D7).
 
 Only a state's own map says what it contributes (`Part`). Every state includes all that its shard had
 acknowledged when the backup began, so a split beside the backup does no harm: a parent's state either still
