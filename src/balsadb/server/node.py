@@ -60,7 +60,7 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.tls.certificates import Certificates
 from balsadb.storage.directory.split import PreparedSplit
-from balsadb.storage.state.transfer import INCOMING, Incoming, Outgoing
+from balsadb.storage.state.transfer import INCOMING, Outgoing
 from balsadb.util.address import parse_address
 from balsadb.version import __version__
 
@@ -193,6 +193,7 @@ class Node:
             lambda: self._backups.busy or bool(self._sender.progress) or receiver.progress is not None,
             self._sender.release,
             self._driver.wake,
+            self._data.count_sharers,
         )
         self._disk_guard.start()
         stack.callback(self._disk_guard.stop)
@@ -200,20 +201,18 @@ class Node:
     async def _make_peers(self, stack: contextlib.AsyncExitStack) -> SnapshotReceiver:
         """Create the peer connections and the snapshot sender and receiver."""
         data, loop = self._data, asyncio.get_running_loop()
-        receiver = SnapshotReceiver(
-            self._driver,
-            self._checkpoints,
-            data.states,
-            partial(Incoming, data.files, data.directory.group_path),
-        )
+        receiver = SnapshotReceiver(self._driver, self._checkpoints, data.states, data.receive)
         removing = receiver.remove_abandoned(f"{data.directory.group_path}/{INCOMING}")
         stack.push_async_callback(_end, loop.create_task(removing, name="abandoned-state"))
-        self._peers = Peers(self._driver, self._admission, self._book, receiver, self.credentials.trust)
+        trust, view = self.credentials.trust, self.replica.view
+        self._peers = Peers(
+            self._driver, self._admission, self._book, receiver, trust, lambda: view.shards.map
+        )
         outgoing = f"{data.directory.group_path}/outgoing"
         # Delete the outgoing snapshots that a killed process left behind: their hard links keep obsolete
         # RocksDB files on disk.
         await asyncio.to_thread(shutil.rmtree, outgoing, True)
-        self._calls = Calls(self._admission.hello, self._book.known, self.credentials.trust)
+        self._calls = Calls(self._admission.hello, self._book.known, trust)
         self._sender = SnapshotSender(
             self._driver,
             self._checkpoints,

@@ -13,6 +13,11 @@ from balsadb.raft.configuration import decode_configuration, encode_configuratio
 from balsadb.raft.types import Configuration
 
 
+def child_cluster_id(parent: bytes, key: str) -> bytes:
+    """Return the cluster id of the shard `key`, given that of its parent."""
+    return hashlib.sha256(parent + key.encode()).digest()[: len(parent)]
+
+
 def make_child(parent: StateMetadata) -> StateMetadata | None:
     """Return the child's metadata, the same on all newcomers; None if no child can begin from this state.
 
@@ -29,7 +34,7 @@ def make_child(parent: StateMetadata) -> StateMetadata | None:
         return None
     key = f"{fence.shard}@{fence.index}"
     # The parent's id is no *former* id of the child, which would stop the parent (rule M4).
-    cluster_id = hashlib.sha256(old.cluster_id + key.encode()).digest()[: len(old.cluster_id)]
+    cluster_id = child_cluster_id(old.cluster_id, key)
     return replace(
         parent,
         members=fence.nodes,

@@ -19,13 +19,14 @@ LOW = Usage(free=6_000 * MIB, state=94_000 * MIB, upper=0, is_layered=True, is_m
 FULL = Usage(free=100 * MIB, state=200 * MIB, upper=200 * MIB, is_layered=False, is_merged=False)
 
 
-def guard_of(rig: Rig, usage: Usage) -> tuple[DiskGuard, Mock]:
+def guard_of(rig: Rig, usage: Usage, sharers: int = 1) -> tuple[DiskGuard, Mock]:
     """Return a guard, and its callback that releases a snapshot."""
     checkpoints = Mock(waiting_bytes=0, written_bytes=0)
     checkpoints.store.usage.return_value = usage
     checkpoints.store.oldest_view.return_value = None
     release = Mock()
-    return DiskGuard(rig.replica, Mock(bytes=0), checkpoints, lambda: False, release, lambda: None), release
+    parts = rig.replica, Mock(bytes=0), checkpoints
+    return DiskGuard(*parts, lambda: False, release, lambda: None, lambda shards: sharers), release
 
 
 def look(guard: DiskGuard) -> Compaction:
@@ -81,3 +82,12 @@ def test_the_oldest_read_view_is_closed_past_the_budget(capfd, usage, seconds, l
     look(guard)
     assert store.close_view.called == bool(why)
     assert why in capfd.readouterr().err
+
+
+def test_nodes_on_one_disk_together_plan_with_no_more_than_is_free():
+    usage = Usage(free=2_400 * MIB, state=20_000 * MIB, upper=0, is_layered=True, is_merged=False)
+    alone, shared = guard_of(fresh(), usage)[0], guard_of(fresh(), usage, sharers=2)[0]
+    look(alone)
+    look(shared)
+    assert 2 * (shared.budget.room + usage.compaction_bytes()) <= usage.free
+    assert (alone.budget.is_full, shared.budget.is_full) == (False, True)

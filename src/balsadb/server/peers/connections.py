@@ -14,10 +14,12 @@ import asyncio
 import contextlib
 import socket
 import ssl
+from collections.abc import Callable
 from functools import partial
 from typing import Final, cast
 
 from balsadb.errors import ProtocolError
+from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import NodeId
 from balsadb.replica.messages import PeerMessage
 from balsadb.server import sockets
@@ -27,8 +29,9 @@ from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.snapshots import Inbox, SnapshotReceiver
 from balsadb.server.peers.trust import Introduction, PeerTrust, Reception, Untrusted, certificate_of
 from balsadb.server.runtime.driver import Driver
-from balsadb.server.telemetry.event_log import event_log
+from balsadb.server.telemetry.event_log import Level, event_log
 from balsadb.server.tls.listener import TlsListener
+from balsadb.shards.parting import is_between_parent_and_child
 from balsadb.util.address import format_address
 from balsadb.wire.frame import (
     Challenge,
@@ -176,8 +179,8 @@ class _Inbound(asyncio.Protocol):
             self._decoder.expect_greeting()
             return
         if isinstance(answer, Refused):
-            remote = sockets.remote(self.transport)
-            event_log.say("peer-refused", "warning", peer=hello.node_id, remote=remote, message=answer.reason)
+            remote, level = sockets.remote(self.transport), self._peers.level_of(answer.reason)
+            event_log.say("peer-refused", level, peer=hello.node_id, remote=remote, message=answer.reason)
             self.transport.close()
             return
         if self._timer is not None:
@@ -213,7 +216,9 @@ class Peers:
         book: AddressBook,
         receiver: SnapshotReceiver,
         trust: PeerTrust | None = None,
+        shards: Callable[[], ShardMap] = ShardMap,
     ) -> None:
+        self._shards = shards
         self.driver = driver
         self.trust = trust or PeerTrust()
         self.receiver = receiver
@@ -353,6 +358,10 @@ class Peers:
         self.sent_bytes += len(frame)
         link.write(frame)
 
+    def level_of(self, refusal: str) -> Level:
+        """Return the level at which a refused handshake is logged. Every split causes some."""
+        return "info" if is_between_parent_and_child(self._shards(), refusal) else "warning"
+
     def lost(self, node: NodeId) -> None:
         """Tell the replica that the last connection from `node` closed, for fast failover (rule M3)."""
         if not self._stopping:
@@ -397,7 +406,7 @@ class Peers:
                 event_log.unexpected(f"the connection to node {node} failed and is retried", error)
                 reason, pause = last_reason, REFUSED_SECONDS
             if reason and reason != last_reason:
-                event_log.say("peer-unusable", "warning", peer=node, message=reason)
+                event_log.say("peer-unusable", self.level_of(reason), peer=node, message=reason)
             last_reason = reason
             # Avoid `asyncio.wait_for`: it swallows a cancellation if the event is set at the same time.
             with contextlib.suppress(TimeoutError):

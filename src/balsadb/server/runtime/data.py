@@ -9,6 +9,7 @@ import secrets
 
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
@@ -24,8 +25,11 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.datadir import DataDirectory, check_permissions
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.io.files import OsFiles
+from balsadb.storage.io.sharing import DiskShare, top_directory
 from balsadb.storage.state.rocksdb import StateDirectory
+from balsadb.storage.state.transfer import Incoming
 from balsadb.storage.wal.log import WalOptions
+from balsadb.wire.transfer import Offer
 
 FILL_REST_SECONDS = 0.01
 """Pause between two steps of preallocating the next WAL segment."""
@@ -44,6 +48,8 @@ class NodeData:
         files = self.files = OsFiles()
         self.directory = DataDirectory.open(config.data_dir, files, config.id, config.cluster_text)
         stack.callback(self.directory.close)
+        self._share = DiskShare(top_directory(config.data_dir))
+        stack.callback(self._share.close)
         if warning := check_permissions(config.data_dir):
             event_log.caution(warning)
         segment_bytes = min(64 * 1024 * 1024, config.snapshot_log_bytes // 4)
@@ -69,6 +75,15 @@ class NodeData:
             self.store.close()
             raise
         stack.callback(self.wal.close)
+
+    def count_sharers(self, shards: ShardMap) -> int:
+        """Return the number of nodes that divide the free space. A cluster without shards takes no part."""
+        self._share.look(self._config.shard is not None or len(shards.shards) > 1 or bool(shards.newcomers))
+        return self._share.sharers
+
+    def receive(self, offer: Offer) -> Incoming:
+        """Start or resume receiving a snapshot, if it fits into this node's part of the free space."""
+        return Incoming(self.files, self.directory.group_path, offer, self._share.sharers)
 
     def _check_boot(self) -> None:
         """Refuse a `META` file that is older than the state: its boot counter would be reused (rule P2)."""

@@ -7,6 +7,7 @@ from time import monotonic
 from typing import Final
 
 from balsadb.errors import LocalFault
+from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.replica.replica import Replica
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.disk_budget import Budget, must_close_views, plan, why_close_view
@@ -51,10 +52,12 @@ class DiskGuard:
         is_copied: Callable[[], bool],
         release_snapshot: Callable[[], None],
         wake: Callable[[], None],
+        count_sharers: Callable[[ShardMap], int] = lambda shards: 1,
     ) -> None:
         """`is_copied` tells whether a snapshot of the state is being sent, received or backed up.
 
-        `release_snapshot` deletes the outgoing snapshot if no transfer uses it.
+        `release_snapshot` deletes the outgoing snapshot if no transfer uses it. `count_sharers` returns the
+        number of nodes on this disk, each of which plans with an equal part of the free space.
         """
         self._replica = replica
         self._wal = wal
@@ -62,6 +65,8 @@ class DiskGuard:
         self._is_copied = is_copied
         self._release_snapshot = release_snapshot
         self._wake = wake
+        self._count_sharers = count_sharers
+        self.sharers = 1
         self._is_refusing = False
         self._reclaimed = self._sweep_end = 0.0
         self._keys_peak = self._records_peak = 0
@@ -89,6 +94,8 @@ class DiskGuard:
             usage = checkpoints.store.usage()
         except OSError:
             return  # out of file descriptors; any real fault of the disk stops the node at its next write
+        self.sharers = self._count_sharers(replica.view.shards.map)
+        usage = usage._replace(free=usage.free // self.sharers)
         unsaved = replica.unapplied_bytes + replica.view.changed_bytes + checkpoints.waiting_bytes
         if self._live.store is not checkpoints.store:
             self._live = LiveSize(checkpoints.store)

@@ -21,8 +21,13 @@ class ChangeReporter:
         connected: Callable[[], Set[NodeId]],
         addresses: Mapping[NodeId, tuple[str, int]],
         say: Callable[..., None] = event_log.say,
+        is_parting: Callable[[NodeId], bool] = lambda node: False,
     ) -> None:
-        """`connected` returns the peers that this node is connected to; `addresses` maps ids to addresses."""
+        """`connected` returns the peers that this node is connected to; `addresses` maps ids to addresses.
+
+        `is_parting` tells whether a split separates a peer from this node.
+        """
+        self._is_parting = is_parting
         self._core = core
         self._connected = connected
         self._addresses = addresses
@@ -39,7 +44,7 @@ class ChangeReporter:
                 host, port = self._addresses.get(node, ("", 0))
                 self._say("peer-connected", peer=node, host=host or None, port=port or None)
             for node in sorted(self._links - links):
-                self._say("peer-lost", "warning", peer=node)
+                self._say("peer-lost", "info" if self._is_parting(node) else "warning", peer=node)
             self._links = links
 
     def _members(self) -> None:

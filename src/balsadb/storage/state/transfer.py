@@ -70,10 +70,14 @@ class Incoming:
     The simulator overrides the methods in the "files" section below.
     """
 
-    def __init__(self, files: Files, group: str, offer: Offer) -> None:
-        """Start receiving, or resume an interrupted transfer. Raises ProtocolError, StorageError."""
+    def __init__(self, files: Files, group: str, offer: Offer, sharers: int = 1) -> None:
+        """Start receiving, or resume an interrupted transfer. Raises ProtocolError, StorageError.
+
+        `sharers` is the number of nodes that divide the free space.
+        """
         self.offer = offer
         self._group = group
+        self._sharers = sharers
         self._files = files
         self._path = f"{group}/{INCOMING}"
         names = [file.name for file in offer.files]
@@ -156,9 +160,13 @@ class Incoming:
 
     def _begin(self) -> None:
         shutil.rmtree(self._path, ignore_errors=True)
-        total, free = shutil.disk_usage(self._group).total, free_bytes(self._group)
+        sharers = self._sharers
+        total, free = shutil.disk_usage(self._group).total // sharers, free_bytes(self._group) // sharers
         if free < self.offer.length + min(MARGIN_BYTES, total // 16):
-            raise StorageError(f"{self._path}: {free} bytes are free and the state has {self.offer.length}")
+            each = f" for each of the {sharers} nodes on this disk," if sharers > 1 else ""
+            raise StorageError(
+                f"{self._path}: {free} bytes are free{each} and the state has {self.offer.length}"
+            )
         os.makedirs(f"{self._path}/files", mode=0o700)
         with open(f"{self._path}/OFFER", "wb") as target:
             target.write(msgspec.msgpack.encode(self.offer))
