@@ -1,6 +1,6 @@
 """The dashboard's commands: login, and Redis commands over HTTP.
 
-    GET  /session    the logged-in user, and what the dashboard may do
+    GET  /session    the logged-in user, what the dashboard may do, and the database on which it opens
     POST /login      {"user": ..., "password": ...}; sets a cookie
     POST /logout
     GET  /commands   the list of commands, for completion
@@ -175,8 +175,9 @@ class Console:
     # -------------------------------------------------------------------- answers
 
     async def _tell_session(self, request: web.Request) -> web.Response:
-        who = self.find_user(request)
+        who, foreign = self.find_user(request), self._registry.replica.view.shards.foreign
         told = {
+            "database": next((number for number in range(DATABASES) if not foreign >> number & 1), 0),
             "user": None if who is None else who[0].decode(errors="replace"),
             "login": self._access.asks,
             "reads_only": self._reads_only,

@@ -2,8 +2,8 @@
 
     event: history    data: the samples of the last hour by node; at the beginning, and whenever another
                       member's history has arrived
-    event: status     data: /status, plus the other members' figures in `peers`, and each node's newest
-                      samples in `samples`
+    event: status     data: /status, plus the other members' figures in `peers`, each node's newest
+                      samples in `samples`, and how each shard is in `shard_health`
 
 Each event is encoded once for all streams, and only if there are readers. A slow reader is dropped. At the
 stream limit, the oldest stream of the client address with the most streams is closed, and its browser
@@ -24,6 +24,7 @@ from balsadb.raft.types import NodeId
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.status.history import Samples
 from balsadb.server.status.introspection import Introspection
+from balsadb.server.status.shard_survey import ShardSurvey
 from balsadb.server.status.survey import Survey
 
 STREAMS_MAX: Final = 8
@@ -71,9 +72,12 @@ class _Stream:
 class Events:
     """The open `/events` streams of one node, which send its status to dashboards."""
 
-    def __init__(self, introspection: Introspection, survey: Survey | None = None) -> None:
+    def __init__(
+        self, introspection: Introspection, survey: Survey | None = None, shards: ShardSurvey | None = None
+    ) -> None:
         self._introspection = introspection
         self._survey = survey
+        self._shards = shards
         self._histories = 0
         """How many histories of other members the readers have been sent."""
         self._streams: dict[_Stream, None] = {}
@@ -131,9 +135,13 @@ class Events:
         self._publishing.stop()
         if self._survey is not None:
             self._survey.stop()
+        if self._shards is not None:
+            self._shards.stop()
 
     def _publish(self) -> None:
         event = b""
+        if self._shards is not None:
+            self._shards.follow()
         if self._survey is not None:
             self._survey.follow()
             if self._histories != self._survey.histories:
@@ -148,6 +156,8 @@ class Events:
 
     def _status(self) -> bytes:
         status = self._introspection.status()
+        if self._shards is not None:
+            status["shard_health"] = self._shards.health
         peers = {} if self._survey is None else self._survey.facts()
         return _event(
             "status", status | {"peers": peers, "samples": self._samples(status["id"], whole=False)}

@@ -35,6 +35,7 @@ from balsadb.server.http.page import Page
 from balsadb.server.runtime.disk_budget import READER_SECONDS_MAX
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.metrics import CONTENT_TYPE, Metrics
+from balsadb.server.status.shard_survey import ShardSurvey
 from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
@@ -83,12 +84,13 @@ def create_app(
     access: Access | None = None,
     console: Console | None = None,
     survey: Survey | None = None,
+    shards: ShardSurvey | None = None,
 ) -> web.Application:
     """Return the application.
 
     `ready` is called for every request to /readyz, `backups` provides snapshots, `introspection` the metrics.
     `access` says who may have a backup; without it every caller may. `console` runs the dashboard's commands,
-    and `survey` gets it the figures of the other members.
+    `survey` gets it the figures of the other members, and `shards` the health of all shards.
     """
     app = web.Application(client_max_size=BODY_BYTES_MAX)
     app[_READY] = ready
@@ -99,7 +101,7 @@ def create_app(
         app[_BACKUPS] = backups
         app.router.add_post("/backup", _backup)
     if introspection is not None:
-        _add_monitoring(app, introspection, survey)
+        _add_monitoring(app, introspection, Events(introspection, survey, shards))
     if console is None:
         app.router.add_get("/session", _no_session, allow_head=False)
     else:
@@ -111,9 +113,9 @@ def create_app(
     return app
 
 
-def _add_monitoring(app: web.Application, introspection: Introspection, survey: Survey | None) -> None:
+def _add_monitoring(app: web.Application, introspection: Introspection, events: Events) -> None:
     app[_INTROSPECTION], app[_METRICS], app[_PAGE] = introspection, Metrics(introspection), Page()
-    app[_EVENTS] = events = Events(introspection, survey)
+    app[_EVENTS] = events
     for path in app[_PAGE].files:
         app.router.add_get(path, _dashboard)
     app.router.add_get("/events", _follow, allow_head=False)

@@ -30,11 +30,13 @@ from balsadb.server.runtime.memory import BASE_BYTES, cgroup_limit
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.status.fault_facts import fault_facts
 from balsadb.server.status.history import History
+from balsadb.server.status.shard_facts import ShardFacts, list_shards
 from balsadb.server.telemetry.change_reporter import ChangeReporter
 from balsadb.server.telemetry.counters import Stages
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.telemetry.latency import SYNC
 from balsadb.server.telemetry.leadership import Leadership
+from balsadb.shards.parting import are_parting
 from balsadb.storage.wal.log import Wal
 from balsadb.version import __version__, is_compiled
 
@@ -90,7 +92,10 @@ class Introspection:
         """Set if this node takes scheduled backups."""
         self.stopping = False
         """True once shutdown has begun. A leadership transfer is then logged with shutdown as its reason."""
-        self._change_reporter = ChangeReporter(core, self._connected, parts.addresses)
+        self._change_reporter = ChangeReporter(
+            core, self._connected, parts.addresses, is_parting=self._is_parting
+        )
+        self._shard_facts = ShardFacts()
         self.reach = Reach(core, self._connected, round(TICK_SECONDS * 1000))
         self.reports = 0
         """How often other nodes have asked for their dashboards. The sampled rate leaves that out."""
@@ -112,6 +117,10 @@ class Introspection:
 
     def _connected(self) -> frozenset[int]:
         return self.parts.peers.connected
+
+    def _is_parting(self, node: NodeId) -> bool:
+        replica = self.parts.replica
+        return are_parting(replica.view.shards.map, replica.configuration, replica.view.id, node)
 
     def _turn_ended(self, began: float) -> None:
         self.stages.turn_ended(began, self._log)
@@ -135,6 +144,7 @@ class Introspection:
         raft = self.parts.replica.node
         self.history.take(now_ms, self.parts.clock.wall_ms(), leads=raft.leader == raft.id)
         self.reach.look(now_ms)
+        self._shard_facts.look(self.parts.replica.view.shards, now_ms)
 
     # ---------------------------------------------------------------- answers
 
@@ -175,10 +185,12 @@ class Introspection:
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
             "disk_spare_bytes": parts.disk.budget.spare,
             "disk_state": parts.disk.budget.state,
+            "disk_sharers": parts.disk.sharers,
             "writes_refused": int(settings.disks_full),
             **self._backups(),
             **parts.credentials.facts(),
             **fault_facts(parts.replica, parts.incidents),
+            **self._shard_facts.look(parts.replica.view.shards, parts.clock.monotonic_ms()),
         }
 
     def _backups(self) -> dict[str, int | str]:
@@ -266,13 +278,14 @@ class Introspection:
             ],
             "receiving": self._receiving(),
             "queues": parts.replica.depths,
+            "shard_list": list_shards(parts.replica.view.shards.map),
         }
 
     def _members(self, status: NodeStatus) -> list[Facts]:
         silent = self.silent_ms()
         members = []
         for node in status.configuration.everyone():
-            facts = member_facts(status, node, silent.get(node))
+            facts = member_facts(status, node, silent.get(node), self.parts.replica.view.shards.map)
             # A new leader knows a follower's match index only after that follower's first reply.
             known = node == status.id or status.matched.get(node, 0) > 0
             facts["matched_index"] = facts["matched_index"] if known else None

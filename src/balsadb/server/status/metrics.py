@@ -8,7 +8,7 @@ metrics to watch.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import accumulate
+from itertools import accumulate, chain
 from time import monotonic
 from typing import Final
 
@@ -26,6 +26,7 @@ from balsadb.raft.roles import Role
 from balsadb.server.clients.commands.info import raft_role
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.status.introspection import Introspection
+from balsadb.server.status.shard_facts import shard_metrics, with_shard_label
 from balsadb.server.telemetry.counters import SECONDS, Histogram
 from balsadb.version import __version__
 
@@ -63,6 +64,7 @@ class NodeCollector(Collector):
 
     def __init__(self, introspection: Introspection) -> None:
         self._introspection = introspection
+        self._process = ProcessCollector(registry=None)
 
     def describe(self) -> Iterable[Metric]:
         """Return nothing, so that the Prometheus registry does not call `collect` to learn metric names."""
@@ -70,6 +72,11 @@ class NodeCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Yield all metrics as of now."""
+        ownership = self._introspection.parts.replica.view.shards
+        metrics = chain(self._own(), shard_metrics(ownership), self._process.collect())
+        return with_shard_label(metrics, ownership.map)
+
+    def _own(self) -> Iterator[Metric]:
         status = self._introspection.parts.view.status()
         yield InfoMetricFamily(
             "balsadb",
@@ -345,7 +352,6 @@ class Metrics:
     def __init__(self, introspection: Introspection) -> None:
         self._registry = CollectorRegistry()
         self._registry.register(NodeCollector(introspection))
-        ProcessCollector(registry=self._registry)
         self._text = b""
         self._made = -FRESH_SECONDS
 

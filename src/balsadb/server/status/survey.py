@@ -102,8 +102,7 @@ class _Connection:
                 version = release_of(report.figures.version, is_after_0_3_0=True)
                 return replace(report, figures=replace(report.figures, version=version))
             self._has_reports = False
-        fields = joining.fields(await self.ask(b"RAFT", b"STATUS"))
-        figures = msgspec.convert({_plain(name): _plain(value) for name, value in fields.items()}, Figures)
+        figures = msgspec.convert(plain_fields(await self.ask(b"RAFT", b"STATUS")), Figures)
         self._counted.append(figures)
         number, self._number = self._number, self._number + 1
         seconds = [self._rate(number, 1)] if number else []
@@ -240,6 +239,11 @@ def dashboard_url(http_address: str, client_address: str, client_port: int, has_
         if ipaddress.ip_address(host).is_unspecified:
             host, port = advertised[0], port + advertised[1] - client_port
     return f"{'https' if has_tls else 'http'}://{format_address(host, port)}/"
+
+
+def plain_fields(reply: Reply) -> dict[object, object]:
+    """Return the fields of a reply to RAFT STATUS, with text in place of bytes. Raises ProtocolError."""
+    return {_plain(name): _plain(value) for name, value in joining.fields(reply).items()}
 
 
 def _plain(value: object) -> object:

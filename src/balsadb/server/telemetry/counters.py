@@ -30,7 +30,7 @@ OTHER_OUTCOME: Final = b"other"
 OUTCOMES: Final = frozenset(
     (
         b"ERR", b"WRONGTYPE", b"EXECABORT", b"CLUSTERDOWN", b"TRYAGAIN", b"UNKNOWN", b"SESSIONEXPIRED",
-        b"LOADING", b"NOAUTH", b"NOQUORUM", b"WRONGPASS", b"NOPERM", b"NOPROTO", b"OOM",
+        b"LOADING", b"NOAUTH", b"NOQUORUM", b"WRONGPASS", b"NOPERM", b"NOPROTO", b"OOM", b"ELSEWHERE",
     )
 )  # fmt: skip
 """The error codes that get their own label; all others are counted as `other`."""

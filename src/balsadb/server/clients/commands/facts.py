@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
+from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import Millis, NodeId
 from balsadb.server.clients.commands.info import raft_role
 from balsadb.server.clients.commands.view import NodeStatus
@@ -54,13 +55,14 @@ def node_facts(status: NodeStatus) -> Facts:
     }
 
 
-def member_facts(status: NodeStatus, node: NodeId, silent_ms: Millis | None) -> Facts:
+def member_facts(status: NodeStatus, node: NodeId, silent_ms: Millis | None, shards: ShardMap) -> Facts:
     """Return one member's fields for RAFT MEMBERS; `silent_ms` is the time since its last message."""
     member = status.configuration.member(node)
     client_address = member.client_address if member else ""
     if node == status.id:
         client_address = status.client_address
     itself = node == status.id
+    waits_for = next((one.shard for one in shards.newcomers if one.id == node), None)
     return {
         "id": node,
         "role": "voter" if status.configuration.is_voter(node) else "learner",
@@ -70,4 +72,5 @@ def member_facts(status: NodeStatus, node: NodeId, silent_ms: Millis | None) -> 
         "client_address": client_address,
         "matched_index": status.last_index if itself else status.matched.get(node, 0),
         "silent_ms": 0 if itself else silent_ms,
+        **({} if waits_for is None else {"newcomer_of": waits_for}),
     }

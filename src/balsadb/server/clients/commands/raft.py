@@ -29,9 +29,10 @@ def _snapshot(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _members(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    status, silent = view.status(), view.silent_ms()
+    status, silent, known = view.status(), view.silent_ms(), view.shards.ownership.map
     return [
-        _mapping(member_facts(status, node, silent.get(node))) for node in status.configuration.everyone()
+        _mapping(member_facts(status, node, silent.get(node), known))
+        for node in status.configuration.everyone()
     ]
 
 

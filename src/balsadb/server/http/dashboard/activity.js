@@ -3,6 +3,7 @@
 import {byId, bytes, count, make, span, when} from "./dom.js";
 import {addressOf} from "./keys.js";
 import {Refused, TooLong, ask, binary, good, roughly, run, settings, shown} from "./redis.js";
+import {explain} from "./shards.js";
 import {split} from "./words.js";
 
 const SLOW_SHOWN = 25, CLIENTS_SHOWN = 100, BIG_SHOWN = 20, SCAN_COUNT = 300, LISTEN_SECONDS = 3, LINE_MAX = 300;
@@ -32,7 +33,7 @@ async function attempt(id, does) {
     await does();
   } catch (error) {
     if (!(error instanceof Refused || error instanceof TooLong)) throw error;
-    byId(id).replaceChildren(make("p", "problem", error.message));
+    byId(id).replaceChildren(make("p", "problem", explain(error, settings.database, "#activity")));
   }
 }
 const fill = (id, make_content) => attempt(id, async () => byId(id).replaceChildren(await make_content()));

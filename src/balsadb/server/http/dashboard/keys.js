@@ -2,6 +2,7 @@
 
 import {byId, bytes, count, make, span} from "./dom.js";
 import {Refused, binary, run, settings, shown} from "./redis.js";
+import {explain, otherOwner} from "./shards.js";
 import {Level} from "./tree.js";
 import {closeValue, openValue} from "./value.js";
 
@@ -68,7 +69,10 @@ function build() {
 }
 function showSizes() {
   const database = byId("database");
-  if (database) settings.sizes.forEach((keys, number) => { database.options[number].textContent = `database ${number}` + (keys ? ` (${count(keys)})` : ""); });
+  if (database) settings.sizes.forEach((keys, number) => {
+    const owner = otherOwner(number);
+    database.options[number].textContent = `database ${number}` + (owner ? ` (in ${owner.name})` : keys ? ` (${count(keys)})` : "");
+  });
 }
 
 async function find() {
@@ -90,7 +94,7 @@ async function read(level) {
     if (top === root) await describe(level.keys.filter((key) => !facts.has(key)));
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
-    problem = error.message;
+    problem = explain(error, top.database, `#keys/${top.database}`);
   }
   level.loading = false;
   if (top === root) show(problem);
@@ -160,8 +164,8 @@ function show(problem = null) {
   byId("more").hidden = root.done || (root.loading && !rows.length);
   byId("more").disabled = root.loading;
   const seen = root.folders.reduce((sum, group) => sum + group.keys.size, root.keys.length), skipped = root.folders.some((group) => group.skipped);
-  byId("said").textContent = problem ?? (root.loading ? "Looking…" : (seen ? `${count(seen)}${skipped ? "+" : ""} ${seen === 1 ? "key" : "keys"}` : "No key found")
-    + (root.done ? "." : seen ? "; there may be more." : " yet; there are more to look at."));
+  byId("said").replaceChildren(problem ?? (root.loading ? "Looking…" : (seen ? `${count(seen)}${skipped ? "+" : ""} ${seen === 1 ? "key" : "keys"}` : "No key found")
+    + (root.done ? "." : seen ? "; there may be more." : " yet; there are more to look at.")));
   mark();
 }
 function mark() {

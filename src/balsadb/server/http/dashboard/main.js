@@ -5,13 +5,13 @@ import {cluster} from "./cluster.js";
 import {byId, make} from "./dom.js";
 import {keys} from "./keys.js";
 import {queues} from "./queues.js";
-import {LoggedOut, post} from "./redis.js";
+import {LoggedOut, post, settings} from "./redis.js";
 import {shell} from "./shell.js";
 import {follow} from "./status.js";
 
 /** The views by name. `open` gets the rest of the URL fragment; the optional `told` gets each status update. */
 const VIEWS = {keys, queues, commands: shell, activity, cluster};
-let session = {};
+let session = {}, begun = false;
 
 function place() {
   const [name, ...rest] = location.hash.slice(1).split("/");
@@ -37,6 +37,7 @@ async function learn() {
     setTimeout(learn, 2000);  // retry; the Status view already reports that the node is down
     return;
   }
+  if (!begun) [begun, settings.database] = [true, session.database ?? 0];
   byId("views").hidden = Boolean(session.problem);
   byId("closed").hidden = !session.problem;
   byId("closed").textContent = `Only the status is shown: ${session.problem}.`;

@@ -4,6 +4,7 @@ import {byId, count, drawing, make, span, when} from "./dom.js";
 import {streamEntry} from "./jobs.js";
 import {LIBRARIES} from "./libraries.js";
 import {Refused, TooLong, binary, good, run, shown, visible} from "./redis.js";
+import {otherOwner, otherShards, pointer} from "./shards.js";
 
 const QUEUES_MAX = 200, JOBS_SHOWN = 10, BATCH = 500, FIND_MS = 30000, TREND_MS = 60000, LENGTHS_MS = 600000;
 /** The view pauses at least this long between rounds, and longer the more commands a round takes. */
@@ -34,7 +35,7 @@ async function runAll(commands, database) {
 async function find(queues, prefix) {
   const said = new Set(), start = binary(prefix);
   for (const [database, keys] of latest.keys_by_database.entries()) {
-    if (database && !keys) continue;
+    if ((database && !keys) || otherOwner(database)) continue;
     await Promise.all(LIBRARIES.map(async (library) => {
       try {
         const found = await library.find(database, start);
@@ -134,6 +135,7 @@ function show() {
   for (const link of table.querySelectorAll("a")) if (link.hash === focused) link.focus({preventScroll: true});
   const unstamped = queues.some((queue) => queue.waiting && !queue.library.since);
   byId("queue-notes").replaceChildren(...[...(queues.length ? [] : ["No queue of Celery, RQ, Dramatiq or BullMQ was found."]), ...notes,
+    ...otherShards().map(({databases}) => pointer(databases, home())),
     ...(unstamped ? ["Celery's messages carry no time: ≥ is how long this page has seen the same job at the front."] : [])].map((note) => make("p", "quiet", note)));
 }
 
@@ -145,6 +147,7 @@ async function look() {
   try {
     if (!document.hidden) {
       await hasStatus;
+      for (const [id, queue] of queues) if (otherOwner(queue.database)) queues.delete(id);
       if (performance.now() - found_ms > FIND_MS || !queues.size) {
         const said = await find(queues, prefix);
         if (turn !== round) return;

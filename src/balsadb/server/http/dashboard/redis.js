@@ -9,6 +9,8 @@ const COMPRESSED_PIECE = 1024;
 
 /** An error reply or HTTP error of the node, with its message. */
 export class Refused extends Error {}
+/** Tell whether a reply says that the database is in another shard. */
+export const isElsewhere = (reply) => reply instanceof Refused && reply.message.startsWith("ELSEWHERE ");
 /** The login session has expired, or the user has not logged in. */
 export class LoggedOut extends Error {}
 /** The replies are too long to be sent at once. */

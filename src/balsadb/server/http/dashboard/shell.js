@@ -1,7 +1,8 @@
 // The Commands view: a command line that completes commands, keywords and keys.
 
 import {byId, make} from "./dom.js";
-import {Refused, Status, TooLong, binary, roughly, run, settings, shown} from "./redis.js";
+import {Refused, Status, TooLong, binary, isElsewhere, roughly, run, settings, shown} from "./redis.js";
+import {explain} from "./shards.js";
 import {split} from "./words.js";
 
 const LINES_MAX = 200, OFFERED_MAX = 12, ELEMENTS_MAX = 500, HISTORY_MAX = 200;
@@ -93,6 +94,8 @@ async function answer(words) {
   queued = null;
   const replies = await run(batch), reply = replies[replies.length - 1];
   if (name === "SELECT" && reply instanceof Status) settings.database = Number(words[1]);
+  const refusal = replies.find(isElsewhere);
+  if (refusal) return [explain(refusal, settings.database, `#commands/${settings.database}`), "bad"];
   const text = name === "INFO" && typeof reply === "string" || full === "CLIENT LIST" ? roughly(reply) : printed(reply);
   return [text, reply instanceof Refused ? "bad" : ""];
 }
@@ -135,7 +138,8 @@ async function findKeys(begun) {
 }
 
 export const shell = {
-  async open() {
+  async open([database]) {
+    if (Object.keys(settings.sizes).includes(database)) settings.database = Number(database);
     if (!byId("line")) build();
     byId("line").focus();
     commands ??= await (await fetch("commands")).json();

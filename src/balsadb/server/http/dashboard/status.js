@@ -2,6 +2,7 @@
 
 import {charts, colourOf, millis, rateOf, record} from "./charts.js";
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
+import {notices, showShards} from "./shards.js";
 
 const SILENT_MS = 2000, STALE_MS = 3000, FRESH_MS = 3000, RECONNECT_MS = 10000, WINDOW_MIN = 100, RECENT_MS = 600000;
 const EXPIRY_WARNING_MS = 28 * 86400000;
@@ -37,6 +38,7 @@ function reach(status, member) {
   return {state: "connected", text: "connected", style: "unsure"};
 }
 function roleOf(status, member) {
+  if (member.newcomer_of) return "newcomer";
   if (member.id === status.id) return status.role;
   if (member.leader) return "leader";
   if (member.role === "learner") return "learner";
@@ -107,7 +109,7 @@ function certificates(status) {
 function others(status) {
   return status.members.flatMap(({id}) => {
     const figures = id === status.id ? null : figuresOf(status, id), found = [];
-    if (figures?.unready && status.leader) found.push(["warn", `Node ${id} can't serve now: ${figures.unready}.`]);
+    if (figures?.unready && status.leader && !status.newcomers.includes(id)) found.push(["warn", `Node ${id} can't serve now: ${figures.unready}.`]);
     if (figures && figures.disk_state !== "ok") found.push(["warn", `The disk of node ${id} is ${figures.disk_state === "full" ? "full" : "filling up"}.`]);
     return found;
   });
@@ -119,7 +121,7 @@ function headline(status) {
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = [...faults(status), ...disks(status), ...certificates(status), ...others(status), ...backups(status)], has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...disks(status), ...certificates(status), ...others(status), ...backups(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   // The members don't talk to a node outside the cluster, so their silence says nothing about them.
@@ -182,7 +184,7 @@ function nodes(status) {
 }
 
 function doing(status) {
-  if (known("doing", status.change, status.learners, status.transfers, status.receiving, status.loading)) return;
+  if (known("doing", status.change, status.learners, status.newcomers, status.fenced_databases, status.transfers, status.receiving, status.loading)) return;
   const lines = [];
   if (status.change) {
     const parts = [];
@@ -190,7 +192,12 @@ function doing(status) {
     if (status.change.removing.length) parts.push("removing " + names(status.change.removing));
     lines.push(`Members: ${parts.join(", ") || "a change"}; ${status.change.step}.`);
   }
-  for (const learner of status.learners) if (!status.change || !status.change.adding.includes(learner)) lines.push(`Node ${learner} learns and does not vote.`);
+  for (const learner of status.learners) {
+    const shard = status.members.find(({id}) => id === learner)?.newcomer_of;
+    if (shard) lines.push(`Node ${learner} copies the data, and waits for the split of the shard ${shard}.`);
+    else if (!status.change || !status.change.adding.includes(learner)) lines.push(`Node ${learner} learns and does not vote.`);
+  }
+  for (const database of status.fenced_databases) lines.push(`Database ${database} pauses for a split.`);
   for (const move of status.transfers) lines.push(`Sending a snapshot to node ${move.to}: ${bytes(move.sent_bytes)} of ${bytes(move.total_bytes)}.`);
   if (status.receiving) lines.push(`Receiving a snapshot: ${bytes(status.receiving.received_bytes)} of ${bytes(status.receiving.total_bytes)}.`);
   if (status.loading) lines.push("Replaying the log.");
@@ -221,9 +228,9 @@ function changes(status) {
 }
 
 function show(status) {
-  byId("about").textContent = `node ${status.id}` + (status.cluster_id ? ` · cluster ${status.cluster_id.slice(0, 8)}` : "") + ` · version ${status.version}`;
+  byId("about").textContent = `node ${status.id}` + (status.shards > 1 ? ` · shard ${status.shard}` : "") + (status.cluster_id ? ` · cluster ${status.cluster_id.slice(0, 8)}` : "") + ` · version ${status.version}`;
   document.title = `BalsaDB · node ${status.id} · ${status.role}`;
-  for (const part of [headline, nodes, doing, figures, changes]) part(status);
+  for (const part of [showShards, headline, nodes, doing, figures, changes]) part(status);
   charts(status, status.members.filter((member) => reach(status, member).state !== "silent").map(({id}) => figuresOf(status, id)).filter(Boolean));
 }
 /** Say that the node of this page is silent, and where else to look. All that the page shows is old by now. */

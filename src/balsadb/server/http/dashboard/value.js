@@ -3,7 +3,8 @@
 import {byId, bytes, count, make, span, when} from "./dom.js";
 import {layOut, packJson} from "./json.js";
 import {NAMES, patternOf, refresh} from "./keys.js";
-import {Refused, TooLong, ask, binary, good, hex, roughly, run, shown, text, unhex} from "./redis.js";
+import {Refused, TooLong, ask, binary, good, hex, roughly, run, settings, shown, text, unhex} from "./redis.js";
+import {explain} from "./shards.js";
 
 const PAGE = 100, STRING_PAGE = 32 * 1024, CELL_MAX = 300, LINE_MAX = 60, HEX_LINE = 16, SEARCH_MS = 1500;
 
@@ -87,7 +88,7 @@ async function attempt(place, does) {
     await does();
   } catch (error) {
     if (!(error instanceof Refused || error instanceof TooLong)) throw error;
-    place.textContent = error.message;
+    place.replaceChildren(explain(error, settings.database, location.hash));
   }
 }
 const alert = () => {
