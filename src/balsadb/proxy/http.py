@@ -11,6 +11,7 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from balsadb.errors import ClientError, UsageError
+from balsadb.proxy.probe import probe
 from balsadb.proxy.server import Proxy
 from balsadb.util.address import parse_address
 
@@ -59,9 +60,11 @@ async def serving(proxy: Proxy, listen: str) -> AsyncIterator[None]:
 
     async def ready(_: web.Request) -> web.Response:
         try:
-            await proxy.needs_password()
+            unserved = (await probe(proxy.upstreams, proxy.config.servers)).unserved
         except ClientError as error:
             return web.Response(status=503, text=f"{error}\n")
+        if unserved:  # taking the proxy out of service would stop the other shards' clients too
+            return web.Response(text=f"ok, but no answer for the databases {','.join(map(str, unserved))}\n")
         return web.Response(text="ok\n")
 
     async def metrics(_: web.Request) -> web.Response:

@@ -18,11 +18,10 @@ from typing import Final, cast
 from balsadb.client.config.tls import Tls, TlsSetting, client_context, load_context
 from balsadb.client.core.call import Address, Call
 from balsadb.client.core.clerk_core import ClerkCore
-from balsadb.client.failover.state import ANONYMOUS
-from balsadb.client.protocol.encoding import Kind, unchecked
 from balsadb.client.transport.aio_sockets import AsyncSockets
-from balsadb.errors import AuthenticationError, ClientError, NoServer, UsageError
+from balsadb.errors import ClientError, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
+from balsadb.proxy.probe import PROBE_SECONDS, probe
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.server import sockets
 from balsadb.server.runtime import descriptors
@@ -47,7 +46,6 @@ STOP_SECONDS: Final = 5.0
 """How long a stopping proxy starts the commands that it has received."""
 LAST_SECONDS: Final = 3.0
 """How long it then waits for those in flight."""
-PROBE_SECONDS: Final = 2.0
 SPARE_FILES: Final = 128
 """File descriptors reserved for shared connections, HTTP and the event loop."""
 
@@ -69,19 +67,6 @@ class ProxyConfig:
     def socket_path(self) -> str | None:
         """The path of the Unix socket; None for TCP."""
         return self.listen if os.sep in self.listen else None
-
-
-@dataclass
-class _Probe:
-    """Owns a call that the proxy makes for itself."""
-
-    finished: asyncio.Future[None]
-
-    def advance(self) -> None:
-        self.finished.set_result(None)
-
-    def stop_sharing(self) -> None:
-        self.advance()  # a node that sends a large reply serves reads
 
 
 class Proxy:
@@ -132,16 +117,6 @@ class Proxy:
     async def __aexit__(self, *_: object) -> None:
         await self._stack.aclose()
 
-    async def needs_password(self) -> bool:
-        """Ask the cluster for a read, and tell whether it demands a login. Raises ClientError."""
-        probe = _Probe(self.loop.create_future())
-        call = self.upstreams.shared(ANONYMOUS).submit(unchecked(Kind.READ, [b"DBSIZE"]), probe)
-        if not (await asyncio.wait([probe.finished], timeout=PROBE_SECONDS))[0]:
-            raise NoServer(call.reason or f"no answer from {format_addresses(self.config.servers)}")
-        if call.error is None or isinstance(call.error, AuthenticationError):
-            return call.error is not None
-        raise call.error
-
     async def _check_protection(self) -> None:
         """Raise UsageError if other machines could use the cluster through this proxy without a password."""
         config = self.config
@@ -152,7 +127,7 @@ class Proxy:
             return
         while True:
             try:
-                if await self.needs_password():
+                if (await probe(self.upstreams, config.servers)).needs_password:
                     return
             except ClientError as error:
                 event_log.say("waiting", "warning", reason=f"can't tell if a password is needed: {error}")
