@@ -18,6 +18,8 @@ from balsadb.resp.parser import CommandParser
 pytestmark = pytest.mark.slow
 
 SHORT = ("--clients", "4", "--seconds", "0.2", "--keys", "30", "--value-bytes", "10")
+LOOKS = serve, serve
+"""The first two connections ask for the shards and for the leader."""
 
 
 @pytest.fixture(autouse=True)
@@ -140,7 +142,7 @@ def test_clients_are_at_the_leader_although_another_server_was_named(run, server
         follower.leader = server.address
         _, out, _ = run(follower.server, "--operation", "set", "--json")
         assert json.loads(out)["runs"][0]["clients_at"] == {server.server: 4}
-        assert follower.commands == []
+        assert follower.commands == [[b"RAFT", b"SHARDS"]]
 
 
 def test_spread_clients_are_at_every_server(run, server):
@@ -156,7 +158,7 @@ def test_a_server_that_is_down_is_left_out(run, server):
 
 
 def test_refused_commands_are_errors_by_their_first_word_and_the_status_is_one(run, server):
-    server.acts = (serve, *[refuse_data(b"-CLUSTERDOWN no leader\r\n")] * 4, serve)
+    server.acts = (*LOOKS, *[refuse_data(b"-CLUSTERDOWN no leader\r\n")] * 4, serve)
     status, out, _ = run(server.server, "--operation", "set")
     assert status == 1
     assert rows(out)["set"][0] == "0"
@@ -164,7 +166,7 @@ def test_refused_commands_are_errors_by_their_first_word_and_the_status_is_one(r
 
 
 def test_what_a_broken_connection_leaves_open_is_an_error_and_the_client_comes_back(run, server):
-    server.acts = (serve, *[close_after_doing] * 4, serve)
+    server.acts = (*LOOKS, *[close_after_doing] * 4, serve)
     status, out, _ = run(server.server, "--operation", "set", "--json")
     (facts,) = json.loads(out)["runs"][0]["commands"]
     assert status == 1
@@ -175,7 +177,7 @@ def test_what_a_broken_connection_leaves_open_is_an_error_and_the_client_comes_b
 
 def test_what_is_never_answered_is_an_error_and_the_measurement_ends(run, server, monkeypatch):
     monkeypatch.setattr("balsadb.cli.bench.loops.DRAIN_SECONDS", 0.2)
-    server.acts = (serve, *[keep_silent] * 4, serve)
+    server.acts = (*LOOKS, *[keep_silent] * 4, serve)
     status, out, _ = run(server.server, "--operation", "set", "--json")
     (facts,) = json.loads(out)["runs"][0]["commands"]
     assert status == 1
@@ -184,7 +186,7 @@ def test_what_is_never_answered_is_an_error_and_the_measurement_ends(run, server
 
 @pytest.mark.long
 def test_a_server_that_speaks_something_else_is_a_sentence(run, server):
-    server.acts = (serve, say(b"HTTP/1.1 400 Bad Request\r\n\r\n"))
+    server.acts = (*LOOKS, say(b"HTTP/1.1 400 Bad Request\r\n\r\n"))
     status, _, err = run(server.server, "--operation", "set")
     assert status == 1
     assert err.startswith(f"balsadb: {server.server}: a reply begins with b'HTTP/1.1")
@@ -192,12 +194,12 @@ def test_a_server_that_speaks_something_else_is_a_sentence(run, server):
 
 @pytest.mark.long
 def test_a_server_that_says_more_than_it_was_asked_is_a_sentence(run, server):
-    server.acts = (serve, say(b"+OK\r\n+OK\r\n"))
+    server.acts = (*LOOKS, say(b"+OK\r\n+OK\r\n"))
     assert "more replies than there were commands" in run(server.server, "--operation", "set")[2]
 
 
 def test_keys_that_can_not_be_removed_are_told_after_the_table(run, server):
-    server.acts = (*[serve] * 5, say(b"-NOPERM not you\r\n"))
+    server.acts = (*LOOKS, *[serve] * 4, say(b"-NOPERM not you\r\n"))
     status, out, err = run(server.server, "--operation", "set")
     assert status == 1
     assert list(rows(out)) == ["set"]
@@ -257,7 +259,7 @@ def test_at_a_fixed_rate_that_many_operations_are_begun(server):
 
 def test_at_a_fixed_rate_a_pause_counts_for_all_operations_that_were_due_in_it(server):
     """One connection stands still for half of the time; a closed loop would have one slow operation."""
-    server.acts = (serve, stand_still_once(0.5, after=40))
+    server.acts = (*LOOKS, stand_still_once(0.5, after=40))
     arguments = ("--operation", "set", "--clients", "1", "--rate", "200", "--seconds", "1", "--json")
     _, out, _ = finish(begin(server.server, *arguments))
     (facts,) = json.loads(out)["runs"][0]["commands"]
@@ -268,7 +270,7 @@ def test_at_a_fixed_rate_a_pause_counts_for_all_operations_that_were_due_in_it(s
 
 
 def test_what_a_slow_server_leaves_unsent_is_said(server):
-    server.acts = (serve, stand_still_once(0.5, after=1))
+    server.acts = (*LOOKS, stand_still_once(0.5, after=1))
     status, out, _ = finish(begin(server.server, "--operation", "set", "--clients", "1", "--rate", "100000"))
     assert status == 0
     assert " operations were due and not sent, because every client was waiting" in out

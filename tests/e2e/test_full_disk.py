@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from balsadb.testing import LocalCluster
-from e2e import small_disk, small_disks
+from e2e import shared_disk, small_disk, small_disks
 from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
 from installed import lacks
 from tiers import few
@@ -185,3 +185,9 @@ def test_a_lone_node_that_is_started_again_and_again_on_a_full_disk_keeps_everyt
         assert "event=stopped status=3 " in end
         assert "No space left on device; make room there, but not in the data directory" in end
         assert "damaged" not in end
+
+
+@pytest.mark.long
+def test_shards_and_newcomers_divide_a_small_disk(tmp_path):
+    done = with_mounts(shared_disk.__file__, tmp_path)
+    assert done.returncode == 0, done.stderr

@@ -10,8 +10,10 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from balsadb.cli.output import say_value
+from balsadb.cli.shard.choice import owner_of
 from balsadb.cli.survey import explain
 from balsadb.client.blocking import BlockingClerk
+from balsadb.client.config.servers import find_target
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.tools.contact import Contact, make_clerk
 from balsadb.errors import NotApplied, OutcomeUnknown
@@ -50,8 +52,19 @@ def delete(contact: Contact, seconds: float, database: int | None, keys: list[st
 def _once(
     contact: Contact, seconds: float, database: int | None, operation: Callable[[BlockingClerk], T]
 ) -> T:
-    with make_clerk(BlockingClerk, contact, seconds, database, options=ONE_CALL) as clerk:
-        try:
+    def call(servers: Contact) -> T:
+        with make_clerk(BlockingClerk, servers, seconds, number, options=ONE_CALL) as clerk:
             return operation(clerk)
-        except (NotApplied, OutcomeUnknown) as error:
-            raise explain(error, contact) from None
+
+    number = find_target(contact.servers).database if database is None else database
+    try:
+        try:
+            return call(contact)
+        except NotApplied as error:
+            # A Clerk that discovers no servers can't follow its database to another shard.
+            if "ELSEWHERE" not in str(error):
+                raise
+            contact = owner_of(contact, number)
+            return call(contact)
+    except (NotApplied, OutcomeUnknown) as error:
+        raise explain(error, contact) from None

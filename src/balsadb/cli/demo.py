@@ -13,6 +13,7 @@ import time
 from pathlib import Path
 from types import FrameType
 
+from balsadb.cli.shard.demo import count_shards, node_id, split_off
 from balsadb.testing import LocalCluster, LocalNode
 from balsadb.util.address import format_addresses, parse_address
 
@@ -25,7 +26,36 @@ class _Stopped(Exception):
     """Raised by the signal handler on SIGINT, SIGTERM or SIGHUP."""
 
 
-def demo(nodes: int | None, directory: str | None, base_port: int | None) -> None:
+class _Group:
+    """The nodes of the cluster, or of one of its further shards."""
+
+    def __init__(self, cluster: LocalCluster, shard: str = "") -> None:
+        self.cluster = cluster
+        self.shard = shard
+        self.ids = {number: node_id(node) if shard else number for number, node in cluster.nodes.items()}
+        self.leader: int | None = cluster.wait_leader()
+        self._alive = {node.id for node in cluster.running}
+
+    def name(self, number: int) -> str:
+        """Return what a node is called in the demo's reports."""
+        return f"node {self.ids[number]}" + (f" of the shard {self.shard}" if self.shard else "")
+
+    def look(self) -> None:
+        """Print a new leader, and each node that has died."""
+        for node in self.cluster.nodes.values():
+            if node.id in self._alive and not node.running:
+                self._alive.discard(node.id)
+                _say(f"{self.name(node.id)} is gone ({node.exit_text}); start it again: {_start_again(node)}")
+        # `leader()` also queries nodes that the user restarted, which are not our child processes.
+        now = self.cluster.leader()
+        if now is not None and now != self.leader:
+            _say(f"{self.name(now)} leads")
+            self.leader = now
+        elif now is None and self.leader not in self._alive:
+            self.leader = None
+
+
+def demo(nodes: int | None, directory: str | None, base_port: int | None, shards: int | None = None) -> None:
     """Run a cluster until Ctrl-C."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
@@ -35,30 +65,43 @@ def demo(nodes: int | None, directory: str | None, base_port: int | None) -> Non
         nodes or there or NODES, directory=directory, base_port=base_port or (None if there else BASE_PORT)
     )
     try:
+        count = count_shards(cluster, shards)
         cluster.start()
         cluster.wait_ready()
-        leader = cluster.wait_leader()
-        _introduce(cluster, leader, temporary=directory is None)
-        _follow(cluster, leader)
+        split_off(cluster, count)
+        groups = [_Group(cluster), *(_Group(shard, name) for name, shard in cluster.shards.items())]
+        _introduce(groups, temporary=directory is None)
+        while True:
+            time.sleep(POLL_SECONDS)
+            for group in groups:
+                group.look()
     except _Stopped:
         _ignore_signals()
         _say("stopping")
-        cluster.stop()
+        for one in (*cluster.shards.values(), cluster):
+            one.stop()
     finally:
         _ignore_signals()
         cluster.close()
 
 
-def _introduce(cluster: LocalCluster, leader: int, temporary: bool) -> None:
+def _introduce(groups: list[_Group], temporary: bool) -> None:
+    cluster, leader = groups[0].cluster, groups[0].leader
+    assert leader is not None
     print(f"{'node':<6}{'pid':<9}{'clients':<17}{'peers':<17}{'http':<17}log")
-    for node in cluster.nodes.values():
-        print(
-            f"{node.id:<6}{node.pid:<9}{node.client_address:<17}{node.peer_address:<17}{node.http_address:<17}"
-            f"{_short(node.log_path)}"
-        )
+    for database, group in enumerate(groups):
+        if group.shard:
+            print(f"the shard {group.shard}, with database {database}:")
+        for node in group.cluster.nodes.values():
+            print(
+                f"{group.ids[node.id]:<6}{node.pid:<9}{node.client_address:<17}{node.peer_address:<17}"
+                f"{node.http_address:<17}{_short(node.log_path)}"
+            )
     _, port = parse_address(cluster.servers[0])
     print()
     print(f"  redis-cli -p {port} set greeting hello")
+    if len(groups) > 1:
+        print(f"  redis-cli -p {parse_address(groups[1].cluster.servers[0])[1]} -n 1 set greeting hello")
     print(f"  {_python()} -c 'from balsadb import BlockingClerk; print({_clerk(cluster)}.get(\"greeting\"))'")
     print(f"  kill -9 {cluster.nodes[leader].pid}    # the leader; any other node takes over")
     print(f"  http://{cluster.nodes[1].http_address}/    # a live picture; every node has one")
@@ -66,24 +109,6 @@ def _introduce(cluster: LocalCluster, leader: int, temporary: bool) -> None:
     kept = "temporary, removed at the end" if temporary else "kept"
     print(f"Data in {_short(cluster.directory)} ({kept}). Ctrl-C stops the cluster.")
     _say(f"node {leader} leads")
-
-
-def _follow(cluster: LocalCluster, leader: int | None) -> None:
-    """Print each new leader, and each node that died."""
-    alive = {node.id for node in cluster.running}
-    while True:
-        time.sleep(POLL_SECONDS)
-        for node in cluster.nodes.values():
-            if node.id in alive and not node.running:
-                alive.discard(node.id)
-                _say(f"node {node.id} is gone ({node.exit_text}); start it again: {_start_again(node)}")
-        # `cluster.leader()` also queries nodes that the user restarted, which are not our child processes.
-        now = cluster.leader()
-        if now is not None and now != leader:
-            _say(f"node {now} leads")
-            leader = now
-        elif now is None and leader is not None and leader not in alive:
-            leader = None
 
 
 def _start_again(node: LocalNode) -> str:

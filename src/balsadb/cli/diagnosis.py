@@ -64,6 +64,7 @@ _ACCESS: Final = (
         "network is unreachable",
         "This machine has no route to it: check the node's --advertise, or ask from elsewhere.",
     ),
+    ("still in the shard", "It has not learned of its split yet. Ask again; if it lasts, read its log."),
     ("no BalsaDB server", "Another program listens there: check the address."),
     ("unknown command", "Another program listens there: check the address."),
     ("a reply begins with", "Another program listens there: check the address."),

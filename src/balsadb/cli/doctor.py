@@ -6,9 +6,11 @@ import sys
 import time
 from collections.abc import Sequence
 
-from balsadb.cli.diagnosis import Answer, Cluster, Finding, Severity, diagnose
+from balsadb.cli.diagnosis import Cluster, Finding, Severity
 from balsadb.cli.output import print_json
 from balsadb.cli.own_certificates import own_certificates
+from balsadb.cli.shard.diagnosis import diagnose_shard
+from balsadb.cli.shard.overview import Group, survey_shards
 from balsadb.cli.survey import survey
 from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import AuthenticationError
@@ -25,41 +27,57 @@ def doctor(contact: Contact, seconds: float, as_json: bool) -> int:
     for answer in () if any(answer.facts for answer in answers) else answers:
         if isinstance(answer.failure, AuthenticationError | MissingFlags):
             raise answer.failure  # the problem is with this command's flags, not with the cluster
-    findings = diagnose(answers, own_certificates(), time.time())
-    worst = max((finding.severity for finding in findings), default=Severity.NOTE)
+    groups = survey_shards(contact, seconds, answers)
+    own, now_s = own_certificates(), time.time()
+    findings = [
+        (group.name, finding)
+        for group in groups
+        for finding in diagnose_shard(group, own if group is groups[0] else (), now_s)
+    ]
+    findings.sort(key=lambda found: -found[1].severity)
+    worst = findings[0][1].severity if findings else Severity.NOTE
     if as_json:
-        _print_json(answers, findings, worst)
+        _print_json(groups, findings, worst)
     else:
-        _print(Cluster(answers), findings, worst)
+        _print(groups, findings, worst)
     return STATUS_OF[worst]
 
 
-def _print(cluster: Cluster, findings: Sequence[Finding], worst: Severity) -> None:
+def _print(groups: Sequence[Group], findings: Sequence[tuple[str, Finding]], worst: Severity) -> None:
     coloured = sys.stdout.isatty()
-    for finding in findings:
+    for shard, finding in findings:
         word = finding.severity.name.lower()
         if coloured:
             word = f"\x1b[{_COLOURS[finding.severity]}m{word}\x1b[0m"
-        print(f"{word}: {printable(finding.problem)}\n  {printable(finding.remedy)}")
+        print(f"{word}: {_within(shard)}{printable(finding.problem)}\n  {printable(finding.remedy)}")
         for line in finding.trace.splitlines():
             print(f"    {printable(line)}")
-    if worst is Severity.NOTE:
-        count = len(cluster.nodes)
+    for group in groups if worst is Severity.NOTE else ():
+        cluster = Cluster(group.answers)
+        count, term = len(cluster.nodes), cluster.facts["term"]
         who = "the only node" if count == 1 else f"all {count} nodes answer and keep up"
-        print(f"nothing is wrong: node {cluster.leader} leads in term {cluster.facts['term']}, {who}")
+        print(f"nothing is wrong: {_within(group.name)}node {cluster.leader} leads in term {term}, {who}")
 
 
-def _print_json(answers: Sequence[Answer], findings: Sequence[Finding], worst: Severity) -> None:
+def _within(shard: str) -> str:
+    return f"shard {printable(shard)}: " if shard else ""
+
+
+def _print_json(groups: Sequence[Group], findings: Sequence[tuple[str, Finding]], worst: Severity) -> None:
     print_json(
         {
             "verdict": "well" if worst is Severity.NOTE else worst.name.lower(),
             "findings": [
                 {"severity": f.severity.name.lower(), "problem": f.problem, "remedy": f.remedy}
                 | ({"trace": f.trace} if f.trace else {})
-                for f in findings
+                | ({"shard": shard} if shard else {})
+                for shard, f in findings
             ],
             "servers": [
-                {"address": answer.address, **(answer.facts or {"error": answer.error})} for answer in answers
+                {"address": answer.address, **(answer.facts or {"error": answer.error})}
+                | ({"shard": group.name} if group.name else {})
+                for group in groups
+                for answer in (*group.answers, *(answer for _, answer in group.newcomers))
             ],
         }
     )

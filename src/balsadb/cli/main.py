@@ -117,6 +117,16 @@ def demo(
             help="First client port; peers are 1000 above, HTTP 2000.  [default: 7001]",
         ),
     ] = None,
+    shards: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N",
+            min=1,
+            max=16,
+            envvar="BALSADB_SHARDS",
+            help="Give each of the databases 1 to N-1 as many servers of its own.  [default: 1]",
+        ),
+    ] = None,
 ) -> None:
     """Run a cluster of real processes on this machine.
 
@@ -128,7 +138,7 @@ def demo(
     """
     from balsadb.cli.demo import demo as run
 
-    run(nodes, directory, base_port)
+    run(nodes, directory, base_port, shards)
 
 
 app.command(cls=GroupedHelp)(serve)
@@ -284,10 +294,10 @@ def digest(contact: Contact, timeout: Seconds = 10.0, as_json: Json = False) -> 
     \b
     balsadb digest
     """
-    from balsadb.cli import observe
+    from balsadb.cli.digest import digest as compare
 
     with sentences(NO_ANSWER):
-        equal = observe.digest(contact, timeout, as_json)
+        equal = compare(contact, timeout, as_json)
     if not equal:
         raise typer.Exit(FAILED)
 

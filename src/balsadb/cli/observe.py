@@ -1,26 +1,25 @@
-"""`balsadb status` and `balsadb digest`: query every server, and show the replies side by side."""
+"""`balsadb status`: queries every server, and shows the replies side by side."""
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from balsadb.cli.diagnosis import Answer
 from balsadb.cli.output import print_json
-from balsadb.cli.survey import answers_of, ask_all, survey, text_of
-from balsadb.client.core.call import Address
+from balsadb.cli.shard.listing import spell
+from balsadb.cli.shard.overview import Group, survey_shards
+from balsadb.cli.survey import answers_of, survey
 from balsadb.client.tools.contact import Contact, reason
-from balsadb.errors import BalsaError, ClientError, NoServer, ProtocolError
-from balsadb.util.address import format_address, parse_address
-from balsadb.util.printable import printable, say
+from balsadb.errors import NoServer
+from balsadb.util.printable import printable
 
 if TYPE_CHECKING:
     from rich.table import Table
+    from rich.text import Text
 
-LOOK_SECONDS = 2.0
-"""Timeout for discovering the members."""
 WATCH_SECONDS = 1.0
 PIPE_COLUMNS = 200
 
@@ -53,77 +52,47 @@ Row = dict[str, Any]
 
 
 def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None:
-    """Show every server's role and replication progress."""
+    """Show every server's role and replication progress. Raises NoServer if a whole shard is silent."""
+
+    def look(ask: Callable[[Contact, float], list[Answer]] = answers_of) -> list[Group]:
+        return survey_shards(contact, seconds, ask(contact, seconds))
+
     if not watch:
-        rows = _status_rows(answers_of(contact, seconds))
-        print_json({"servers": rows}) if as_json else _print(_status_table(rows))
+        groups = look()
+        print_json(_describe(groups)) if as_json else _print(_status_table(groups))
+        if silent := [group.name for group in groups if group.name and group.is_silent]:
+            raise NoServer(f"no server of the shard {', '.join(silent)} answers")
         return
     if as_json:
         while True:
-            print_json({"servers": _status_rows(answers_of(contact, seconds))}, indent=None)
+            print_json(_describe(look()), indent=None)
             sys.stdout.flush()
             time.sleep(WATCH_SECONDS)
     from rich.live import Live
 
-    with Live(_status_table(_status_rows(answers_of(contact, seconds))), auto_refresh=False) as live:
+    with Live(_status_table(look()), auto_refresh=False) as live:
         while True:
             time.sleep(WATCH_SECONDS)
             # Keep watching even when no server answers, so that the table shows the outage.
-            live.update(_status_table(_status_rows(survey(contact, seconds))), refresh=True)
+            live.update(_status_table(look(survey)), refresh=True)
 
 
-def digest(contact: Contact, seconds: float, as_json: bool) -> bool:
-    """Compare the servers' state digests at one log index, and return whether they are verified as equal."""
-    found = answers_of(contact, min(seconds, LOOK_SECONDS))
-    addresses = [parse_address(answer.address) for answer in found]
-    first, index, expected = _first_digest(contact, addresses, seconds)
-    rows: list[Row] = []
-    for address, reply in ask_all(contact, addresses, ["RAFT", "DIGEST", index], seconds):
-        row: Row = {"address": format_address(*address)}
-        if isinstance(reply, BalsaError):
-            row["error"] = str(reply)
-        else:
-            row["digest"] = (
-                text_of(reply[1]) if isinstance(reply, list) and len(reply) == 2 else text_of(reply)
-            )
-        rows.append(row)
-    compared = [row for row in rows if "digest" in row]
-    differing = [row for row in compared if row["digest"] != expected]
-    equal = not differing and (len(compared) > 1 or len(addresses) == 1)
-    if as_json:
-        print_json({"index": index, "digest": expected, "equal": equal, "servers": rows})
-        return equal
-    say(f"digest of the state at log index {index}, from {format_address(*first)}: {expected}")
-    for row in rows:
-        say(f"  {row['address']}  {_verdict(row, expected)}")
-    if differing:
-        say("The servers differ. This must never happen: stop writing, keep all data directories, report it.")
-    elif not equal:
-        say("There was nothing to compare with: no other server answered.")
-    return equal
+def _describe(groups: Sequence[Group]) -> Row:
+    shards = [{"name": group.name, "databases": group.databases} for group in groups if group.name]
+    rows = [row for group in groups for row in _status_rows(group)]
+    return {"servers": rows, "shards": shards} if shards else {"servers": rows}
 
 
-def _first_digest(contact: Contact, addresses: Sequence[Address], seconds: float) -> tuple[Address, int, str]:
-    errors: list[BalsaError] = []
-    for address in addresses:
-        try:
-            reply = contact.ask(address, ["RAFT", "DIGEST"], seconds)
-        except (ClientError, ProtocolError) as error:
-            errors.append(error)
-            continue
-        if not (isinstance(reply, list) and len(reply) == 2 and isinstance(reply[0], int)):
-            raise ProtocolError(f"{format_address(*address)} answered RAFT DIGEST with {reply!r}")
-        return address, reply[0], text_of(reply[1])
-    raise next((error for error in errors if not isinstance(error, NoServer)), contact.no_server(errors))
-
-
-def _status_rows(answers: Sequence[Answer]) -> list[Row]:
-    """Return a row for each server."""
-    rows = [_status_row(answer) for answer in answers]
+def _status_rows(group: Group) -> list[Row]:
+    """Return a row for each server of a shard."""
+    rows = [_status_row(answer) for answer in group.answers]
+    rows += [_status_row(answer) | {"newcomer_of": one.shard} for one, answer in group.newcomers]
     commit = max((row["commit_index"] for row in rows if "commit_index" in row), default=0)
     for row in rows:
         if "applied_index" in row:
             row["lag"] = max(0, commit - row["applied_index"])
+        if group.name:
+            row["shard"] = group.name
     return rows
 
 
@@ -140,34 +109,37 @@ def _status_row(answer: Answer) -> Row:
     return row
 
 
-def _status_table(rows: Sequence[Row]) -> Table:
+def _status_table(groups: Sequence[Group]) -> Table:
     from rich.table import Table
-    from rich.text import Text
 
     table = Table(box=None, pad_edge=False, header_style="bold")
+    for name in ("shard", "databases") if len(groups) > 1 else ():
+        table.add_column(name)
     table.add_column("node", justify="right")
     table.add_column("clients at")
     table.add_column("role")
     for name in ("term", "leader", "commit", "applied", "lag", "keys"):
         table.add_column(name, justify="right")
-    for row in rows:
-        # Wrap strings in `Text`, so that Rich does not interpret a server's reply as markup.
-        where = Text(printable(row["address"]))
-        if "error" in row:
-            table.add_row("?", where, Text(printable(reason(row["error"])), "red"))
-            continue
-        role = Text(printable(row.get("role", "?")), "green" if row.get("role") == "leader" else "")
-        if not row["ready"]:
-            role.append(" (not ready)", "yellow")
-        numbers = (row.get(n, "") for n in ("term", "leader", "commit_index", "applied_index", "lag", "keys"))
-        table.add_row(str(row.get("id", "?")), where, role, *map(str, numbers))
+    for group in groups:
+        shard = (group.name, spell(group.databases)) if group.name else ()
+        for row in _status_rows(group):
+            table.add_row(*shard, *_cells(row))
     return table
 
 
-def _verdict(row: Row, expected: str) -> str:
+def _cells(row: Row) -> list[Text | str]:
+    from rich.text import Text
+
+    # Wrap strings in `Text`, so that Rich does not interpret a server's reply as markup.
+    where = Text(printable(row["address"]))
+    newcomer = f"newcomer of {row['newcomer_of']}" if "newcomer_of" in row else ""
     if "error" in row:
-        return f"not compared: {reason(row['error'])}"
-    return "equal" if row["digest"] == expected else f"DIFFERENT: {row['digest']}"
+        return ["?", where, Text(printable(": ".join(filter(None, (newcomer, reason(row["error"]))))), "red")]
+    role = Text(printable(newcomer or row.get("role", "?")), "green" if row.get("role") == "leader" else "")
+    if not row["ready"]:
+        role.append(" (not ready)", "yellow")
+    numbers = (row.get(n, "") for n in ("term", "leader", "commit_index", "applied_index", "lag", "keys"))
+    return [str(row.get("id", "?")), where, role, *map(str, numbers)]
 
 
 def _print(table: Table) -> None:

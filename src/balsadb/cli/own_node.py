@@ -36,7 +36,8 @@ def own_flags() -> dict[str, str]:
 
 def _servers(settings: Mapping[str, object]) -> str:
     listen = str(settings.get("listen", ""))
-    if "peers" not in settings:
+    hosts = settings.get("peers", settings.get("name"))
+    if "peers" not in settings and (hosts is None or "advertise" in settings):
         return str(settings.get("advertise", listen))
     port = parse_address(listen, "--listen")[1] if listen else CLIENT_PORT
-    return ",".join(format_address(host, port) for host in parse_hosts(settings["peers"], "peers"))
+    return ",".join(format_address(host, port) for host in parse_hosts(hosts, "peers"))

@@ -29,10 +29,13 @@ EXPLAIN_SECONDS = 1.0
 """Timeout of the status queries that `explain` sends to find the cause of a failed call."""
 
 
-def survey(contact: Contact, seconds: float) -> list[Answer]:
-    """Return the status of every server: the configured ones first, then the members that they report."""
-    addresses = contact.addresses
-    answers = _ask_each(contact, addresses, seconds)
+def survey(contact: Contact, seconds: float, known: Sequence[Answer] = ()) -> list[Answer]:
+    """Return the status of every server: the configured ones first, then the members that they report.
+
+    The configured servers that have an answer in `known` are not asked again.
+    """
+    addresses, asked = contact.addresses, {parse_address(answer.address) for answer in known}
+    answers = [*known, *_ask_each(contact, [one for one in addresses if one not in asked], seconds)]
     cluster = Cluster(answers)
     further = []
     for node in cluster.missing():

@@ -37,7 +37,7 @@ TICK_SECONDS = 0.0002
 
 
 def check_login(answer: bytes) -> None:
-    """Raise the appropriate error unless the reply to AUTH is OK."""
+    """Raise the appropriate error unless the reply to AUTH or SELECT is OK."""
     if not answer:
         raise ConnectionResetError("closed at the log-in")
     if not answer.startswith(b"+OK"):
@@ -82,10 +82,12 @@ class Client(asyncio.Protocol):
         raise NoServer(f"no server answers at {format_addresses(self.servers)} ({'; '.join(failures)})")
 
     async def _log_in(self) -> None:
-        """Send AUTH, if there is a password. Raises AuthenticationError or ConnectionError."""
-        if self._load.greeting and self.transport is not None:
+        """Send the commands of the greeting. Raises CommandError or ConnectionError."""
+        for command in self._load.greeting:
+            if self.transport is None:
+                return
             self._login = asyncio.get_running_loop().create_future()
-            self.transport.write(self._load.greeting)
+            self.transport.write(command)
             try:
                 check_login(await self._login)
             finally:
@@ -271,11 +273,11 @@ class Load:
         server_lists: Sequence[Sequence[Address]],
         pipeline: int,
         rate: float | None,
-        greeting: bytes = b"",
+        greeting: Sequence[bytes] = (),
     ) -> None:
         """Create one client for each list in `server_lists`; the client tries those servers in order.
 
-        `greeting` is the encoded AUTH command, if any. A client sends nothing else until AUTH is answered.
+        `greeting` has the encoded AUTH and SELECT, if any. A client waits for the reply to each.
         """
         self.greeting = greeting
         self.operation = operation

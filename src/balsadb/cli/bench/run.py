@@ -22,11 +22,13 @@ from balsadb.cli.bench.loops import CONNECT_SECONDS, Load, check_login
 from balsadb.cli.failing import FAILED, INTERRUPTED
 from balsadb.cli.histogram import Histogram
 from balsadb.cli.output import print_json
+from balsadb.cli.shard.choice import first_shard
 from balsadb.cli.survey import ask_all, explain
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
 from balsadb.client.core.topology import read_members
+from balsadb.client.protocol.encoding import encode
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import (
     AuthenticationError,
@@ -82,11 +84,11 @@ class _Run:
     """One call of `balsadb bench`."""
 
     options: BenchOptions
-    contact: Contact
     servers: list[Address]
     """The servers in the order in which clients try them; the leader is first unless `--spread` is given."""
     as_json: bool
     commands: Commands
+    greeting: list[bytes]
     loads: list[Load] = field(default_factory=list)
     """The measurements started so far."""
     written: set[str] = field(default_factory=set)
@@ -130,15 +132,16 @@ class _Run:
                 self.written.add("get")
                 await self._send_all(self.commands.fill())
             self.written |= kinds
-            greeting = _greeting(self.contact)
-            load = Load(self.commands, operation, self._rings(), options.pipeline, options.rate, greeting)
+            load = Load(
+                self.commands, operation, self._rings(), options.pipeline, options.rate, self.greeting
+            )
             self.loads.append(load)
             await load.run(options.seconds, interrupted, line.show)
             if interrupted.is_set():
                 return
 
     async def _send_all(self, commands: Iterator[bytes]) -> None:
-        await _send_all(self.servers, _greeting(self.contact), commands)
+        await _send_all(self.servers, self.greeting, commands)
 
     def _rings(self) -> list[Sequence[Address]]:
         """Return for each client the servers in the order in which it tries them."""
@@ -176,11 +179,12 @@ class _Run:
 def bench(contact: Contact, options: BenchOptions, as_json: bool) -> int:
     """Run the benchmark and print its results; return the exit status."""
     options.check()
+    contact, database = first_shard(contact)
     found = contact.addresses if options.spread else _leader_first(contact)
     random = Random()
     prefix = f"{PREFIX}{secrets.token_hex(4)}:".encode()
     commands = Commands(prefix, options.keys, options.value_bytes, random)
-    run = _Run(options, contact, found, as_json, commands)
+    run = _Run(options, found, as_json, commands, _greeting(contact, database))
     whole = _in_a_loop(run.go)
     if run.failure is not None:
         raise explain(run.failure, contact) if isinstance(run.failure, ClientError) else run.failure
@@ -200,9 +204,10 @@ def _in_a_loop(work: Callable[[], Any]) -> bool:
         return bool(runner.run(work()))
 
 
-def _greeting(contact: Contact) -> bytes:
-    """Return the encoded AUTH command for a new connection; empty if there is no password."""
-    return b"" if contact.credentials is None else contact.credentials.encoded()
+def _greeting(contact: Contact, database: int) -> list[bytes]:
+    """Return the encoded commands that begin a connection."""
+    login = [] if contact.credentials is None else [contact.credentials.encoded()]
+    return [*login, encode("SELECT", database)] if database else login
 
 
 def _leader_first(contact: Contact) -> list[Address]:
@@ -224,14 +229,14 @@ def _leader_first(contact: Contact) -> list[Address]:
 # ------------------------------------------------------------------ filling and removing
 
 
-async def _send_all(servers: Sequence[Address], greeting: bytes, commands: Iterator[bytes]) -> None:
+async def _send_all(servers: Sequence[Address], greeting: Sequence[bytes], commands: Iterator[bytes]) -> None:
     """Pipeline commands in chunks to the first reachable server. Raises CommandError on an error reply."""
     reader, writer, where = await _connect(servers)
     counter = ReplyCounter()
     try:
-        if greeting:
+        for command in greeting:
             async with asyncio.timeout(CHUNK_SECONDS):
-                writer.write(greeting)
+                writer.write(command)
                 check_login(await reader.readline())
         while chunk := _chunk(commands):
             async with asyncio.timeout(CHUNK_SECONDS):

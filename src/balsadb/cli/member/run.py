@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Any
 
 from balsadb.cli.output import print_json, say_columns
+from balsadb.cli.shard.choice import demand_one_shard
 from balsadb.cli.survey import answers_of, explain, text_of
 from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word
@@ -36,12 +37,14 @@ Facts = dict[str, Any]
 def show(contact: Contact, seconds: float, as_json: bool) -> None:
     """Print the members as the leader sees them, or as another node does if there is no leader."""
     status, members = _demand_look(contact, seconds)
+    shard = {"shard": text_of(status["shard"])} if status.get("shards", 1) > 1 else {}
     if as_json:
-        print_json({"members": members, **{n: status[n] for n in ("voters", "learners", "removed")}})
+        print_json({"members": members, **{n: status[n] for n in ("voters", "learners", "removed")}, **shard})
         return
     rows = [("node", "role", "peers at", "clients at", "connected", "matched")]
     for member in members:
         role = "leader" if member["leader"] else member["role"]
+        role = f"newcomer of {member['newcomer_of']}" if "newcomer_of" in member else role
         connected = "yes" if member["connected"] else "no"
         matched = str(member["matched_index"] or "")
         rows.append(
@@ -50,6 +53,8 @@ def show(contact: Contact, seconds: float, as_json: bool) -> None:
     say_columns(rows)
     if under_way := _stage(status, members):
         say(under_way)
+    if shard:
+        say(f"these are the members of the shard {shard['shard']}; balsadb status shows all shards")
 
 
 def add(contact: Contact, seconds: float, as_json: bool, nodes: Sequence[str]) -> None:
@@ -66,13 +71,18 @@ def remove(contact: Contact, seconds: float, as_json: bool, nodes: Sequence[int]
 
 
 def keep(contact: Contact, seconds: float, as_json: bool, names: Sequence[str]) -> None:
-    """Remove the members whose peer address has none of the host names."""
+    """Remove the members whose peer address has none of the host names.
+
+    Newcomers are spared. If only newcomers have the names, it is the other nodes of their shard that go.
+    """
     status, members = _demand_look(contact, ASK_SECONDS)
     kept = {name.lower() for name in names}
     hosts = {member["id"]: parse_address(member["peer_address"])[0].lower() for member in members}
-    if kept.isdisjoint(hosts.values()):
+    shards = {member["id"]: member.get("newcomer_of", "") for member in members}
+    named = {shards[node] for node, host in hosts.items() if host in kept}
+    if not named:
         raise UsageError(f"no member would be left; their names are {', '.join(hosts.values())}")
-    others = {node for node, host in hosts.items() if host not in kept}
+    others = {node for node, host in hosts.items() if host not in kept and shards[node] == min(named)}
     # Learners go first, since no voter can be removed while one of them awaits its promotion.
     for nodes in others.intersection(status["learners"]), others.difference(status["learners"]):
         if nodes:
@@ -87,6 +97,7 @@ def replace(contact: Contact, seconds: float, as_json: bool, old: int, new: str)
 
 def transfer(contact: Contact, seconds: float, as_json: bool, node: int | None) -> None:
     """Transfer leadership, and print the new leader."""
+    demand_one_shard(contact)
     words: list[Word] = ["RAFT", "TRANSFER"] if node is None else ["RAFT", "TRANSFER", node]
     _insist(contact, words, seconds)
     status, _ = _look(contact, ASK_SECONDS)
@@ -97,6 +108,7 @@ def transfer(contact: Contact, seconds: float, as_json: bool, node: int | None) 
 
 
 def _change(contact: Contact, seconds: float, as_json: bool, words: Sequence[Word]) -> None:
+    demand_one_shard(contact)
     with _Progress(contact):
         _insist(contact, words, seconds)
     _say_done(_look(contact, ASK_SECONDS)[0], as_json)
@@ -206,6 +218,7 @@ def _absent(node: int) -> str:
 
 
 def _demand_look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:
+    demand_one_shard(contact)
     status, members = _look(contact, seconds)
     if not status:
         answers_of(contact, seconds)  # raises an error that says why no server answers

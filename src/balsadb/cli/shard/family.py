@@ -35,6 +35,11 @@ class Found:
         """The shard's own map, with its newcomers and its fence; empty if no node answers."""
         return next((report.map for report in self.reports.values()), ShardMap())
 
+    @property
+    def addresses(self) -> set[str]:
+        """The client addresses of its voters and newcomers, and those at which it has answered."""
+        return {*self.shard.servers, *self.reports, *(one.client_address for one in self.map.newcomers)}
+
 
 def ask_all(
     contact: Contact, servers: Iterable[str], words: Sequence[Word], seconds: float

@@ -45,6 +45,11 @@ class _PlainClerk(BlockingClerk):
         answer: Reply = self._run(_plain(argv))
         return answer
 
+    def has_left(self, database: int) -> bool:
+        """Tell whether a database has turned out to be in another shard than the given servers."""
+        directory = self._core.topology.directory
+        return directory.owner(database) is not directory.root
+
     def run_all(self, commands: Sequence[Sequence[bytes]]) -> Reply:
         """Run commands as one transaction."""
         parts = [operations.in_transaction(_plain(argv)).command for argv in commands]
@@ -95,6 +100,11 @@ class Conversation:
             raise
         except CommandError:  # the user has no ACL permission for CLUSTER SLOTS
             return self._contact.addresses
+
+    @property
+    def has_left(self) -> bool:
+        """True if the commands so far have gone to another shard than that of the given servers."""
+        return self._clerk.has_left(self.database)
 
     def run(self, argv: list[bytes]) -> Reply:
         """Run a command and return its answer. Raises ClientError."""

@@ -36,6 +36,9 @@ HISTORY: Final = "BALSADB_HISTORY"
 SECRETS: Final = frozenset(("AUTH", "HELLO", "ACL", "MIGRATE"))
 """Commands that are left out of the history, because they may contain a password."""
 UNBALANCED: Final = "a quote is not closed, or something follows a closing quote"
+AT_HOME: Final = (
+    "note: commands in database 0 go to the shard home; choose another shard by its database (--db)"
+)
 KEYS_SHOWN: Final = 50
 """Maximum number of keys that completion offers."""
 COMPLETION_SECONDS: Final = 2.0
@@ -49,16 +52,18 @@ def shell(contact: Contact, seconds: float, database: int | None, command: list[
 
     Returns False if a command failed, except at the interactive prompt.
     """
-    if database is None:
-        database = find_target(contact.servers).database
-    with closing(Conversation(contact, seconds, database)) as conversation:
+    number = find_target(contact.servers).database if database is None else database
+    with closing(Conversation(contact, seconds, number)) as conversation:
         if command:
-            return _run_plainly(conversation, [os.fsencode(word) for word in command])
-        if sys.stdin.isatty():
+            answers = [_run_plainly(conversation, [os.fsencode(word) for word in command])]
+        elif sys.stdin.isatty():
             _Prompt(conversation).run()
             return True
-        first = sys.stdin.buffer.readline().removeprefix(BOM_UTF8)
-        answers = [_run_line(conversation, line) for line in chain([first], sys.stdin.buffer)]
+        else:
+            first = sys.stdin.buffer.readline().removeprefix(BOM_UTF8)
+            answers = [_run_line(conversation, line) for line in chain([first], sys.stdin.buffer)]
+        if database is None and not conversation.database and conversation.has_left:
+            say(AT_HOME, error=True)
         return all(answers)
 
 
@@ -102,6 +107,8 @@ class _Prompt:
         """Read and run commands until `exit`, `quit` or Ctrl-D."""
         members = self._conversation.members()
         say(f"BalsaDB {__version__} at {format_addresses(members)}. Tab completes, help explains.")
+        if not self._conversation.database and self._conversation.has_left:
+            say(AT_HOME)
         Thread(target=self._follow, name="watched values", daemon=True).start()
         session = self._make_session()
         while True:
