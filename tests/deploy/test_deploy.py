@@ -18,8 +18,8 @@ from installed import require
 from server.lone_node import get, lone_node, redis
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
-OURS = {"job", "instance"}
-"""Labels that Prometheus adds to every target."""
+OURS = {"job", "instance", "shard"}
+"""Labels that Prometheus adds to every target, and the one that every node adds after a split."""
 BY_PROMETHEUS = {"up"}
 """Metrics that it makes itself."""
 
@@ -31,7 +31,7 @@ TARGETS = [(panel["title"], target) for panel in BOARD["panels"] for target in p
 
 def filled_in(expression: str) -> str:
     """Do what Grafana does with its variables."""
-    return expression.replace("$__rate_interval", "1m").replace("$job", "balsadb")
+    return expression.replace("$__rate_interval", "1m").replace("$job", "balsadb").replace("$shard", ".*")
 
 
 EXPRESSIONS = [pytest.param(rule["expr"], id=rule["alert"]) for rule in RULES]
@@ -154,11 +154,41 @@ def test_nodes_of_one_name_in_two_clusters_are_not_mixed_up(tmp_path):
     assert [rule["alert"] for rule in RULES if re.search(r"\b(on|by) \((?!job)", rule["expr"])] == []
 
 
-def check_alerts(series, alerts, tmp_path):
+@pytest.mark.parametrize(
+    ("changes", "alerts"),
+    [
+        ({}, set()),
+        ({"leader_id": "11100"}, {"BalsadbNoLeader"}),
+        ({"leader_id": "111__", "role": "100__"}, {"BalsadbNoLeader"}),
+        ({"role": "10011"}, {"BalsadbTwoLeaders"}),
+        ({"fenced_databases": "00011"}, {"BalsadbSplitStuck"}),
+        ({"fenced_databases": "00001", "shard_behind": "001__"}, set()),
+        ({"shard_behind": "111__"}, {"BalsadbShardBehind"}),
+    ],
+    ids=["well", "no leader", "silent", "two leaders", "fenced", "stale nodes", "behind"],
+)
+def test_prometheus_judges_each_shard_of_a_job(changes, alerts, tmp_path):
+    """Each text has the figures of three nodes of home and two of `cache`; `_`: there is none."""
+    figures = {"leader_id": "11144", "role": "10010", "shard_databases": "111__"} | changes
+    series = []
+    for name, text in figures.items():
+        for node, figure in enumerate(text, 1):
+            shard = "cache" if node > 3 or name.startswith("shard_") else "home"
+            labels = f'job="balsadb", instance="db{node}", shard="{shard}"' + ', role="leader"' * (
+                name == "role"
+            )
+            series += [{"series": f"balsadb_{name}{{{labels}}}", "values": f"{figure}+0x10"}] * (
+                figure != "_"
+            )
+    check_alerts(series, alerts, tmp_path, shard="cache")
+
+
+def check_alerts(series, alerts, tmp_path, shard=""):
+    more = f', shard="{shard}"' if shard else ""
     firing = {
-        "expr": 'max by (alertname) (ALERTS{alertstate="firing"})',
+        "expr": 'max by (alertname, shard) (ALERTS{alertstate="firing"})',
         "eval_time": "10m",
-        "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in sorted(alerts)],
+        "exp_samples": [{"labels": f'{{alertname="{name}"{more}}}', "value": 1} for name in sorted(alerts)],
     }
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [firing]}
     file = tmp_path / "test.yaml"
@@ -173,7 +203,7 @@ def test_alert_names_are_unique():
 
 
 def test_the_dashboard_names_no_place_and_its_panels_do_not_overlap():
-    assert {variable["name"] for variable in BOARD["templating"]["list"]} == {"datasource", "job"}
+    assert {variable["name"] for variable in BOARD["templating"]["list"]} == {"datasource", "job", "shard"}
     for panel in BOARD["panels"]:
         assert panel.get("datasource", {"uid": "${datasource}"})["uid"] == "${datasource}"
     cells = [

@@ -40,7 +40,7 @@ def value(name: str) -> str:
     return found
 
 
-@pytest.mark.parametrize("name", ["balsadb.service", "balsadb-proxy.service"])
+@pytest.mark.parametrize("name", ["balsadb.service", "balsadb-proxy.service", "balsadb-shard@.service"])
 def test_systemd_takes_the_unit_without_a_word(tmp_path, name):
     analyze = require("systemd-analyze")
     # It looks for the program and the user too, which are not here.
@@ -151,6 +151,28 @@ def test_the_settings_are_those_of_balsadb_serve():
     assert f"--config /etc/{value('ConfigurationDirectory')}/balsadb.toml" in value("ExecStart")
     assert config.data_dir == f"/var/lib/{value('StateDirectory')}"
     assert config.cluster[config.id].partition(":")[0] == config.advertise.partition(":")[0]
+
+
+def test_a_shard_runs_like_any_node_with_ports_and_a_directory_of_its_own():
+    def read(text: str) -> list[list[str]]:
+        return [line.split("=", 1) for line in text.splitlines() if not line.startswith("#") and "=" in line]
+
+    lines = read((FOLDER / "balsadb-shard@.service").read_text().replace("%i", "cache"))
+    own = {
+        line[0]: line[1] for line, usual in zip(lines, read(UNIT.read_text()), strict=True) if line != usual
+    }
+    assert set(own) == {"Description", "ExecStart", "StateDirectory"}
+    words = own["ExecStart"].split()[2:]
+    given = tomllib.loads((FOLDER / "balsadb-shard.toml").read_text()) | dict(
+        zip(words[::2], words[1::2], strict=True)
+    )
+    shard, home = (
+        make_config({name.strip("-").replace("-", "_"): one for name, one in table.items()})
+        for table in (given, SETTINGS)
+    )
+    assert (shard.shard, shard.join, shard.peer_address) == ("cache", home.advertise, "db1:8002")
+    assert shard.data_dir == f"/var/lib/{own['StateDirectory']}" != home.data_dir
+    assert {shard.listen, shard.http_listen}.isdisjoint({home.listen, home.http_listen})
 
 
 def test_the_page_on_operation_shows_these_settings():

@@ -13,6 +13,10 @@ fullnameOverride: ""
 # Three tolerate one failure, five tolerate two. Change it with `helm upgrade`, not with `kubectl scale`.
 replicas: 3
 
+# Further Raft groups by name, such as {cache: {}}; see docs/shards.md. Each may have its own `replicas`, `storage`,
+# `resources`, `settings`, `nodeSelector` and `tolerations`, and a `parent` if its database is not in home.
+shards: {}
+
 # By default it is named like the other objects. Its keys are `password` and `peer-secret`, and with `tls` the
 # files of a node's directory from `balsadb certs init`. `secret` is another name of this value.
 existingSecret: ""

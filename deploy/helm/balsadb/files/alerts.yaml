@@ -5,17 +5,21 @@
 #       static_configs: [{targets: ["db1:9001", "db2:9001", "db3:9001"]}]
 #
 # `job` tells clusters apart and `instance` nodes. Every alert says what it means and what to do first.
+# The nodes of all shards belong into their cluster's job; they add the label `shard` themselves.
 
 groups:
   - name: balsadb-availability
     rules:
       - alert: BalsadbNoLeader
-        # The second half is for when no node is left to say so.
-        expr: max by (job) (balsadb_leader_id) == 0 or max by (job) (up{job=~".*balsadb.*"}) == 0
+        # The second line is for when no node is left to say so. The third is for one shard, which the others name.
+        expr: >-
+          max by (job) (balsadb_leader_id) == 0
+          or max by (job) (up{job=~".*balsadb.*"}) == 0
+          or (max by (job, shard) (balsadb_shard_databases) unless on (job, shard) balsadb_leader_id > 0)
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} knows a leader, or none answers"
+          summary: "No node of {{ $labels.job }}{{ with $labels.shard }} in the shard {{ . }}{{ end }} knows a leader, or none answers"
           description: "Nothing is answered. A majority of the voters must run and reach each other on their peer ports; see which nodes are down and what the others log."
 
       - alert: BalsadbNodeDown
@@ -38,7 +42,7 @@ groups:
         expr: balsadb_member_silence_seconds > 30 and on (job, instance) balsadb_role{role="leader"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "The leader has not heard node {{ $labels.member }} for {{ $value | humanizeDuration }}"
+          summary: "The leader has not heard node {{ $labels.member }}{{ with $labels.shard }} in the shard {{ . }}{{ end }} for {{ $value | humanizeDuration }}"
           description: "The node is down, hangs, or can't reach the leader. With three voters one more loss stops the cluster."
 
       - alert: BalsadbMemberNotConnected
@@ -50,19 +54,36 @@ groups:
           description: "If others can, it is the network between these two: check the peer port both ways."
 
       - alert: BalsadbTwoLeaders
-        expr: sum by (job) (balsadb_role{role="leader"}) > 1
+        expr: sum by (job, shard) (balsadb_role{role="leader"}) > 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nodes of {{ $labels.job }} say that they lead"
+          summary: "{{ $value }} nodes of {{ $labels.job }}{{ with $labels.shard }} in the shard {{ . }}{{ end }} say that they lead"
           description: "At most one of them can commit anything. For a minute this should not last: a leader that hears no majority steps down. Look at the network, and at what the job scrapes."
 
       - alert: BalsadbLeaderChangesOften
-        expr: max by (job) (increase(balsadb_leader_changes_total[15m])) > 4
+        expr: max by (job, shard) (increase(balsadb_leader_changes_total[15m])) > 4
         labels: {severity: warning}
         annotations:
-          summary: "The leader of {{ $labels.job }} changes often"
+          summary: "The leader of {{ $labels.job }}{{ with $labels.shard }} in the shard {{ . }}{{ end }} changes often"
           description: "Each change is a short pause. /status lists the last ones with their reasons: slow disks, a busy machine or a bad network."
+
+      - alert: BalsadbSplitStuck
+        # The minimum, because a node that is cut off does not learn of the decision.
+        expr: min by (job, shard) (balsadb_fenced_databases) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "A database of {{ $labels.job }}{{ with $labels.shard }} in the shard {{ . }}{{ end }} pauses for a split that is not decided"
+          description: "Only that shard's leader can end the pause. Bring a majority of its voters back."
+
+      - alert: BalsadbShardBehind
+        expr: min by (job, shard) (balsadb_shard_behind) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The shard {{ $labels.shard }} of {{ $labels.job }} lacks the newest users and functions"
+          description: "A revoked user may still work there. It needs a leader, and home's nodes must reach its client ports with their own password and certificate."
 
   - name: balsadb-speed
     rules:
@@ -95,7 +116,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.member }} is {{ $value }} entries behind its leader"
+          summary: "Node {{ $labels.member }}{{ with $labels.shard }} in the shard {{ . }}{{ end }} is {{ $value }} entries behind its leader"
           description: "It catches up automatically when its disk, its CPU and the network allow."
 
       - alert: BalsadbApplyBehind
@@ -236,11 +257,11 @@ groups:
           description: "It is shortened when the state is durable and followers have it. A snapshot may be on its way to a slow follower; else see whether checkpoints are written."
 
       - alert: BalsadbChangeStuck
-        expr: max by (job) (balsadb_change_in_progress) == 1
+        expr: max by (job, shard) (balsadb_change_in_progress) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "A change of the members of {{ $labels.job }} is not finished"
+          summary: "A change of the members of {{ $labels.job }}{{ with $labels.shard }} in the shard {{ . }}{{ end }} is not finished"
           description: "A new node has not caught up or never came. balsadb member list says who; member remove gives it up."
 
       - alert: BalsadbNoBackups

@@ -26,6 +26,34 @@ existing release. A StatefulSet's name has at most 52 characters.
 {{- end }}
 {{- end }}
 
+{{/* The name of the objects that all shards share. */}}
+{{- define "balsadb.home" -}}
+{{ .Home | default (include "balsadb.name" .) }}
+{{- end }}
+
+{{/* The name of each shard's objects with its number of replicas, as JSON. It includes home. */}}
+{{- define "balsadb.groups" -}}
+{{- $home := include "balsadb.name" . }}
+{{- $groups := dict $home .Values.replicas }}
+{{- range $name, $own := include "balsadb.withoutNulls" .Values.shards | fromJson }}
+{{- $_ := set $groups (printf "%s-%s" $home $name) ($own.replicas | default $.Values.replicas) }}
+{{- end }}
+{{- toJson $groups }}
+{{- end }}
+
+{{/* The body of a label selector for the objects of all shards. Takes `root`, and optionally a name's `suffix`. */}}
+{{- define "balsadb.inAllShards" -}}
+{{- $names := list }}
+{{- range $name, $_ := include "balsadb.groups" .root | fromJson }}
+{{- $names = append $names (print $name ($.suffix | default "")) }}
+{{- end }}
+{{- if eq (len $names) 1 -}}
+matchLabels: {{ toJson (dict "app.kubernetes.io/name" (first $names)) }}
+{{- else -}}
+matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: {{ toJson $names }}}]
+{{- end }}
+{{- end }}
+
 {{- define "balsadb.selector" -}}
 {{ toJson (dict "app.kubernetes.io/name" (include "balsadb.name" .)) }}
 {{- end }}
@@ -58,16 +86,16 @@ annotations: {{ include "balsadb.strings" (list $root.Values.commonAnnotations .
 {{- end }}
 
 {{- define "balsadb.secret" -}}
-{{ .Values.existingSecret | default .Values.secret | default (include "balsadb.name" .) }}
+{{ .Values.existingSecret | default .Values.secret | default (include "balsadb.home" .) }}
 {{- end }}
 
 {{- define "balsadb.serviceAccount" -}}
-{{- with .Values.serviceAccount }}{{ .name | default (empty .create | ternary "" (include "balsadb.name" $)) }}{{ end }}
+{{- with .Values.serviceAccount }}{{ .name | default (empty .create | ternary "" (include "balsadb.home" $)) }}{{ end }}
 {{- end }}
 
-{{/* The host names of the pods `from` to `to`, separated by spaces. */}}
+{{/* The host names of the pods `from` to `to`, separated by spaces. Takes `root`, and optionally a shard's `name`. */}}
 {{- define "balsadb.hosts" -}}
-{{- $name := include "balsadb.name" .root }}
+{{- $name := .name | default (include "balsadb.name" .root) }}
 {{- $hosts := list }}
 {{- range untilStep (int .from) (int (add1 .to)) 1 }}
 {{- $hosts = append $hosts (printf "%s-%d.%s-peers" $name . $name) }}

@@ -77,7 +77,7 @@ The files of /run/balsadb; the kubelet updates them when a Secret changes. Takes
       {{- if (.root.Values.certManager).enabled }}
       {{- range list "" "peer-" }}
       - secret:
-          name: {{ include "balsadb.name" $.root }}-{{ . }}tls
+          name: {{ include "balsadb.home" $.root }}-{{ . }}tls
           optional: {{ $.optional }}
           items:
             - {key: ca.crt, path: {{ . }}ca.pem}

@@ -4,8 +4,8 @@ advertise backup-dir backup-every backup-keep cache-bytes certs client-idle-ms c
 dashboard-commands data-dir dial election-timeout-ms heartbeat-ms http-listen id insecure join listen log-format
 master-names max-clients max-clients-per-address maxmemory maxmemory-policy name password-file peer-listen
 peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after request-timeout-ms
-sentinel-listen skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional trust-node
-unix-socket unix-socket-mode watchdog-ms
+sentinel-listen shard skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional
+trust-node unix-socket unix-socket-mode watchdog-ms
 {{- end }}
 
 {{- define "balsadb.ports" -}}

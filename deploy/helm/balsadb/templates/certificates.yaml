@@ -2,10 +2,14 @@
 {{- $name := include "balsadb.name" . }}
 {{- $given := .Values.certManager }}
 {{- /* All pods share a certificate. It names more than there are, so that a new pod need not wait for another. */}}
-{{- $hosts := include "balsadb.hosts" (dict "root" . "from" 1 "to" (max 9 (int .Values.replicas))) | splitList " " }}
+{{- $hosts := list }}
+{{- range $group, $replicas := include "balsadb.groups" . | fromJson }}
+{{- $pods := include "balsadb.hosts" (dict "root" $ "name" $group "from" 1 "to" (max 9 (int $replicas))) | splitList " " }}
+{{- $hosts = concat $hosts (prepend $pods $group) }}
+{{- end }}
 {{- $domain := .Values.clusterDomain | default "cluster.local" }}
 {{- $dnsNames := $given.dnsNames | default list }}
-{{- range prepend $hosts $name }}
+{{- range $hosts }}
 {{- $local := printf "%s.%s" . $.Release.Namespace }}
 {{- $dnsNames = concat $dnsNames (list . $local (printf "%s.svc" $local) (printf "%s.svc.%s" $local $domain)) }}
 {{- end -}}

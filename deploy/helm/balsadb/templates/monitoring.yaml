@@ -5,7 +5,7 @@ metadata:
   {{- include "balsadb.metadata" (dict "root" . "labels" .Values.monitoring.labels) | nindent 2 }}
 spec:
   selector:
-    matchLabels: {{ include "balsadb.selector" . }}
+    {{ include "balsadb.inAllShards" (dict "root" .) }}
   endpoints:
     # Only the peers' service has this port, and it lists pods that are not ready too.
     - port: http

@@ -5,16 +5,16 @@ metadata:
   {{- include "balsadb.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
-    matchLabels: {{ include "balsadb.selector" . }}
+    {{ include "balsadb.inAllShards" (dict "root" .) }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
-            matchLabels: {{ include "balsadb.selector" . }}
+            {{ include "balsadb.inAllShards" (dict "root" .) }}
       ports: [{port: peers}, {port: clients}, {port: http}]
     - from:
         - podSelector:
-            matchLabels: {app.kubernetes.io/name: {{ include "balsadb.name" . }}-shrink}
+            {{ include "balsadb.inAllShards" (dict "root" . "suffix" "-shrink") }}
       ports: [{port: clients}]
     {{- /* A rule with an empty `from` would admit everybody. */}}
     {{- with .Values.networkPolicy.clients }}

@@ -6,8 +6,10 @@ data:
   balsadb.toml: |
     peers = {{ include "balsadb.nodes" . | splitList " " | toJson }}
     {{- include "balsadb.settings" . | trim | nindent 4 }}
+  {{- if not .Home }}
   proxy-sidecar: |
     {{- include "balsadb.proxySidecar" . | nindent 4 }}
+  {{- end }}
   {{- with .Values.restore }}
   restore: {{ quote . }}
   {{- end }}
