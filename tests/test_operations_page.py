@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 import balsadb
-from balsadb.cli import diagnosis
 from operations_page import DOCS, GUIDES, Block, read, settings, steps
 
 TEXT = "\n".join(GUIDES.values())
@@ -65,8 +64,8 @@ def constant_parts(expression: ast.expr) -> list[str]:
 
 
 def findings() -> list[list[str]]:
-    tree = ast.parse(Path(str(diagnosis.__file__)).read_text())
-    calls = [node for node in ast.walk(tree) if isinstance(node, ast.Call)]
+    trees = [ast.parse(path.read_text()) for path in sorted((SOURCE / "cli").rglob("diagnosis.py"))]
+    calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call)]
     found = [call for call in calls if isinstance(call.func, ast.Name) and call.func.id == "Finding"]
     return [constant_parts(call.args[1]) for call in found]
 
@@ -81,7 +80,9 @@ def test_every_finding_of_the_doctor_has_a_row_that_says_what_it_means(parts):
 
 def events_said() -> set[str]:
     """Return the first argument of everything that is said to the event log."""
-    trees = [ast.parse(path.read_text()) for path in (SOURCE / "server").rglob("*.py")]
+    trees = [
+        ast.parse(path.read_text()) for part in ("server", "shards") for path in (SOURCE / part).rglob("*.py")
+    ]
     calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call) and node.args]
     said = [call for call in calls if getattr(call.func, "attr", "") in ("say", "say_always", "_say")]
     return {str(call.args[0].value) for call in said if isinstance(call.args[0], ast.Constant)}
