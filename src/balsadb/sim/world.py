@@ -116,8 +116,7 @@ class World:
         self.nemesis: Nemesis = Nemesis(self, self._fork(rng))
         self.healthy = False
         self._rewrites = rng.random() < 0.5
-        keys = tuple(b"key-%d" % number for number in range(rng.randint(1, 4)))
-        self._keys = keys
+        self._keys = tuple(b"key-%d" % number for number in range(rng.randint(1, 4)))
         self.clients: list[
             Client | SessionClient | AclClient | ClerkClient | GaplessClient | ProxyProcess | Visitor
         ] = []
@@ -132,17 +131,11 @@ class World:
         else:
             self._add_clients(rng)
         if self.plan.any_command:
-            self.clients.append(
-                AnyCommandClient(self, len(self.clients) + 1, random.Random(f"any of {seed}"))
-            )
+            rng = random.Random(f"any of {seed}")
+            self.clients.append(AnyCommandClient(self, len(self.clients) + 1, rng))
         self.repairs = Repairs(self)
-        # Runs with the bulk workload get no `Prober` client: that workload's FLUSHALL would delete the key
-        # that the `Prober` checks.
-        if (self.plan.raises or self.plan.drifts) and not self.plan.bulk:
-            rng = random.Random(f"prober of {seed}")
-            self.clients.append(Prober(self, len(self.clients) + 1, rng, self.plan.raises, self.plan.drifts))
-        if self.plan.proxy and not self.plan.bulk:
-            self.clients.append(ProxyProcess(self, random.Random(f"proxy of {seed}"), keys, self._rewrites))
+        if not self.plan.bulk:  # whose FLUSHALL would delete the keys that these check
+            self._add_prober_and_proxy()
         first = len(self.clients) + 1
         self._long_readers = [
             LongReadClient(self, number, random.Random(f"long reads of {seed} {number}"))
@@ -154,11 +147,15 @@ class World:
         """When each server was last probed; None until the probes begin."""
         self.finals: list[Operation] = []
         self._answered: set[NodeId] = set()
-        """The liveness probes that were answered. Each server gets two.
+        """The answered liveness probes: a server's id for its write and reads, the negated id for a read."""
 
-        One is a write followed by reads, recorded as the server's id. The other is a single read, recorded as
-        the negated id.
-        """
+    def _add_prober_and_proxy(self) -> None:
+        plan, clients, seed = self.plan, self.clients, self.seed
+        if plan.raises or plan.drifts:
+            rng = random.Random(f"prober of {seed}")
+            clients.append(Prober(self, len(clients) + 1, rng, plan.raises, plan.drifts))
+        if plan.proxy:
+            clients.append(ProxyProcess(self, random.Random(f"proxy of {seed}"), self._keys, self._rewrites))
 
     def _add_clients(self, rng: random.Random) -> None:
         clients, keys, seed = self.clients, self._keys, self.seed

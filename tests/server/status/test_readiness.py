@@ -35,7 +35,9 @@ def make_replica(configuration, level=5, common=5):
     return SimpleNamespace(
         configuration=configuration,
         machine=SimpleNamespace(level=level),
-        queues=SimpleNamespace(levels=SimpleNamespace(find_common=lambda: common)),
+        queues=SimpleNamespace(
+            levels=SimpleNamespace(find_common=lambda: common), shards=SimpleNamespace(is_new=False)
+        ),
         view=SimpleNamespace(id=4, eligible=True, leader=1),
         gate=SimpleNamespace(diverged=False),
         repair=SimpleNamespace(refusal=None),

@@ -56,7 +56,7 @@ CLERK: Final = (
         "HELLO",
         2,
         _MUTE,
-        "Return the tag of the node's errors, the members and the user",
+        "Return the tag of the node's errors, the members, the user and the shards",
         _OWN,
         level=UNSHARED,
     ),

@@ -47,9 +47,7 @@ class ShardDiscovery(Discovery):
         try:
             async with asyncio.timeout(ASK_SECONDS):
                 report = read_report(await joining.ask(server, ASK_FOR_REPORT, self._ports))
-        except UsageError:
-            raise
-        except (OSError, ProtocolError) as error:
+        except (OSError, ProtocolError, UsageError) as error:
             if server in self._parent:
                 self.tell(f"--join {server}: {joining.why(error)}")
             return None

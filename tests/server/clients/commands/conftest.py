@@ -11,6 +11,7 @@ import pytest
 
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
+from balsadb.kv.state.ownership import UNSPLIT
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.clients.commands import ClientState, NodeStatus, run
 from balsadb.server.clients.commands.client import describe
@@ -123,6 +124,7 @@ class FakeNode:
         self.events = 0
         self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
+        self.shards = SimpleNamespace(ownership=UNSPLIT)
 
     def becomes(self, **changes: Any) -> None:
         """Change facts of the node."""

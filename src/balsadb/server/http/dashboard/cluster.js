@@ -24,7 +24,7 @@ function show() {
   const {members, leader, id, removed} = latest, servers = members.map((member) => member.client_address).filter(Boolean).join(",");
   // The example commands name an unreachable node, if there is one.
   const lost = members.find((member) => member.id !== id && (member.silent_ms === null || member.silent_ms > SILENT_MS)) || members[members.length - 1];
-  const facts = JSON.stringify([members.map((member) => [member.id, member.role, member.newcomer_of, member.client_address, member.peer_address]), leader, lost.id, latest.shards]);
+  const facts = JSON.stringify([members.map((member) => [member.id, member.role, member.newcomer_of, member.client_address, member.peer_address]), leader, lost.id]);
   if (facts === before) return;
   before = facts;
   const free = Math.max(...members.map((member) => member.id), ...removed) + 1, port = (address, usual) => (address || "").split(":").pop() || usual;
@@ -46,8 +46,7 @@ function show() {
       command(`balsadb serve --id ${free} --data-dir /var/lib/balsadb --listen HOST:${clients} --peer-listen HOST:${peers} --join ${own.client_address}`), change(`member add ${newcomer}`)),
     make("section", "card", make("h2", "", "Replace or remove a node"), make("p", "", "A node with --name replaces its lost disk by starting on an empty directory. With fixed ids, start the new node as above. One command puts it in the place of another, for example node " + lost.id + ":"),
       change(`member replace ${lost.id} ${newcomer}`), make("p", "", "Without a new one:"), change(`member remove ${lost.id}`)),
-    make("section", "card", make("h2", "", "Backup"), make("p", "", `${latest.shards > 1 ? "Only this shard's databases" : "The whole database"} as of now, in one file for balsadb restore. The download begins when the file is made.`), backup,
-      make("p", "", latest.shards > 1 ? "All shards in one backup:" : "The same without a browser:"), change("backup FILE")));
+    make("section", "card", make("h2", "", "Backup"), make("p", "", "The whole database as of now, in one file for balsadb restore. The download begins when the file is made."), backup, make("p", "", "The same without a browser:"), change("backup FILE")));
 }
 
 export const cluster = {
