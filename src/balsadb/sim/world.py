@@ -50,7 +50,7 @@ from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.workloads.clients import Client
 from balsadb.sim.workloads.feeds import Feeds
 from balsadb.sim.workloads.gapless import GaplessClient
-from balsadb.sim.workloads.long_reads import LongReadClient
+from balsadb.sim.workloads.long_reads import make_long_readers
 from balsadb.sim.workloads.prober import Prober
 from balsadb.sim.workloads.probes import make_probes
 from balsadb.sim.workloads.proxy import ProxyProcess
@@ -69,7 +69,6 @@ PROBE_US = 5_000
 """Minimum interval between two liveness probes of a server."""
 TYPES_CLIENTS = 3
 CLERKS = 2
-LONG_READERS = 2
 DIGEST_EVERY = 16
 """State digests are compared once per this many log entries."""
 
@@ -136,11 +135,7 @@ class World:
         self.repairs = Repairs(self)
         if not self.plan.bulk:  # whose FLUSHALL would delete the keys that these check
             self._add_prober_and_proxy()
-        first = len(self.clients) + 1
-        self._long_readers = [
-            LongReadClient(self, number, random.Random(f"long reads of {seed} {number}"))
-            for number in range(first, first + LONG_READERS * bool(self.plan.long_reads))
-        ]
+        self._long_readers = make_long_readers(self, seed, len(self.clients) + 1)
         self.clients += self._long_readers
         self._probes: dict[Request, NodeId] = {}
         self._probed: dict[NodeId, int] | None = None

@@ -20,6 +20,7 @@ from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.clients import DEFINITE
 from balsadb.sim.workloads.visitor import Visitor
 
+READERS: Final = 2
 DATABASE: Final = 7
 KEYS: Final = (b"a", b"b", b"c", b"d")
 READS: Final = ([b"MGET", *KEYS], [b"LRANGE", b"list", b"0", b"-1"], [b"HGETALL", b"hash"])
@@ -100,3 +101,9 @@ class LongReadClient(Visitor):
         what = f"server {self.server} answers {command} with {reply!r}, and the log says {self._allowed!r}"
         unpadded = " ".join(what.split())
         raise SafetyViolation("read views", unpadded, servers=(self.server,))
+
+
+def make_long_readers(world: WorldView, seed: int, first: int) -> list[LongReadClient]:
+    """Return the clients that a run's plan asks for, numbered from `first`."""
+    numbers = range(first, first + READERS * bool(world.plan.long_reads))
+    return [LongReadClient(world, one, random.Random(f"long reads of {seed} {one}")) for one in numbers]
