@@ -1,5 +1,7 @@
 """A database moves to a shard of real processes, and programs follow it."""
 
+import re
+import socket
 import subprocess
 import sys
 import threading
@@ -14,6 +16,7 @@ import balsadb.redis
 from balsadb import BlockingClerk
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import AuthenticationError, CommandError, OutcomeUnknown
+from balsadb.shards.reports import read_report
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from local_proxy import local_proxy
@@ -138,10 +141,37 @@ def test_split_names_what_it_would_break_and_can_be_repeated():
         assert shard(cluster, "split", "cache", "--database=2").returncode == 2
         with pytest.raises(redis.ResponseError, match=f"ELSEWHERE .* at {new.servers[0]}; .*balsadb proxy"):
             client.get("k")
+        with plain(cluster.servers[0], 3) as other:
+            with pytest.raises(redis.ResponseError, match="another shard"):
+                other.pipeline().select(1).get("k").select(0).execute()
+            assert other.client_info()["db"] == 3
         with plain(new.servers[0], 1) as direct:
             assert direct.get("k") == b"v"
         listed = [line.split()[:2] for line in shard(new, "list").stdout.splitlines()[1:]]
         assert listed == [["home", "0,2-15"], ["cache", "1"]]
+
+
+@pytest.mark.extra
+def test_a_split_flushes_caches_checkpoints_its_deletions_and_refers_no_client_to_its_own_node():
+    with LocalCluster(nodes=1) as cluster:
+        new = cluster.start_shard("cache", 1)
+        new.wait_ready()
+        with (
+            socket.create_connection(parse_address(cluster.servers[0]), 60) as cache,
+            socket.create_connection(parse_address(new.servers[0]), 60) as blocked,
+        ):
+            cache.sendall(b"HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n")
+            blocked.sendall(b"SELECT 1\r\nBLPOP queue 0\r\n")
+            refused = shard(cluster, "split", "cache", "--database=1")
+            assert "database 0 would get no invalidations for database 1" in refused.stderr
+            assert shard(cluster, "split", "cache", "--database=1", "--force").returncode == 0
+            assert blocked.makefile("rb").read() == b"+OK\r\n"
+            lines = cache.makefile("rb")
+            assert b"invalidate\r\n" in lines
+            assert next(lines) == b"_\r\n"
+        node = parse_address(new.servers[0])
+        born = read_report(ask(node, ["RAFT", "SHARDS"], 10)).map.itself.born
+        eventually(lambda: pairs(ask(node, ["RAFT", "STATUS"], 10))["snapshot_index"] > born)
 
 
 @pytest.mark.extra
@@ -168,6 +198,50 @@ def test_users_and_functions_are_the_same_in_a_grandchild():
             middle.start()
             middle.wait_ready()
             eventually(lambda: ask(parse_address(middle.servers[0]), ["ACL", "USERS"], 10) == [b"default"])
+
+
+@pytest.mark.long
+def test_a_client_returns_to_a_lone_node_and_can_select_away_from_it_meanwhile():
+    with (
+        LocalCluster(nodes=1) as cluster,
+        local_proxy(cluster.servers) as proxy,
+        BlockingClerk(cluster.servers, db=1, timeout=60) as clerk,
+        plain(f"127.0.0.1:{proxy.port}", 1) as proxied,
+        ThreadPoolExecutor() as pool,
+    ):
+        new = split(cluster, "cache", 1)
+        clerk.put("k", "v")
+        assert proxied.get("k") == b"v"
+        new.kill()
+        waiting = pool.submit(clerk.get, "k")
+        assert (proxied.select(0), proxied.get("k")) == (True, None)
+        time.sleep(8)  # the Clerk begins to ask home
+        new.start()
+        assert waiting.result() == b"v"
+
+
+@pytest.mark.long
+def test_a_home_that_is_recovered_without_its_map_gives_the_database_up_again():
+    with LocalCluster(nodes=3) as cluster:
+        cluster.wait_ready()
+        cluster.kill(3)
+        cluster.wait_leader()
+        new = cluster.start_shard("cache", 1)
+        assert shard(cluster, "split", "cache", "--nodes=1", "--database=1", "--force").returncode == 0
+        cluster.kill()
+        recover = [sys.executable, "-m", "balsadb", "recover", cluster.nodes[3].data_dir]
+        advice = subprocess.run(recover, capture_output=True, text=True, check=False).stdout
+        subprocess.run([*recover, *re.search(r"--confirm \S+", advice)[0].split()], check=True)
+        cluster.start(3)
+
+        def refers():
+            with plain(cluster.servers[2], 1) as client:
+                try:
+                    client.get("k")
+                except redis.RedisError as error:
+                    return f"at {new.servers[0]};" in str(error)
+
+        eventually(refers)
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Simulated splits (rules D1 to D6). `balsadb sim --shards` runs many more."""
+"""Simulated splits (rules D1 to D6). `balsadb sim --splits` runs many more."""
 
 import pytest
 

@@ -517,7 +517,9 @@ def sim(
     leases: Annotated[
         bool, typer.Option("--leases", envvar="BALSADB_LEASES", help="Turn read leases on in every run.")
     ] = False,
-    shards: Annotated[bool, typer.Option("--shards", help="Split a database off in every run.")] = False,
+    splits: Annotated[
+        bool, typer.Option("--splits", envvar="BALSADB_SPLITS", help="Split a database off in every run.")
+    ] = False,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -533,4 +535,4 @@ def sim(
     """
     from balsadb.cli import sim as simulator
 
-    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, shards)
+    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits)

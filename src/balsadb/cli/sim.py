@@ -30,15 +30,15 @@ def sim(
     jobs: int | None,
     proxy: bool,
     leases: bool = False,
-    shards: bool = False,
+    splits: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    kinds = {"--proxy": proxy, "--leases": leases, "--shards": shards}
+    kinds = {"--proxy": proxy, "--leases": leases, "--splits": splits}
     if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
         raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
-    draw = draw_for_proxy if proxy else draw_for_leases if leases else draw_for_shards if shards else None
+    draw = draw_for_proxy if proxy else draw_for_leases if leases else draw_for_shards if splits else None
     if runs is None and minutes is None:
         if seed is None:
             raise UsageError("say what to run: --seed N for one seed, --runs M or --minutes T for many")

@@ -350,6 +350,9 @@ class Node:
     async def _drain(self) -> None:
         self._introspection.stopping = True
         self._listener.stop_accepting()
+        if self.shards.is_adopted.is_set():
+            self._registry.close()  # most clients reconnect, but would pass an error on to their program
+            return
         deadline = self._clock.monotonic_ms() + int(DRAIN_SECONDS_MAX * 1000)
         if self.replica.transfer() != NO_NODE:
             self._driver.wake()

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any
+from typing import Any, Final
 
 from balsadb.errors import BalsaError, LocalFault
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.ownership import Crossings, Ownership
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.replica.applying.touched import Touched
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
@@ -22,6 +23,8 @@ from balsadb.shards.agent import Agent
 from balsadb.shards.reports import directory_of
 from balsadb.shards.surroundings import Rewrite, make_report
 from balsadb.storage.directory.split import PreparedSplit
+
+RETRY_SECONDS: Final = 1.0
 
 
 class Sharding:
@@ -72,15 +75,23 @@ class Sharding:
         self._timer = self._loop.call_soon(self._step)
 
     def _step(self) -> None:
-        self._send_listeners_away()
-        seconds = self.agent.step(int(self._loop.time() * 1000))
+        seconds: float | None = RETRY_SECONDS
+        try:
+            self._send_listeners_away()
+            seconds = self.agent.step(int(self._loop.time() * 1000))
+        except Exception as error:
+            event_log.unexpected("following the shard map failed and will be tried again", error)
         self._timer = None if seconds is None else self._loop.call_later(seconds, self._step)
 
     def _send_listeners_away(self) -> None:
-        """Close the subscribers and client-side caches of a database that has moved."""
+        """When a database has moved, flush all client-side caches, and close its own and its subscribers."""
         shards = self.ownership
         lost, self._foreign = shards.foreign & ~self._foreign, shards.foreign
-        for connection in self._registry.cut_off.listeners() if lost else ():
+        if not lost:
+            return
+        self._registry.tracking.tell([Touched(None, self._replica.view.applied_index, None)])
+        self.wake()
+        for connection in self._registry.cut_off.listeners():
             refusal = shards.moved(connection.state.database)
             if refusal is not None and lost >> connection.state.database & 1:
                 connection.flush()

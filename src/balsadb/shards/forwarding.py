@@ -54,12 +54,12 @@ class Forwarding:
                 self._surroundings.ask(servers[self._failures % len(servers)], words, ASK_SECONDS, done)
 
     def _make_nonce(self, request: Request) -> bytes:
-        """Return what names a command at home. A retry in the client's session has the same, at any node."""
+        """Return what names a command at home. A retry in the client's session has the same, anywhere."""
         argv, replica = request.commands[0], self._replica
         self._count += 1
         in_session = unwrap_once(argv) is not argv
-        name = argv[1:3] if in_session else (replica.view.id, replica.boot, self._count)
-        text = repr((replica.configuration.cluster_id, request.asker, name))
+        process = replica.configuration.cluster_id, replica.view.id, replica.boot
+        text = repr((request.asker, argv[1:3] if in_session else (process, self._count)))
         return hashlib.sha256(text.encode()).hexdigest().encode()
 
     def _told(self, request: Request, failures: int, asked_ms: int, reply: Reply) -> None:

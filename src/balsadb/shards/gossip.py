@@ -74,14 +74,17 @@ class Gossip:
         report, replica = read_report(reply), self._replica
         ours = replica.view.shards.map
         link.is_busy = False
-        if report is None or report.map.family != ours.family or report.map.own == ours.own:
+        if report is None or report.map.own == ours.own:
             return
         theirs = report.map
+        # A home that was recovered from a log older than its first newcomer has no map.
+        if ours.family not in ([theirs.family] if theirs.shards else report.former):
+            return
         # Between entries, the map and the catalog are of one moment.
         if replica.is_busy or replica.is_broken:
             return
         lacks_catalog = ours.own == HOME_KEY and theirs.itself.catalog < ours.itself.catalog
-        if lacks_catalog or _adds(ours, theirs):
+        if lacks_catalog or not theirs.shards or _adds(ours, theirs):
             link.is_busy = True
             catalog = [encode_catalog(replica.machine.state)] if lacks_catalog else []
             words = [b"RAFT", b"SHARD", b"MERGE", encode_map(ours), *catalog]

@@ -11,6 +11,8 @@ from balsadb.kv.protocol.shard_map import ShardMap
 
 ASK_FOR_REPORT = b"RAFT", b"SHARDS"
 ASK_FOR_TRAFFIC = b"RAFT", b"TRAFFIC"
+TRACKING = "CLIENT TRACKING"
+"""The `Crossing` of a client that gets invalidations for another database than its own."""
 
 _T = TypeVar("_T")
 
@@ -24,6 +26,8 @@ class Report(msgspec.Struct, frozen=True):
     received_bytes: int = 0
     snapshot_bytes: int = 0
     """The size of the snapshot that the node is receiving, if any."""
+    former: tuple[str, ...] = ()
+    """The ids that the cluster had before its recoveries."""
 
 
 class Crossing(msgspec.Struct, frozen=True):

@@ -45,8 +45,10 @@ class Surroundings(Protocol):
 def make_report(replica: Replica, receiving: tuple[int, int] | None = None) -> bytes:
     """Return the reply to RAFT SHARDS. `receiving` is the progress of a snapshot, in bytes."""
     view, cluster_id = replica.view, replica.configuration.cluster_id.hex()
+    received, total = receiving or (0, 0)
+    former = tuple([one.hex() for one in replica.configuration.former])
     return msgspec.json.encode(
-        Report(cluster_id, view.applied_index, view.shards.map, *(receiving or (0, 0)))
+        Report(cluster_id, view.applied_index, view.shards.map, received, total, former)
     )
 
 

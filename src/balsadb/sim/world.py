@@ -226,10 +226,10 @@ class World:
 
     def settle(self) -> None:
         """Stop all faults and wait until every server answers a probe, or raise LivenessViolation."""
-        self.heal()
+        self.end_faults()
         self.await_service()
 
-    def heal(self) -> None:
+    def end_faults(self) -> None:
         """Stop all faults and all clients."""
         self.healthy = self.network.healthy = True
         self.nemesis.stop()

@@ -66,6 +66,13 @@ def test_a_key_is_there_until_log_time_reaches_its_deadline(timed):
     assert timed.read("DBSIZE") == 0
 
 
+@pytest.mark.parametrize("key", [b"\xff", b"\xff\x00", b"\xff\x01", b"\xff\xffshort", b"\xff\x01" * 9])
+def test_a_key_that_begins_like_a_storage_key_expires(timed, key):
+    timed.propose([[b"SET", key, b"v", b"PX", b"100"]])
+    timed.clock(100)
+    assert timed.read("DBSIZE") == 0
+
+
 def test_reads_neither_move_time_nor_remove_anything(timed):
     """Rule S6: the leader's clock is what TTL subtracts, and decides about nothing."""
     timed.do("SET k v PX 100")

@@ -206,7 +206,7 @@ def test_a_child_hides_the_other_databases_at_once_and_then_drops_them(child):
 
 def test_a_child_takes_only_a_newer_catalog(parent, child):
     parent.split()
-    assert child.do([b"FUNCTION", b"LOAD", LIBRARY]).startswith("-ERR in this shard")
+    assert child.do([b"FUNCTION", b"LOAD", LIBRARY]).startswith("-ERR with shards")
     merges = []
     for change in "ACL.SETUSER salt u on", [b"FUNCTION", b"LOAD", LIBRARY], "ACL.DELUSER u":
         parent.do(change)
@@ -234,6 +234,13 @@ def test_home_runs_a_forwarded_change_once_and_with_its_users_permissions(parent
     assert parent.propose([[b"RAFT.SHARD", b"AS", b"three", b"default", b"0", *load]], (), as_user)[
         0
     ].startswith("-NOPERM")
+
+
+def test_a_script_changes_no_function_once_there_are_shards(parent):
+    load = [b"EVAL", b"return redis.call('FUNCTION', 'LOAD', 'REPLACE', ARGV[1])", b"0", LIBRARY]
+    assert parent.propose([load])[0] == b"lib"
+    parent.split()
+    assert "send the command alone" in parent.propose([load])[0]
 
 
 def test_a_parent_that_has_lost_a_split_gives_the_database_up_again(parent, child):

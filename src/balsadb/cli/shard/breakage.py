@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from balsadb.cli.shard.family import Found, ask_all
 from balsadb.client.tools.contact import reason
-from balsadb.shards.reports import ASK_FOR_TRAFFIC, Crossing, PlainClient, read_traffic
+from balsadb.shards.reports import ASK_FOR_TRAFFIC, TRACKING, Crossing, PlainClient, read_traffic
 
 RECENT_SECONDS = 24 * 3600
 HOSTS_SHOWN = 5
@@ -44,6 +44,8 @@ def _describe_crossing(crossing: Crossing) -> str:
     ago = f"{crossing.seconds_ago:,} s ago"
     if crossing.what == "FLUSHALL":
         return f"FLUSHALL ran {ago}, and would be refused"
+    if crossing.what == TRACKING:
+        return f"a client of database {crossing.other} would get no invalidations for database {crossing.one}"
     fate = "would be refused" if crossing.what[0].isupper() else "would not arrive"
     return f"{crossing.what} went from database {crossing.one} to {crossing.other} {ago}, and {fate}"
 

@@ -19,6 +19,8 @@ from balsadb.util.address import parse_address
 from balsadb.util.printable import say
 
 ASK_SECONDS: Final = 1.0
+FIRST_SECONDS: Final = 3.0
+"""The timeout of the first request, which is not repeated."""
 FENCE_SECONDS: Final = 6.0
 PAUSE_SECONDS: Final = 0.2
 RETRY_SECONDS: Final = 3.0
@@ -52,7 +54,7 @@ class Split:
 
     def run(self, *, dry_run: bool, force: bool) -> None:
         """Split, or only say what would happen. Raises BalsaError unless the new shard serves in the end."""
-        shards = find_shards(self._contact, ASK_SECONDS)
+        shards = find_shards(self._contact, FIRST_SECONDS)
         if dry_run:
             self._foretell(shards)
             return

@@ -41,7 +41,8 @@ class Route:
         directory = current.directory
         wanted = directory.owner(self._database)
         if self.is_free:
-            wanted = directory.after(current) if self._selector.has_failed_round else current
+            has_failed = self._selector.has_failed_round
+            wanted = directory.avoid_failing(directory.after(current) if has_failed else current)
         if wanted is current:
             return current
         if wanted is directory.root or not (wanted.members and self._calls.options.discover):

@@ -79,7 +79,8 @@ class ServerSelector:
             options = self._options
             longest = min(options.backoff_max, options.backoff_min * 2 ** min(max(rounds, 1) - 1, 20))
             self.paused_until = now + longest * self._random.uniform(0.5, 1.0)
-            if self._guides and rounds >= GUIDE_ROUNDS:
+            self._topology.is_failing = True
+            if self._guides and rounds >= GUIDE_ROUNDS and address in servers:
                 self._guide = self._guides[rounds % len(self._guides)]
 
     @property
@@ -141,6 +142,7 @@ class ServerSelector:
             self._answering.clear()
             self._unreachable.clear()
             self._tried.clear()
+            self._topology.is_failing = False
 
     def not_reached(self, address: Address, reason: str, lasting: bool) -> None:
         """Record a failure to connect. `lasting` marks one likely to persist, such as a wrong port."""

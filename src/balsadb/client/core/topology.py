@@ -38,6 +38,8 @@ class Topology:
         """When a connection last asked for the members."""
         self.reachable: frozenset[Address] = frozenset()
         """The members whose last handshake succeeded."""
+        self.is_failing = False
+        """True if a connection has tried all members in vain, since a command last got a final reply."""
         self.silent: dict[Address, float] = {}
         """When each server was last found silent. Replaced, never modified."""
 
@@ -100,6 +102,10 @@ class Directory:
         """Return the shard that follows another, in a cycle through all."""
         shards = list(self._shards.values())
         return shards[(shards.index(topology) + 1) % len(shards)] if topology in shards else self.root
+
+    def avoid_failing(self, topology: Topology) -> Topology:
+        """Return a shard that is not failing, preferably this one; this one if there is none."""
+        return next((one for one in (topology, *self._shards.values()) if not one.is_failing), topology)
 
     def take_hello(self, members: object, shards: object, asked: Topology, refresh: bool) -> Topology:
         """Learn from the reply to CLERK HELLO, and return the shard of its sender, usually `asked`.

@@ -77,7 +77,7 @@ class ConnectionState:
         sets_up = (
             subcommand not in _OF_ONE_NODE if name == b"CLIENT" else name in (b"AUTH", b"HELLO", b"SELECT")
         )
-        return sets_up and not (self.listens or self.watched or self.database)
+        return sets_up and not (self.listens or self.watched) and (name == b"SELECT" or not self.database)
 
     def confirmations(self, argv: list[bytes]) -> int:
         """Return the number of replies to a command of `SUBSCRIBING` that succeeds."""

@@ -45,7 +45,7 @@ class ExpiringKeys:
     def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
         """Expire the key or hash fields that a due expiry index entry names, in any database."""
         space, cell = self._space, self._store.peek(name)
-        database = space.databases.find(generation_of(name))
+        database = None if cell is None else space.databases.find(generation_of(name))
         if cell is not None and database is not None:
             space.select(database)
             header = cell.stored()

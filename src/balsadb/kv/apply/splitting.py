@@ -98,13 +98,18 @@ def _text(word: bytes, is_valid: Callable[[str], bool]) -> str:
 # ------------------------------------------------------------------------------ splits
 
 
+def _found(family: str) -> ShardMap:
+    """Return the first map of a cluster."""
+    return ShardMap(family, shards=(Shard(HOME, 0, tuple(range(DATABASES))),))
+
+
 def _join(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     name, node = _text(words[1], is_shard_name), take_integer(words[2])
     new = Newcomer(name, node, _text(words[3], is_address), _text(words[4], is_address))
     if not 0 < node < 2**16:
         return SYNTAX_ERROR
     if not shards.shards:
-        shards = ShardMap(_text(words[0], is_shard_name), shards=(Shard(HOME, 0, tuple(range(DATABASES))),))
+        shards = _found(_text(words[0], is_shard_name))
     if new in shards.newcomers:
         return OK
     if shards.named(name) is not None:
@@ -199,6 +204,8 @@ def _merge(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     other = decode_map(words[0])
     if not other.shards or other.shards[0].born:
         return SYNTAX_ERROR
+    if not shards.shards:
+        shards = _found(other.family)  # `balsadb recover` has lost the whole map
     if other.family != shards.family:
         return _OTHER_FAMILY
     merged, own = shards.merged(other), shards.itself

@@ -14,7 +14,8 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.ownership import Ownership
 
 _NOT_AT_HOME: Final = ErrorReply(
-    b"ERR in this shard, functions can't be changed inside a transaction or script; send the command alone"
+    b"ERR with shards, functions can't be changed by a script, or outside home by a transaction; "
+    b"send the command alone"
 )
 _OF_USERS: Final = b"ACL.SETUSER", b"ACL.DELUSER"
 _OF_FUNCTIONS: Final = b"LOAD", b"DELETE", b"FLUSH", b"RESTORE"
@@ -40,8 +41,9 @@ def changes_catalog(argv: list[bytes]) -> bool:
 
 
 def begin_catalog_change(space: Keyspace) -> None:
-    """Raise CommandFailed unless this shard is home, which orders all changes of the catalog (rule D6)."""
-    if space.state.shards.is_child:
+    """Raise CommandFailed unless this shard is home, and the reply can wait for the others (rule D6)."""
+    shards = space.state.shards
+    if shards.is_child or (space.scripting and shards.foreign):
         raise CommandFailed(_NOT_AT_HOME)
 
 

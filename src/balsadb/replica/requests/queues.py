@@ -110,7 +110,7 @@ class Queues:
         """Act on a new shard map. Blocked commands of a database that has moved end as in a failover."""
         before, shards = self.shards.ownership.foreign, self.shards.follow()
         for number, refusal in enumerate(shards.refusals):
-            if refusal is not None and (shards.foreign & ~before) >> number & 1:
+            if refusal is not None and (shards.foreign & ~before & ~self.shards.held) >> number & 1:
                 self.end(Ending(refusal, UNKNOWN, partial(_waits_in, number)))
 
     def close_gaps(self) -> None:

@@ -65,14 +65,21 @@ class ShardRequests(RequestQueue):
         """True if `takes` may take a request."""
         self.is_new = False
         """True if this node is a newcomer."""
+        self._awaited = ""
+        """The shard that this node is or was a newcomer of."""
+        self.held = 0
+        """A bit for each database that is fenced, or that this node will serve once it has restarted."""
         self.follow()
 
     def follow(self) -> Ownership:
         """Take the state's shard map, and let the requests go on that have waited for it."""
         shards = self.ownership = self._machine.state.shards
-        self.diverts = shards.fenced != 0 or shards.is_child
-        self.is_new = any(one.id == self._node for one in shards.map.newcomers)
-        if not shards.fenced:
+        awaited = [one.shard for one in shards.map.newcomers if one.id == self._node]
+        self.is_new, self._awaited = bool(awaited), awaited[0] if awaited else self._awaited
+        own = shards.map.named(self._awaited)
+        self.held = shards.fenced | (0 if own is None else sum([1 << number for number in own.databases]))
+        self.diverts = self.held != 0 or shards.is_child
+        if not self.held:
             for request in self._fenced:
                 self._put_back(request)
             self._fenced = []
@@ -85,8 +92,8 @@ class ShardRequests(RequestQueue):
         return shards
 
     def takes(self, request: Request) -> bool:
-        """Keep a new request if its database is fenced, or if it is for home."""
-        if self.ownership.fenced >> database_of(request) & 1:
+        """Keep a new request if its database is `held`, or if it is for home."""
+        if self.held >> database_of(request) & 1:
             self._fenced.append(request)
         elif request.kind is RequestKind.WRITE and self.ownership.is_child and self._is_for_home(request):
             self.for_home.append(request)

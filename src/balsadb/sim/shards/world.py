@@ -172,7 +172,8 @@ class SplitWorld(Group):
                 raise SafetyViolation(
                     "durability", "a split is decided, and a newcomer has no copy of the fence"
                 )
-            if self._at_fence[0].users.data != reference.users.data:
+            is_current = child.catalog == shards.itself.catalog  # unless this entry went on to change it
+            if is_current and self._at_fence[0].users.data != reference.users.data:
                 raise SafetyViolation("catalog", "a shard is born with other users than its parent has")
             self._outside.reference = self._at_fence[0]
             self._aim()
@@ -241,7 +242,7 @@ class SplitWorld(Group):
             self._outside.healthy = True
             for group in self.groups():
                 if not group.healthy:
-                    group.heal()
+                    group.end_faults()
             for mover in self.movers:
                 mover.stopped = True
             if not self.scheduler.run(self.scheduler.now_us + LIVENESS_US, self._is_done):
@@ -280,7 +281,7 @@ class SplitWorld(Group):
         for begin in self._beginnings:
             begin()
         if not scheduler.run(scheduler.now_us + SAFETY_US, self._is_decided):
-            self.heal()
+            self.end_faults()
             # Newcomers wait in vain for a majority's checksum if the voters disagree.
             if not scheduler.run(scheduler.now_us + LIVENESS_US, self._is_decided):
                 if not self.reference.drifted:

@@ -313,8 +313,13 @@ class Transactions:
             self._await(group, transaction)
             group.size += transaction.size + sum(map(len, conditions))
             if transaction.select is not None:
-                run(self._state, self._view, transaction.select)
-                group.ended = True
+                group.then, group.ended = partial(self._select, transaction, transaction.select), True
+
+    def _select(self, transaction: Transaction, argv: list[bytes], reply: Reply) -> Reply:
+        """Switch the connection's database if the transaction has run, and return EXEC's reply."""
+        if not isinstance(reply, ErrorReply):
+            run(self._state, self._view, argv)
+        return transaction.complete(reply)
 
     def _conditions(self) -> list[bytes]:
         """Return the watched keys and their revisions as a flat list, for EXEC's log entry (rule S7)."""
