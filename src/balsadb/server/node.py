@@ -118,9 +118,9 @@ class Node:
         self._load_credentials(stack)
         self._data = data = NodeData(config, stack)
         turn_on_peer_tls(self.credentials.trust, data.directory, data.files)
-        found, members = None, data.find_members()
+        found, members, ports = None, data.find_members(), self.credentials.client_ports
         if members is None:
-            found = await entering.find_cluster(config, self.credentials.client_ports)
+            found = await entering.find_cluster(config, ports)
             members = found.configuration, found.ever
         self.replica = data.make_replica(*members, self._clock.wall_ms())
         beginning = f"{config.cluster_text}\0{data.directory.meta.restored.hex()}"
@@ -137,9 +137,7 @@ class Node:
             config.client_idle_ms,
             self._logins,
         )
-        self._listener = Listener(
-            self._registry, self.credentials.certificates, self.credentials.expiry.presented
-        )
+        self._listener = Listener(self._registry, self.certificates, self.credentials.expiry.presented)
         self._update_addresses()
         receiver = await self._make_peers(stack)
         self._guard_disk(stack, receiver)
@@ -147,9 +145,7 @@ class Node:
         self._follow_shards(stack, receiver)
         await self._serve(stack)
         if found is not None:
-            entering.ask_in(
-                stack, self.replica, found, config, self._calls.introduce, self.credentials.client_ports
-            )
+            entering.ask_in(stack, self.replica, found, config, self._calls.introduce, ports)
         _tell_start(self, data.directory.meta.cluster_id)
         tune_garbage_collector(fully=leaves_garbage(loop))
 
@@ -350,8 +346,7 @@ class Node:
     async def _drain(self) -> None:
         self._introspection.stopping = True
         self._listener.stop_accepting()
-        if self.shards.is_adopted.is_set():
-            self._registry.close()  # most clients reconnect, but would pass an error on to their program
+        if self.shards.is_adopted.is_set():  # clients reconnect, but would pass an error on to their program
             return
         deadline = self._clock.monotonic_ms() + int(DRAIN_SECONDS_MAX * 1000)
         if self.replica.transfer() != NO_NODE:

@@ -233,9 +233,14 @@ def draw_for_shards(seed: int) -> FaultPlan:
     """Return the plan of a seed with a split. Most have few servers, since the newcomers are more."""
     plan, rng = draw(random.Random(seed)), random.Random(f"shard plan of {seed}")
     nodes = min(plan.nodes, rng.choice((1, 3, 3, 3, 3, 5)))
-    # Heartbeats would take most of the time.
     return msgspec.structs.replace(
-        plan, shards=True, nodes=nodes, election_ticks=max(20, plan.election_ticks)
+        plan,
+        shards=True,
+        nodes=nodes,
+        election_ticks=max(20, plan.election_ticks),  # heartbeats would take most of the time
+        raises=plan.raises
+        if nodes > 1
+        else 0.0,  # a lone voter leads, so it can't take a newcomer's snapshot
     )
 
 

@@ -27,7 +27,7 @@ from balsadb.sim.shards.group import Group
 from balsadb.sim.shards.operator import NAME, Librarian, Revoker, Splitter
 from balsadb.sim.shards.server import ShardServer
 from balsadb.sim.trace import Event
-from balsadb.sim.watched import Reference
+from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.workloads.clients import Client
 from balsadb.sim.workloads.gapless import GaplessClient
@@ -95,7 +95,7 @@ class SplitWorld(Group):
         rng = random.Random(f"shards of {seed}")
         self.fence_ms = rng.choice((500, 1_000))
         self.child: Group | None = None
-        self.is_split_under_faults = False
+        self.is_split_under_faults = self._has_voter_drifted = False
         self._at_fence: tuple[Reference, StateMetadata] | None = None
         """The child's reference and first metadata, if it were born at the latest fence."""
         super().__init__(self, self.new_id, seed, plan)
@@ -178,6 +178,13 @@ class SplitWorld(Group):
             self._outside.reference = self._at_fence[0]
             self._aim()
 
+    def turned(self, server: Server) -> None:
+        """Check a server after its turn, and note whether a voter may pass a diverged state on."""
+        super().turned(server)
+        if self.reference.drifted and server.replica and server.replica.configuration.is_voter(server.id):
+            machine = server.replica.machine
+            self._has_voter_drifted |= isinstance(machine, WatchedMachine) and machine.has_drifted
+
     def _aim(self) -> None:
         """Perhaps kill or pause a server within the split's next step, which random faults rarely hit."""
         if self._at_fence is not None and self._rng.random() < AIMED:
@@ -218,6 +225,7 @@ class SplitWorld(Group):
         plan = structs.replace(self.plan, nodes=len(configuration.voters), raises=0.0, drifts=0.0)
         child = Group(self, self.new_id, self.seed, plan, self.scheduler, configuration)
         child.reference, child.database, child.clients = reference, 1, []
+        reference.drifted = self._has_voter_drifted
         child.connections.share(self.connections)
         child.log_checker.applied(0, first.index, first.term, b"", first.term)
         child.healthy = child.network.healthy = self._outside.healthy
