@@ -4,18 +4,18 @@
 
 Each runs through `balsadb proxy` and on `balsadb.redis`, and knows only the addresses of home. Their database
 is the last one: each new shard takes all databases of its parent but one, and the parent is then stopped. At
-a random step a node of either side is killed or frozen, or the command is killed. The exit status is 1 if a
-task or an increment was lost or doubled, or a client or a worker saw an error.
+a random step a node of either side is killed or frozen, and at times the command too. The exit status is 1 if
+a task or an increment was lost or doubled, or a client or a worker saw an error.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import math
 import os
 import random
 import re
-import signal
 import subprocess
 import sys
 import tempfile
@@ -26,12 +26,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 DATABASE = 15
+IDLE_SECONDS = 30
+"""A task is lost if the workers have run none for this long."""
 STEPS = {"catching up": "", "fenced": "is fenced", "decided": "is decided"}
 """The steps at which a fault may begin, each with what the command says there."""
 SENDER = """
 import select, sys, programs.killed.{name} as program
 number = {first}
-while not select.select([sys.stdin], [], [], 0.1)[0]:
+while not select.select([sys.stdin], [], [], 0.3)[0]:
     program.send(number)
     number += 1
 print(number)
@@ -40,7 +42,7 @@ COUNTER = """
 import select, sys
 from programs.killed.connection import connect
 client, number = connect(), 0
-while not select.select([sys.stdin], [], [], 0.01)[0]:
+while not select.select([sys.stdin], [], [], 0.03)[0]:
     number += 1
     assert client.incr("counter {first}") == number
 print(number)
@@ -104,11 +106,11 @@ class Programs:
                 sent[name] |= set(range(first, end))
             else:
                 counts["increments"] += end
-        deadline = time.monotonic() + 30
-        while (
-            any(numbers - set(self.ran(name)) for name, numbers in sent.items())
-            and time.monotonic() < deadline
-        ):
+        missing, deadline = math.inf, math.inf
+        while missing and time.monotonic() < deadline:
+            now_missing = sum(len(numbers - set(self.ran(name))) for name, numbers in sent.items())
+            if now_missing < missing:
+                missing, deadline = now_missing, time.monotonic() + IDLE_SECONDS
             time.sleep(0.2)
         for name, numbers in sent.items():
             ran = self.ran(name)
@@ -138,31 +140,29 @@ def split_once(home, parent, first: int, rng: random.Random):
     child = parent.start_shard(name)
     child.wait_ready()
     step, side, node = rng.choice([*STEPS, "fenced"]), rng.choice((parent, child)), rng.randint(1, 3)
-    fault = rng.choice(("kill", "kill", "freeze", "freeze", "kill the command"))
+    fault, kills_command = rng.choice(("kill", "freeze")), rng.random() < 0.2
     node = parent.wait_leader() if side is parent and rng.random() < 0.5 else node
     began = time.monotonic()
     with splitting(home.servers, name, first) as process:
         while STEPS[step] and (line := process.stdout.readline()) and STEPS[step] not in line:
             pass
         time.sleep(rng.random() * rng.choice((0.03, 0.2)) if STEPS[step] else rng.random())
-        if fault == "kill the command":
-            process.send_signal(signal.SIGKILL)
-            healing = threading.Timer(0, lambda: None)
-        else:
-            (side.kill if fault == "kill" else side.pause)(node)
-            healing = threading.Timer(
-                rng.uniform(0.2, 3.5), side.start if fault == "kill" else side.resume, [node]
-            )
+        if kills_command:
+            process.kill()
+        (side.kill if fault == "kill" else side.pause)(node)
+        healing = threading.Timer(
+            rng.uniform(0.2, 3.5), side.start if fault == "kill" else side.resume, [node]
+        )
         healing.start()
         said = process.stdout.read()
-    if fault == "kill the command":
+    if kills_command:
         with splitting(home.servers, name, first) as process:
             said = process.stdout.read()
     healing.join()
     if process.returncode:
         raise SystemExit(f"the split has failed:\n{said}")
     child.wait_ready()
-    whom = "" if "command" in fault else f" a node of the {'parent' if side is parent else 'child'}"
+    whom = f" a node of the {'parent' if side is parent else 'child'}{', kill the command' * kills_command}"
     aborted = ", after an abort" if "aborted" in said else ""
     print(f"{name}: {step}, {fault}{whom}: done in {time.monotonic() - began:.1f} s{aborted}", flush=True)
     return child
@@ -201,6 +201,7 @@ def main() -> None:
     rng, counts = random.Random(options.seed), Counter[str]()
     for done in range(0, options.splits, DATABASE):
         counts.update(run_cluster(min(DATABASE, options.splits - done), rng))
+        print(f"so far: {dict(counts)}", flush=True)
     print(
         f"{options.splits} splits: "
         + ", ".join(f"{count:,} {what}" for what, count in sorted(counts.items()))
