@@ -8,7 +8,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.runners import LOGGED
 from balsadb.kv.commands.options import OPTIONS_MAX
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT, TYPES
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.protocol.limits import LEGACY, Limits
 from balsadb.kv.protocol.reply import OK
 from balsadb.kv.state.parts import ABANDON, PART, WHOLE, split
@@ -152,6 +152,22 @@ def test_large_requests_have_a_memory_limit_of_their_own():
     requests = [rig.ask([b"SET", b"k", VALUE]), rig.ask([b"SET", b"k", VALUE]), rig.ask("SET small v")]
     rig.turn()
     assert [request.replies for request in requests] == [[OK], [BUSY], [OK]]
+
+
+def test_no_write_overtakes_one_that_has_waited_for_a_feature_level():
+    rig, one, other = SizesRig(level=0, **SMALL), ConnectionOrder(), ConnectionOrder()
+    rig.replica.levels[1] = NEWEST
+    rig.ask([b"RPUSH", b"large", VALUE], order=one)
+    rig.ask("RPUSH large small", order=one)
+    rig.ask("RPUSH list first", order=other)
+    while rig.machine.level < NEWEST:
+        rig.replica.tick(rig.now_ms, rig.wall_ms)
+        rig.step()
+    rig.ask("RPUSH list second", order=other)
+    rig.turn()
+    rig.tick(20)
+    assert rig.machine.read(b"LRANGE list 0 -1".split()) == [b"first", b"second"]
+    assert rig.machine.read(b"LRANGE large 0 -1".split()) == [VALUE, b"small"]
 
 
 def test_older_members_get_no_command_beyond_their_limits():

@@ -16,7 +16,7 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.refusals import NOT_APPLIED, not_proposed
-from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
+from balsadb.replica.requests.request import Command, Request, RequestKind
 from balsadb.replica.writes.proposals import Proposals
 
 PARTS_IN_FLIGHT_MAX: Final = 4
@@ -48,10 +48,6 @@ class LargeWrites(RequestQueue):
     def is_large(self, request: Request) -> bool:
         """Tell whether a request must be logged in parts. A blocking command never is: it may be retried."""
         return self.exceeds(request) and not request.waits
-
-    def holds(self, order: ConnectionOrder) -> bool:
-        """Tell whether a connection has an unanswered large request."""
-        return any(request.order is order and request.replies is None for request in self.waiting)
 
     def add(self, request: Request) -> None:
         """Queue a large request. Its connection's later requests wait until it is answered."""

@@ -17,7 +17,7 @@ from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.refusals import too_new
-from balsadb.replica.requests.request import Request
+from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.replica.writes.large_writes import LargeWrites
 from balsadb.replica.writes.proposals import Proposals
 
@@ -71,9 +71,7 @@ class FeatureLevels(RequestQueue):
         proposals.level = machine.level
 
     def is_early(self, request: Request) -> bool:
-        """Tell whether a request must wait for a higher feature level, or behind a request that does."""
-        if any(other.order is request.order for other in self._early):
-            return True
+        """Tell whether a request must wait for a higher feature level."""
         return _needed(request) > self._machine.level
 
     def hold(self, request: Request) -> ErrorReply | None:
@@ -82,6 +80,7 @@ class FeatureLevels(RequestQueue):
         if older is not None:
             return too_new(older)
         self._early.append(request)  # the leader is about to raise the level
+        request.order.kind = RequestKind.LONG_WRITE  # the connection's later requests wait
         return None
 
     def find_common(self) -> int:
@@ -99,10 +98,7 @@ class FeatureLevels(RequestQueue):
         if level > proposals.level:
             proposals.level = level
         while self._early and _needed(self._early[0]) <= level:
-            request = self._early[0]
-            if self._large.holds(request.order):
-                break  # don't overtake this connection's unanswered large request
-            del self._early[0]
+            request = self._early.pop(0)
             if self._machine.features.large_requests and self._large.is_large(request):
                 self._large.add(request)
             else:
