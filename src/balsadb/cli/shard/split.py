@@ -22,6 +22,7 @@ ASK_SECONDS: Final = 1.0
 FIRST_SECONDS: Final = 3.0
 """The timeout of the first request, which is not repeated."""
 FENCE_SECONDS: Final = 6.0
+CHECKPOINT_SECONDS: Final = 10.0
 PAUSE_SECONDS: Final = 0.2
 RETRY_SECONDS: Final = 3.0
 """After an aborted split, clients are served for this long before the next attempt."""
@@ -109,6 +110,7 @@ class Split:
             self._note(*lagging)
         else:
             self._check_breakage(parent, force)
+            self._await_checkpoints(parent)
             self._ask_for_fence(parent)
         return False
 
@@ -172,6 +174,17 @@ class Split:
             raise BalsaError(f"the split would break this; --force splits anyway:{lines}")
         for sentence in () if self._attempts else broken:
             say(f"forced: {sentence}")
+
+    def _await_checkpoints(self, parent: Found) -> None:
+        """Have the new nodes write what they have applied, so that little is left to do during the pause."""
+        target = max(report.applied_index for report in parent.reports.values())
+        servers, deadline = self._newcomers(parent), time.monotonic() + CHECKPOINT_SECONDS
+        replies = ask_all(self._contact, servers, ["RAFT", "SNAPSHOT"], ASK_SECONDS)
+        servers = [server for server, reply in replies.items() if not isinstance(reply, Exception)]
+        while servers and time.monotonic() < deadline:
+            time.sleep(PAUSE_SECONDS / 4)
+            replies = ask_all(self._contact, servers, ["RAFT", "STATUS"], ASK_SECONDS)
+            servers = [one for one in servers if pairs(replies[one]).get("snapshot_index", target) < target]
 
     def _ask_for_fence(self, parent: Found) -> None:
         server = min(parent.reports, key=lambda one: one not in parent.shard.servers)
