@@ -153,7 +153,7 @@ class Server:
         """The corruption error that keeps this server from restarting; None if there is none."""
         self.damaged = False
         """Whether a bit was flipped on this server's disk. Without that, refusing to start is a bug."""
-        self.bugs = Bugs(node_id, rng)
+        self.bugs = Bugs(node_id, rng, world.plan.shards and world.plan.raises > 0)
         self.flags: dict[str, int] = {}
         """Replica options that the simulated operator passes at the next start."""
         self._world = world

@@ -93,6 +93,18 @@ SHARD_BUGS = (
         focus=ROUGH_SPLITS,
     ),
     mutant(
+        "a newcomer acts on a committed decision that a verdict skips",
+        "D3",
+        60,
+        (
+            "shards.newcomer:Newcomer.step",
+            "if self._replica.is_broken or self._replica.gate.diverged:\n        pass",
+            "if (fault := self._replica.gate.fault) and fault.command.upper() == 'RAFT.SHARD':\n"
+            "        self._judge(self.child, 0)",
+        ),
+        focus=SPLITS | {"raises": 0.01},
+    ),
+    mutant(
         "a newcomer that was removed never learns of the decision",
         "D3",
         200,
