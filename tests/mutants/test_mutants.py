@@ -31,6 +31,8 @@ SAMPLE = {
     "nothing is synced",
     "a write counts before it is on disk",
     "removed keys stay on disk",
+    "ownership is checked only on arrival",
+    "a split is decided before all newcomers have synced",
     "an installed snapshot is acknowledged before it is durable",
     "a retried write gets a new sequence number",
     "an error on a tagged connection is judged by its text",
