@@ -55,6 +55,11 @@ class ShardDiscovery(Discovery):
             self.tell(f"--join {server}: that node knows no shards; upgrade all nodes first")
         return None if report is None else report.map
 
+    def tell(self, message: str) -> None:
+        """Log a reason for waiting, unless a sibling has just taken the id that this node had picked."""
+        if self._config.id or "another new node has the id" not in message:
+            super().tell(message)
+
     def _choose_id(self, view: View) -> NodeId:
         if self._config.id in view.removed or self._config.id in view.members.values():
             raise UsageError(

@@ -66,6 +66,8 @@ class LongReadClient(Visitor):
     def submit(self, server: ServerView, request: Request) -> None:
         """Send a request."""
         self._allowed = []
+        if request.kind is RequestKind.READ:
+            self._allow(request)
         super().submit(server, request)
 
     def note_state(self) -> None:
