@@ -15,6 +15,12 @@ def test_a_database_moves_and_its_clients_follow(seed):
 
 
 @pytest.mark.long
+def test_a_retried_function_load_whose_session_has_expired_is_not_forwarded():
+    outcome, _ = run_seed(4066, draw_for_shards(4066))
+    assert outcome.kind is Kind.PASSED, describe(outcome)
+
+
+@pytest.mark.long
 def test_a_seed_decides_the_run():
     first, second = (run_seed(2, draw_for_shards(2))[1] for _ in range(2))
     assert (first.trace_hash, first.child.trace_hash) == (second.trace_hash, second.child.trace_hash)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
+from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.kv.protocol.wrappers import unwrap_once
@@ -38,7 +39,8 @@ class Forwarding:
         }
         servers = shards.shards[0].servers
         for request, nonce in self._nonces.items():
-            if request not in self._in_flight and servers and now_ms >= self._resume_ms:
+            is_due = request not in self._in_flight and now_ms >= self._resume_ms
+            if is_due and servers and self._has_session(request.commands[0]):
                 self._in_flight.add(request)
                 user, born, _ = request.asker or (DEFAULT, 0, 0)
                 words = [
@@ -52,6 +54,14 @@ class Forwarding:
                 ]
                 done = partial(self._told, request, self._failures, now_ms)
                 self._surroundings.ask(servers[self._failures % len(servers)], words, ASK_SECONDS, done)
+
+    def _has_session(self, argv: list[bytes]) -> bool:
+        """Tell whether a command needs no session, or this node knows it.
+
+        Otherwise this node lags, or the session has expired with its record of a run before the split.
+        """
+        sessions = self._replica.machine.state.sessions
+        return unwrap_once(argv) is argv or sessions.awaits(argv[1], integer(argv[2]) or 0) is not None
 
     def _make_nonce(self, request: Request) -> bytes:
         """Return what names a command at home. A retry in the client's session has the same, anywhere."""
