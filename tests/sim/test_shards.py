@@ -11,7 +11,7 @@ from tiers import few
 def test_a_database_moves_and_its_clients_follow(seed):
     outcome, world = run_seed(seed, draw_for_shards(seed))
     assert outcome.kind is Kind.PASSED, describe(outcome)
-    assert world.child is not None or world.reference.drifted
+    assert world.children or world.reference.drifted
 
 
 @pytest.mark.long
@@ -23,4 +23,4 @@ def test_a_retried_function_load_whose_session_has_expired_is_not_forwarded():
 @pytest.mark.long
 def test_a_seed_decides_the_run():
     first, second = (run_seed(2, draw_for_shards(2))[1] for _ in range(2))
-    assert (first.trace_hash, first.child.trace_hash) == (second.trace_hash, second.child.trace_hash)
+    assert [group.trace_hash for group in first.groups()] == [group.trace_hash for group in second.groups()]

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from balsadb.cli.output import say_value
-from balsadb.cli.shard.listing import spell
+from balsadb.cli.shard.listing import spell, spell_slots
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import RUN_AS
@@ -292,7 +292,9 @@ def _shard_lines(shards: ShardMap) -> Iterable[str]:
 
 def _shard(shards: ShardMap, shard: Shard) -> str:
     owned = shards.owned_by(shard)
-    return f"{shard.name}, with database{'s' * (len(owned) != 1)} {spell(owned)}"
+    spread = [(number, shards.slots_of(shard, number)) for number in owned if shards.is_spread(number)]
+    parts = "".join(f"; of database {number} the slots {spell_slots(slots)}" for number, slots in spread)
+    return f"{shard.name}, with database{'s' * (len(owned) != 1)} {spell(owned)}{parts}"
 
 
 def _configuration(configuration: Configuration) -> str:

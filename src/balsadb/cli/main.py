@@ -520,6 +520,9 @@ def sim(
     splits: Annotated[
         bool, typer.Option("--splits", envvar="BALSADB_SPLITS", help="Split a database off in every run.")
     ] = False,
+    spreads: Annotated[
+        bool, typer.Option("--spreads", envvar="BALSADB_SPREADS", help="Spread a database in every run.")
+    ] = False,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -535,4 +538,4 @@ def sim(
     """
     from balsadb.cli import sim as simulator
 
-    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits)
+    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads)

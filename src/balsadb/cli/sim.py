@@ -11,13 +11,20 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from balsadb.errors import UsageError
-from balsadb.sim.faults import draw_for_leases, draw_for_proxy, draw_for_shards
+from balsadb.sim.faults import draw_for_leases, draw_for_proxy, draw_for_shards, draw_for_spreads
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Draw, Kind, Outcome, describe, run_many, run_seed
 
 STATUS = {Kind.PASSED: 0, Kind.SAFETY: 10, Kind.LIVENESS: 11, Kind.CRASH: 12}
 """The exit status for each outcome. With several runs, the most severe outcome decides (`SEVERITY`)."""
 SEVERITY = (Kind.SAFETY, Kind.CRASH, Kind.LIVENESS)
+_DRAWS: dict[str, Draw] = {
+    "--proxy": draw_for_proxy,
+    "--leases": draw_for_leases,
+    "--splits": draw_for_shards,
+    "--spreads": draw_for_spreads,
+}
+
 REPORTED_MAX = 5
 """Number of failures that are reported in full; the others are only listed."""
 
@@ -31,14 +38,15 @@ def sim(
     proxy: bool,
     leases: bool = False,
     splits: bool = False,
+    spreads: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    kinds = {"--proxy": proxy, "--leases": leases, "--splits": splits}
+    kinds = {"--proxy": proxy, "--leases": leases, "--splits": splits, "--spreads": spreads}
     if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
         raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
-    draw = draw_for_proxy if proxy else draw_for_leases if leases else draw_for_shards if splits else None
+    draw = _DRAWS[given[0]] if given else None
     if runs is None and minutes is None:
         if seed is None:
             raise UsageError("say what to run: --seed N for one seed, --runs M or --minutes T for many")

@@ -18,7 +18,7 @@ from balsadb.client.batch import Batch, as_transaction
 from balsadb.client.commands import Commands
 from balsadb.client.commands.changes import Changes
 from balsadb.client.core.call import Address, Call
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Word
@@ -101,7 +101,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         return self._core.moves + sum(other.core.moves for other in self._others)
 
     @property
-    def _core(self) -> ClerkCore:
+    def _core(self) -> Router:
         return self._own_sockets().core
 
     def _make_sockets(self, known: list[Address] | None = None) -> Sockets:

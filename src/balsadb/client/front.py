@@ -12,7 +12,7 @@ from balsadb.client.config.credentials import make_credentials
 from balsadb.client.config.servers import find_target
 from balsadb.client.config.tls import TlsSetting, client_contexts, from_environment
 from balsadb.client.core.call import Address, ClerkOptions
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.encoding import to_text
 from balsadb.client.protocol.operations import Operation
@@ -87,11 +87,11 @@ class Front(Generic[Text]):
         """Initialize what a Clerk must not share with a forked child, such as its `ClerkCore`."""
         raise NotImplementedError
 
-    def _make_core(self, known: list[Address] | None = None) -> ClerkCore:
+    def _make_core(self, known: list[Address] | None = None) -> Router:
         """Create a `ClerkCore` that starts with the `known` servers, or else with the configured ones."""
         addresses = known or self._addresses
         chance, secure = random.SystemRandom(), self._tls is not None
-        return ClerkCore(
+        return Router(
             addresses, self._options, chance, self._credentials, secure, self._database, self._topology
         )
 

@@ -76,14 +76,15 @@ class Target:
     def databases_with_keys(self) -> set[int]:
         """Return the databases that are not empty, of all shards."""
         keyspace = parse_info(self.clerk(0).execute("INFO", "keyspace"))
-        found = {int(name.removeprefix("db")) for name in keyspace}
-        for number in self._split_off():
+        split_off = self._split_off()
+        found = {int(name.removeprefix("db")) for name in keyspace} - split_off
+        for number in split_off:
             if (count := self.run(number, [["DBSIZE"]])[0]) and isinstance(count, int):
                 found.add(number)
         return found
 
     def _split_off(self) -> set[int]:
-        """Return the databases that are in other shards than database 0."""
+        """Return the databases that are in other shards than home, at least in part."""
         for address in self._contact.addresses:
             try:
                 hello = self._contact.ask(address, ["CLERK", "HELLO"], min(self._seconds, _HELLO_SECONDS))

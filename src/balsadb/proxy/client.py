@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, Protocol
 
-from balsadb.client.failover.connection import NEAR_COMMANDS, FailoverConnection
+from balsadb.client.failover.connection import FailoverConnection
+from balsadb.client.failover.routes import NEAR_COMMANDS
 from balsadb.client.failover.state import ConnectionState
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.resp.parser import CommandParser

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsadb.client.core.call import Address, Call
-from balsadb.client.protocol.encoding import Kind, encode, unchecked
+from balsadb.client.protocol.encoding import Kind, command, encode
 from balsadb.errors import AuthenticationError, CommandError, NoServer
+from balsadb.kv.protocol.command_slots import first_cursor
 from balsadb.kv.store.databases import DATABASES
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.util.address import format_addresses
@@ -44,11 +45,18 @@ class _Owner:
 async def probe(upstreams: Upstreams, servers: Sequence[Address]) -> Probed:
     """Ask each shard for a read, without a login. Raises ClientError if none answers it."""
     loop, directory = asyncio.get_running_loop(), upstreams.topology.directory
-    shards = [directory.owner(number) for number in range(DATABASES)]
+    places = [
+        (number, start)
+        for number in range(DATABASES)
+        for start in (directory.spreads[number].starts if number in directory.spreads else (0,))
+    ]
+    shards = [directory.owner(*place) for place in places]
     calls: dict[int, Call] = {}
-    for number in sorted(set(map(shards.index, shards))):
+    for at in sorted(set(map(shards.index, shards))):
+        number, start = places[at]
         upstream = upstreams.shared(((), (encode("SELECT", number),) if number else (), number))
-        calls[number] = upstream.submit(unchecked(Kind.READ, [b"DBSIZE"]), _Owner(loop.create_future()))
+        read = command(Kind.READ, b"SCAN", first_cursor(start), b"COUNT", 1)
+        calls[at] = upstream.submit(read, _Owner(loop.create_future()))
     waiting, deadline = {call.owner.finished for call in calls.values()}, loop.time() + PROBE_SECONDS
     served: dict[int, Call] = {}
     while waiting and (seconds := deadline - loop.time()) > 0:
@@ -58,7 +66,7 @@ async def probe(upstreams: Upstreams, servers: Sequence[Address]) -> Probed:
             deadline = min(deadline, loop.time() + OTHERS_SECONDS)
     if not served:
         raise calls[0].error or NoServer(calls[0].reason or f"no answer from {format_addresses(servers)}")
-    unserved = [number for number, shard in enumerate(shards) if shards.index(shard) not in served]
+    unserved = sorted({places[at][0] for at, shard in enumerate(shards) if shards.index(shard) not in served})
     return Probed(all(call.error is not None for call in served.values()), unserved)
 
 

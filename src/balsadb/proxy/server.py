@@ -17,7 +17,7 @@ from typing import Final, cast
 
 from balsadb.client.config.tls import Tls, TlsSetting, client_context, load_context
 from balsadb.client.core.call import Address, Call
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.transport.aio_sockets import AsyncSockets
 from balsadb.errors import ClientError, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
@@ -94,7 +94,7 @@ class Proxy:
         self._leader: Address | None = None
         self._stack = contextlib.AsyncExitStack()
 
-    def _drive(self, core: ClerkCore, deliver: Callable[[list[Call]], None]) -> AsyncSockets:
+    def _drive(self, core: Router, deliver: Callable[[list[Call]], None]) -> AsyncSockets:
         tls = self._tls
         return AsyncSockets(core, None if tls is None else lambda: tls.now, self.loop, deliver)
 

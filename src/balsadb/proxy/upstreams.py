@@ -12,8 +12,9 @@ from math import inf
 from typing import Any, Final, Protocol, TypeAlias
 
 from balsadb.client.core.call import Address, Call, ClerkOptions, Random
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.core.topology import Topology
+from balsadb.client.core.whole import Whole
 from balsadb.client.failover.connection import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
@@ -53,14 +54,14 @@ class Owner(Protocol):
         ...
 
 
-Drive: TypeAlias = Callable[[ClerkCore, Callable[[list[Call]], None]], Driver]
+Drive: TypeAlias = Callable[[Router, Callable[[list[Call]], None]], Driver]
 """Makes the `Driver` of a core, which passes the finished calls to the given function after every event."""
 
 
 class Upstream:
     """One connection to the cluster, which moves between nodes."""
 
-    def __init__(self, pool: Upstreams, core: ClerkCore, client: Owner | None) -> None:
+    def __init__(self, pool: Upstreams, core: Router, client: Owner | None) -> None:
         self.core = core
         self.client = client
         """The client that this connection is dedicated to; None if it is shared."""
@@ -112,14 +113,15 @@ class Upstream:
                 owner: Owner | None = call.owner
                 if owner is not None:
                     owner.advance()
-            was_held_up, self.is_held_up = self.is_held_up, self.core.arriving_bytes >= LARGE_REPLY_BYTES
+            lane = self.core.largest_arrival()
+            was_held_up, self.is_held_up = self.is_held_up, lane.arriving_bytes >= LARGE_REPLY_BYTES
             if self.is_held_up and not was_held_up:
-                self._send_reads_elsewhere()
+                self._send_reads_elsewhere(lane.pending()[1:])
 
-    def _send_reads_elsewhere(self) -> None:
+    def _send_reads_elsewhere(self, behind: list[Call]) -> None:
         """Keep a large reply from delaying the reads behind it."""
-        for call in self.core.pending()[1:]:
-            owner: Owner | None = call.owner
+        for call in behind:
+            owner: Owner | None = None if isinstance(call.owner, Whole) else call.owner
             if owner is not None and call.kind is Kind.READ and not call.done:
                 self.core.abandon(call)
                 owner.stop_sharing()
@@ -165,7 +167,7 @@ class Upstreams:
         """Number of times that a command was sent again."""
         return self._past_retries + sum([upstream.core.retries for upstream in self.all])
 
-    def share(self, identity: Identity, command: Command, owner: Any, own: ClerkCore) -> Call | None:
+    def share(self, identity: Identity, command: Command, owner: Any, own: Router) -> Call | None:
         """Submit a command to a shared connection, unless the client's own serves it better."""
         upstream = self.shared(identity, command.kind is not Kind.READ)
         core = upstream.core
@@ -195,7 +197,7 @@ class Upstreams:
         return self._make(client)
 
     def _make(self, client: Owner | None) -> Upstream:
-        core = ClerkCore(
+        core = Router(
             self._servers, self._options, self._random, secure=self._secure, topology=self.topology, raw=True
         )
         core.extension = self.timeout
@@ -216,7 +218,7 @@ class Upstreams:
             for identity, upstream in list(lanes.items()):
                 if upstream.core.was_shut_out and identity == self._asks_as:
                     self._asks_as = ANONYMOUS
-                if now >= upstream.used_at + IDLE_SECONDS and not upstream.core.call_queue.count:
+                if now >= upstream.used_at + IDLE_SECONDS and not upstream.core.has_calls:
                     del lanes[identity]
                     upstream.retire()
         if now >= self._asked_at + 2 * self._options.leader_interval:

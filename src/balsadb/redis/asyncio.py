@@ -50,9 +50,11 @@ class AsyncFailOver(FailOver):
 
     async def disconnect(self, *args: Any, **named: Any) -> None:
         """Close the connection, abandoning any commands in flight."""
-        was_open = self._is_open  # if it is not, redis-py only cleans up after a call that has failed
+        # If no socket is open, redis-py only cleans up after a call that has failed.
+        was_open = self._is_open or bool(self._carriers)
         if not self._is_busy:
             self._forget("the connection was closed by this program", keeps_state=not was_open)
+            await self._cut_carriers()
         await super().disconnect(*args, **named)
 
     async def check_health(self) -> None:
@@ -85,7 +87,7 @@ class AsyncFailOver(FailOver):
         if self.is_awaited or self.is_listening:
             return await self._await_reply(timeout)
         if self._is_open and (self._reader.at_eof() or self._reader.exception()):
-            await self._leave("the server has closed an idle connection")
+            await self._leave(self, "the server has closed an idle connection")
         return False
 
     can_read_destructive = can_read

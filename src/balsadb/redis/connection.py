@@ -71,9 +71,11 @@ class Blocking(FailOver):
 
     def disconnect(self, *args: Any, **named: Any) -> None:
         """Close the connection, abandoning any commands in flight."""
-        was_open = self._is_open  # if it is not, redis-py only cleans up after a call that has failed
+        # If no socket is open, redis-py only cleans up after a call that has failed.
+        was_open = self._is_open or bool(self._carriers)
         if not self._is_busy:
             self._forget("the connection was closed by this program", keeps_state=not was_open)
+            run(self._cut_carriers())
         super().disconnect(*args, **named)
 
     def check_health(self) -> None:

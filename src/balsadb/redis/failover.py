@@ -124,24 +124,28 @@ class FailOver(Driver):
 
     def _is_sent(self) -> bool:
         commands = self._commands
-        if commands.queued or self._unsent or self._actions:
+        if commands.queued or self._has_unsent or self._actions:
             return False
-        return self._core.call_queue.is_empty or commands.is_idle  # a session's renewal may wait for longer
+        return not self._core.has_unsent or commands.is_idle  # a session's renewal may wait for longer
 
     async def _ensure(self) -> None:
         """Connect to a server, unless already connected. A subscriber reconnects while it reads."""
-        if self.is_listening or (self._is_open and self._number):
+        if self.is_listening or (self._is_open and self._number) or self._connects_later():
             return
         core = self._core
         call = core.submit(NOTHING, monotonic() + self._patience)
         try:
-            await self._until(lambda: call.done)
+            await self._until(lambda: call.done or self._connects_later())
         finally:
             core.abandon(call)
         if call.error is not None and not call.refusal:
             await self._end("no server was reached")
             raise self._failure(call.error)
         await self._until(self._is_sent)  # redis-py's `PubSub` may have subscribed again
+
+    def _connects_later(self) -> bool:
+        """Tell whether only a command can say which shard to connect to. A `PubSub` must subscribe now."""
+        return self._core.is_spread and not self._connect_callbacks
 
     # ------------------------------------------------------------------ reading
 
@@ -230,10 +234,12 @@ class FailOver(Driver):
         """Close the socket, and give up all commands. The connection's settings stay."""
         self._forget(reason, keeps_state=True)
         await self._cut()
+        await self._cut_carriers()
 
     async def _restart(self, state: ConnectionState | None) -> None:
         """Close the socket, and replace the core, whose state is another process's or may be inconsistent."""
         await self._cut()
+        await self._cut_carriers()
         self._begin()
         self._start(state)
         self._is_running = False

@@ -2,6 +2,9 @@
 
 Synchronous and asyncio connections share this module. With asyncio the event loop drives the `async` methods;
 with a blocking socket they run to completion without suspending (`connection.py`).
+
+A redis-py connection has one socket. In a spread database, each further lane of the core gets a *carrier*: a
+connection of the same class and settings, of which only the socket and the login are used.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from dataclasses import replace
+from functools import partial
 from math import inf
 from threading import RLock
 from time import monotonic
@@ -22,7 +26,8 @@ import redis
 
 from balsadb.client.config.servers import describe_failure, is_lasting
 from balsadb.client.core.call import Action, Address, ClerkOptions, Close, Connect, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.lane import LANE_SHIFT
+from balsadb.client.core.router import Router
 from balsadb.redis.parsers import adapted
 from balsadb.redis.settings import read_servers
 from balsadb.redis.shared_topology import SharedTopology
@@ -36,6 +41,8 @@ WAKE_SECONDS: Final = 60.0
 READ_BYTES: Final = 64 * 1024
 WRITE_SECONDS: Final = 0.05
 """How long a write may block before heartbeats are read. They tell a busy server from a vanished one."""
+TURN_SECONDS: Final = 0.005
+"""While several sockets are awaited, they are read in turn, each for at most this long."""
 
 topologies: dict[tuple[Address, ...], SharedTopology] = {}
 """What this process knows of each cluster, keyed by the configured addresses."""
@@ -64,6 +71,9 @@ class Driver(Base):
 
     def __init__(self, host: str = "", port: int | None = None, **settings: Any) -> None:
         self._servers = read_servers(host, port)
+        self._make_carrier: Callable[[], Driver] = partial(type(self), host, port, **settings)
+        self._carriers: dict[int, Driver] = {}
+        self._turns = 0
         settings["socket_connect_timeout"] = settings.get("socket_connect_timeout") or CONNECT_TIMEOUT
         settings["health_check_interval"] = 0  # heartbeats replace health checks
         self._options = ClerkOptions(
@@ -82,7 +92,7 @@ class Driver(Base):
         # If this cluster was reachable before, retry until the deadline even when no server is reachable.
         options = replace(self._options, fail_fast=False if topology.members else None)
         # `secure=True` keeps `ClerkCore` from probing whether a server needs TLS: redis-py handles TLS.
-        self._core = ClerkCore(
+        self._core = Router(
             self._servers,
             options,
             random.SystemRandom(),
@@ -119,16 +129,27 @@ class Driver(Base):
                 await self._perform()
             elif is_so():  # `core.tick` may have timed out a call
                 break
-            elif self._unsent:
+            elif self._has_unsent:
                 await self._receive(0)
             else:
                 left = max(0, (wake_at if due is None else min(wake_at, due)) - now)
-                if not self._number:
+                if not (self._number or self._carriers):
                     await self._pause(left)
                 elif await self._receive(left):
                     continue
                 if monotonic() >= end:
                     break
+
+    @property
+    def _has_unsent(self) -> bool:
+        return bool(self._unsent or (self._carriers and any(one._unsent for one in self._carriers.values())))
+
+    def _carrier(self, number: int) -> Driver:
+        """Return the connection object for one of the core's connections."""
+        lane = number >> LANE_SHIFT
+        if lane and lane not in self._carriers:
+            self._carriers[lane] = self._make_carrier()
+        return self._carriers[lane] if lane else self
 
     def _step(self, now: float) -> float:
         """Go on with what needs no waiting, and return when to call this again at the latest."""
@@ -137,10 +158,14 @@ class Driver(Base):
         actions += self._core.actions(now)
         while actions and isinstance(first := actions[0], Send):
             actions.popleft()
-            if first.number == self._number:
-                self._unsent = memoryview(bytes(self._unsent) + first.data if self._unsent else first.data)
+            one = self if first.number == self._number else self._carrier(first.number)
+            if first.number == one._number:
+                one._unsent = memoryview(bytes(one._unsent) + first.data if one._unsent else first.data)
         if self._unsent:
             self._send()
+        for one in self._carriers.values() if self._carriers else ():
+            if one._unsent:
+                one._send()
         return wake_at
 
     async def _perform(self) -> None:
@@ -149,19 +174,19 @@ class Driver(Base):
             action = self._actions.popleft() if self._actions else None
         match action:
             case Connect(number, address):
-                await self._connect_to(number, address)
-            case Close(number) if number == self._number:
-                await self._cut()
+                await self._connect_to(self._carrier(number), number, address)
+            case Close(number) if number == self._carrier(number)._number:
+                await self._carrier(number)._cut()
 
-    async def _connect_to(self, number: int, address: Address) -> None:
-        core = self._core
-        await self._leave("another server was chosen")
-        self.host, self.port = address
+    async def _connect_to(self, carrier: Driver, number: int, address: Address) -> None:
+        core = self._core.lane_of(number)
+        await self._leave(carrier, "another server was chosen")
+        carrier.host, carrier.port = address
         try:
             # Limit the login with a timeout, because a hung server still accepts TCP connections.
-            await self._run_unmanaged(self._dial(core.handshake_timeout))
+            await carrier._run_unmanaged(carrier._dial(core.handshake_timeout))
         except (redis.RedisError, OSError) as error:
-            await self._cut()
+            await carrier._cut()
             if said := getattr(error, "said", ""):
                 self._turned_away = error
                 core.turned_away(number, said.encode(), monotonic())
@@ -171,18 +196,23 @@ class Driver(Base):
             cause = error.__context__ if isinstance(error.__context__, OSError) else OSError(str(error))
             core.connect_failed(number, describe_failure(cause), monotonic(), is_lasting(cause))
         except BaseException:
-            await self._cut()
+            await carrier._cut()
             core.left(number, "a call was interrupted", monotonic())
             raise
         else:
             with self._lock:
-                self._number, self._turned_away = number, None
+                carrier._number, self._turned_away = number, None
                 core.connected(number, monotonic())
 
-    async def _leave(self, reason: str) -> None:
-        if self._number:
-            self._core.left(self._number, reason, monotonic())
-        await self._cut()
+    async def _leave(self, carrier: Driver, reason: str) -> None:
+        if carrier._number:
+            self._core.left(carrier._number, reason, monotonic())
+        await carrier._cut()
+
+    async def _cut_carriers(self) -> None:
+        carriers, self._carriers = self._carriers, {}
+        for carrier in carriers.values():
+            await carrier._cut()
 
     async def _cut(self) -> None:
         self._number, self._unsent = 0, memoryview(b"")
@@ -207,21 +237,36 @@ class Driver(Base):
             with contextlib.suppress(OSError, redis.ConnectionError):
                 self._shut_down()  # the next read reports the loss
 
+    def _choose_socket(self, seconds: float) -> tuple[Driver, float]:
+        """Return the connection object to read from next, and for how long."""
+        core, self._turns = self._core, self._turns + 1
+        awaited = [
+            one for one in (self, *self._carriers.values()) if core.lane_of(one._number).awaits(one._number)
+        ]
+        if len(awaited) < 2:
+            return (awaited[0] if awaited else self), seconds
+        return awaited[self._turns % len(awaited)], min(seconds, TURN_SECONDS)
+
     async def _receive(self, seconds: float) -> bool:
         """Take what arrives within `seconds`, and tell whether anything did."""
-        number, reason = self._number, "the server closed the connection"
+        carrier = self
+        if self._carriers:
+            carrier, seconds = self._choose_socket(seconds)
+        number, reason = carrier._number, "the server closed the connection"
         if not number:
+            if seconds and self._carriers:
+                await self._pause(seconds)
             return False
         try:
-            data = await self._read(seconds)
+            data = await carrier._read(seconds)
         except TimeoutError:
             return False  # `ClerkCore` handles timeouts
         except OSError as error:
             data, reason = b"", describe_failure(error)
-        if number != self._number:  # another thread has closed the connection
+        if number != carrier._number:  # another thread has closed the connection
             return False
         if not data:
-            await self._cut()
+            await carrier._cut()
         with self._lock:
             now = monotonic()
             if data:

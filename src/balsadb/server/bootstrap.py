@@ -98,12 +98,26 @@ class Bootstrap:
         """
         if not self._has_claimed and (reason := await self._watch_start(node)):
             return reason
+        while self._is_newcomer(node):
+            await asyncio.sleep(LOOK_SECONDS / 4)
+            if node.replica.removed and not node.shards.agent.is_prepared:
+                view = await self._discovery.look()
+                if view is not None and self._discovery.is_referred(
+                    view, node.replica.configuration.cluster_id
+                ):
+                    return "this node must join another shard, which has the slots that it is to take"
+                if view is not None and self._config.rejoin_after_ms:
+                    break
+                await asyncio.sleep(LOOK_SECONDS)
         if not self._config.rejoin_after_ms:
             return None
         while not node.replica.removed:  # noqa: ASYNC110
             await asyncio.sleep(LOOK_SECONDS)
         await asyncio.sleep(self._config.rejoin_after_ms / 1000)
         return await self._watch_start(node)
+
+    def _is_newcomer(self, node: Node) -> bool:
+        return self._config.shard not in (None, node.shards.ownership.map.itself.name)
 
     async def _watch_start(self, node: Node) -> str | None:
         """Return why the cluster rejects the node's data directory, or None once the node serves."""
@@ -121,7 +135,11 @@ class Bootstrap:
             if refused == REFUSED_LOOKS:
                 return "the cluster began without this data directory"
             is_ours = view.cluster_id == replica.configuration.cluster_id
-            if view.serves and (replica.removed or (is_ours and node.config.id in view.removed)):
+            is_referred = self._discovery.is_referred(
+                view, replica.configuration.cluster_id or view.cluster_id
+            )
+            is_removed = replica.removed or (is_ours and node.config.id in view.removed)
+            if view.serves and (is_removed or (is_referred and self._is_newcomer(node))):
                 return f"node {node.config.id} was removed from the cluster"
         return None
 

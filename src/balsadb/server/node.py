@@ -282,7 +282,7 @@ class Node:
     def _follow_shards(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
         split, ports = PreparedSplit(self._data.directory, self._data.files), self.credentials.client_ports
         self.shards = Sharding(self._driver, self._checkpoints, split, self._registry, ports, receiver)
-        self.shards.start()
+        self.shards.start(self.config.shard)
         stack.push_async_callback(self.shards.stop)
 
     @property

@@ -7,10 +7,11 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
 from balsadb.errors import BalsaError, LocalFault
-from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.state.ownership import Crossings, Ownership
+from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.state.ownership import Crossings, Ownership, SlotTraffic
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.replica.applying.touched import Touched
+from balsadb.server.clients.commands.listening import may_listen
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
@@ -25,6 +26,7 @@ from balsadb.shards.surroundings import Rewrite, make_report
 from balsadb.storage.directory.split import PreparedSplit
 
 RETRY_SECONDS: Final = 1.0
+_SLOTS_MOVED: Final = ErrorReply(b"ELSEWHERE slots of the database have moved to another shard")
 
 
 class Sharding:
@@ -50,14 +52,17 @@ class Sharding:
         self._timer: asyncio.Handle | None = None
         self._asking: set[asyncio.Task[None]] = set()
         self._writing: set[asyncio.Task[None]] = set()
-        self._foreign = self.ownership.foreign
+        self._before = self.ownership
+        self._name: str | None = None
         self.agent = Agent(self._replica, self, split.read())
         self.is_adopted = asyncio.Event()
         """Set when the node must start again, as a member of a new shard."""
 
-    def start(self) -> None:
-        """Begin to follow the shard map."""
+    def start(self, name: str | None) -> None:
+        """Begin to follow the shard map. `name` is the node's `--shard`."""
+        self._name = name
         self._replica.queues.shards.on_change = self._hurry
+        self.slot_traffic.is_wanted = self._name not in (None, self.ownership.map.itself.name)
         self._hurry()
 
     async def stop(self) -> None:
@@ -77,6 +82,7 @@ class Sharding:
     def _step(self) -> None:
         seconds: float | None = RETRY_SECONDS
         try:
+            self.slot_traffic.is_wanted &= self._name != self.ownership.map.itself.name
             self._send_listeners_away()
             seconds = self.agent.step(int(self._loop.time() * 1000))
         except Exception as error:
@@ -84,16 +90,22 @@ class Sharding:
         self._timer = None if seconds is None else self._loop.call_later(seconds, self._step)
 
     def _send_listeners_away(self) -> None:
-        """When a database has moved, flush all client-side caches, and close its own and its subscribers."""
-        shards = self.ownership
-        lost, self._foreign = shards.foreign & ~self._foreign, shards.foreign
-        if not lost:
+        """When keys have moved, flush all client-side caches, and close the listeners that must follow."""
+        before, shards = self._before, self.ownership
+        if shards is before:
+            return
+        lost, narrowed, self._before = shards.foreign & ~before.foreign, shards.narrowed(before), shards
+        if not (lost or narrowed):
             return
         self._registry.tracking.tell([Touched(None, self._replica.view.applied_index, None)])
         self.wake()
         for connection in self._registry.cut_off.listeners():
-            refusal = shards.moved(connection.state.database)
-            if refusal is not None and lost >> connection.state.database & 1:
+            state, refusal = connection.state, None
+            if lost >> state.database & 1:
+                refusal = shards.moved(state.database)
+            elif narrowed >> state.database & 1 and not may_listen(state, shards):
+                refusal = _SLOTS_MOVED
+            if refusal is not None:
                 connection.flush()
                 if not connection.say_goodbye(refusal.text):
                     connection.discard_and_close()
@@ -109,6 +121,11 @@ class Sharding:
     def crossings(self) -> Crossings:
         """The commands that have used two databases since this node started."""
         return self._replica.machine.state.crossings
+
+    @property
+    def slot_traffic(self) -> SlotTraffic:
+        """The commands that have used several slots."""
+        return self._replica.machine.state.slot_traffic
 
     def directory(self) -> Reply:
         """Return the shards as CLERK HELLO lists them."""

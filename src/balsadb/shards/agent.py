@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.state.ownership import Ownership
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.replica.replica import Replica
 from balsadb.shards.forwarding import Forwarding
@@ -32,7 +31,7 @@ class Agent:
         self._replica = replica
         self._surroundings = surroundings
         self._report_ms = 0
-        self._dropped = _dropped(replica.view.shards)
+        self._dropped = replica.view.shards.dropped
         self._newcomer = Newcomer(replica, surroundings, prepared, fence_ms)
         self._parent = Parent(replica, surroundings, fence_ms)
         self._gossip = Gossip(replica, surroundings)
@@ -54,8 +53,8 @@ class Agent:
             self._report_ms = now_ms + REPORT_MS
             replica.repair.reports.wanted = replica.repair.due = True
             self._surroundings.wake()
-        if _dropped(shards) != self._dropped and not self.is_prepared:
-            self._dropped = _dropped(shards)
+        if shards.dropped not in (None, self._dropped) and not self.is_prepared:
+            self._dropped = shards.dropped
             replica.take_snapshot()  # so that compaction can free their disk space
             self._surroundings.wake()
         self._forwarding.step(shards.map, now_ms)
@@ -64,9 +63,4 @@ class Agent:
             self._parent.lead(shards.map, now_ms)
             self._gossip.lead(shards.map, now_ms)
         is_busy = shards.holds_others or self.is_prepared or not replica.queues.shards.is_idle()
-        return BUSY_SECONDS if is_busy else IDLE_SECONDS
-
-
-def _dropped(shards: Ownership) -> int:
-    """Return a bit for each database whose keys were deleted, because another shard has it."""
-    return shards.foreign if shards.map.is_swept else 0
+        return BUSY_SECONDS if is_busy or shards.map.sweeps else IDLE_SECONDS

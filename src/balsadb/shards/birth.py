@@ -35,6 +35,7 @@ def make_child(parent: StateMetadata) -> StateMetadata | None:
     key = f"{fence.shard}@{fence.index}"
     # The parent's id is no *former* id of the child, which would stop the parent (rule M4).
     cluster_id = child_cluster_id(old.cluster_id, key)
+    child = replace(after_split(shards, fence), own=key, newcomers=(), referrals=(), is_swept=False)
     return replace(
         parent,
         members=fence.nodes,
@@ -43,5 +44,5 @@ def make_child(parent: StateMetadata) -> StateMetadata | None:
         ),
         origins=(),
         appliers=b"",
-        shards=encode_map(replace(after_split(shards, fence), own=key, newcomers=(), is_swept=False)),
+        shards=encode_map(child.sweeping(shards)),
     )

@@ -59,7 +59,7 @@ class Gossip:
         link = self._links.get(other.key)
         if link is None:
             link = self._links[other.key] = _Link(Proposer(self._replica, self._surroundings))
-        news = len(shards.shards), shards.itself
+        news = shards.itself, _hints(shards)
         if news != link.news:
             link.news, link.tries = news, 0
         is_behind = shards.own == HOME_KEY and other.catalog < shards.itself.catalog
@@ -110,6 +110,9 @@ def _adds(source: ShardMap, target: ShardMap) -> bool:
     merged = target.merged(source)
     if target.own == HOME_KEY:
         return merged != target
-    return [(one.key, one.servers) for one in merged.shards] != [
-        (one.key, one.servers) for one in target.shards
-    ]
+    return _hints(merged) != _hints(target)
+
+
+def _hints(shards: ShardMap) -> list[object]:
+    """Return what clients learn from a map."""
+    return [(one.key, one.servers, one.divides) for one in shards.shards]

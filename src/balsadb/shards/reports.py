@@ -13,6 +13,8 @@ ASK_FOR_REPORT = b"RAFT", b"SHARDS"
 ASK_FOR_TRAFFIC = b"RAFT", b"TRAFFIC"
 TRACKING = "CLIENT TRACKING"
 """The `Crossing` of a client that gets invalidations for another database than its own."""
+NOTIFICATIONS = "keyspace notifications"
+"""The `SlotUse` of a subscriber, which would get only those of one shard."""
 
 _T = TypeVar("_T")
 
@@ -39,6 +41,15 @@ class Crossing(msgspec.Struct, frozen=True):
     seconds_ago: int
 
 
+class SlotUse(msgspec.Struct, frozen=True):
+    """A kind of command, or of client, that has used several slots of a database."""
+
+    what: str
+    database: int
+    is_divisible: bool
+    seconds_ago: int
+
+
 class PlainClient(msgspec.Struct, frozen=True):
     """A connection that would not follow its database to another shard."""
 
@@ -52,6 +63,7 @@ class Traffic(msgspec.Struct, frozen=True):
 
     crossings: tuple[Crossing, ...]
     clients: tuple[PlainClient, ...]
+    slot_uses: tuple[SlotUse, ...] = ()
 
 
 def read_report(reply: object) -> Report | None:
@@ -72,8 +84,9 @@ def _read(reply: object, kind: type[_T]) -> _T | None:
 
 
 def directory_of(shards: ShardMap, cluster_id: str) -> Reply:
-    """Return the last part of CLERK HELLO: the family, this shard, and each shard's databases and servers."""
+    """Return the last part of CLERK HELLO: the family, this shard, and a row for each shard."""
     rows: list[Reply] = [
-        [shard.key.encode(), [*shard.databases], ",".join(shard.servers).encode()] for shard in shards.shards
+        [one.key.encode(), [*one.databases], ",".join(one.servers).encode(), one.first_slot, int(one.divides)]
+        for one in shards.shards
     ]
     return [(shards.family or cluster_id).encode(), shards.own.encode(), rows]

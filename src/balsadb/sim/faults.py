@@ -126,6 +126,10 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Runs `workloads.bulk` instead of the other workloads, except for `types` and `any_command`."""
     shards: bool = False
     """Splits database 1 off, which Clerks and a proxy use, instead of the other workloads (`sim.shards`)."""
+    spreads: int = 0
+    """With `shards`, how often database 1 is spread instead."""
+    divides: bool = False
+    """Whether the spreads let clients divide commands."""
     small_caches: bool = False
     """Use tiny log entry caches and batches, so that entries are often read back from disk (rule B2)."""
 
@@ -241,6 +245,19 @@ def draw_for_shards(seed: int) -> FaultPlan:
         raises=plan.raises
         if nodes > 1
         else 0.0,  # a lone voter leads, so it can't take a newcomer's snapshot
+    )
+
+
+def draw_for_spreads(seed: int) -> FaultPlan:
+    """Return the plan of a seed with one or two spreads. Splits cover large groups and diverged states."""
+    plan, rng = draw_for_shards(seed), random.Random(f"spread plan of {seed}")
+    return msgspec.structs.replace(
+        plan,
+        spreads=rng.choice((1, 1, 1, 2)),
+        divides=rng.random() < 0.8,
+        nodes=min(plan.nodes, rng.choice((1, 3, 3))),
+        raises=0.0,
+        drifts=0.0,
     )
 
 

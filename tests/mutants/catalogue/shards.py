@@ -1,6 +1,6 @@
-"""Splits (rules D1 to D7)."""
+"""Splits and spreads (rules D1 to D10)."""
 
-from mutants.catalogue.mutant import ROUGH_SPLITS, SPLITS, mutant, scripted
+from mutants.catalogue.mutant import ROUGH_SPLITS, SPLITS, SPREADS, mutant, scripted
 
 _ANY_INDEX = ("shards.birth:make_child", "fence is None or fence.index != parent.index", "fence is None")
 _NO_WAIT = ("shards.newcomer:Newcomer._prepare", "replica.repair.is_confirmed(index)", "True")
@@ -12,8 +12,8 @@ SHARD_BUGS = (
         60,
         (
             "kv.apply.execution:Execution._run_uncommon",
-            "if space.state.shards.closed and",
-            "if space.state.shards.foreign and",
+            "if _is_guarded(space):",
+            "if space.state.shards.foreign:",
         ),
         focus=SPLITS,
     ),
@@ -21,7 +21,7 @@ SHARD_BUGS = (
         "a read does not check ownership",
         "D1",
         60,
-        ("kv.apply.reads:run_read", "if space.state.shards.closed and", "if False and"),
+        ("kv.apply.reads:run_read", "if is_guarded and", "if False and"),
         focus=SPLITS,
     ),
     mutant(
@@ -195,8 +195,84 @@ SHARD_BUGS = (
         "storage/backup/test_shards.py::test_a_split_that_home_has_not_heard_of_is_followed",
         (
             "storage.backup.gathering:_Gathering._find_lack",
-            "if not owners:",
-            "if not owners and parts[0].map.owner(number).key not in self._parts:",
+            "if lack := _judge(known, number, slots.start, owners):",
+            "lack = _judge(known, number, slots.start, owners)\n"
+            "            if lack and (owners or parts[0].map.owner(number).key not in self._parts):",
         ),
+    ),
+    mutant(
+        "a parent serves the slots that it has given away",
+        "D8",
+        20,
+        ("kv.state.ownership:Slots.refuse", "if self.first <= slot < self.end:", "if self.first <= slot:"),
+        focus=SPREADS,
+    ),
+    mutant(
+        "a command that is blocked on a slot stays at the parent",
+        "D8",
+        100,
+        ("replica.blocking.blocked:BlockedCommands.retry", "if is_affected(request):", "if False:"),
+        (
+            "replica.blocking.blocked:BlockedCommands.keep_sessions",
+            "if session is None:",
+            "if session is None: continue\n        if False:",
+        ),
+        focus=SPREADS,
+    ),
+    mutant(
+        "a write that may have run is divided",
+        "D9",
+        100,
+        ("client.core.placement:Placement._must_ask", "return call.is_open and", "return False and"),
+        focus=SPREADS,
+    ),
+    mutant(
+        "CROSSSLOT takes precedence over a session's reply",
+        "D9",
+        100,
+        ("kv.apply.foreign:_refuse_slots", "if may_run else None", "if True else None"),
+        focus=SPREADS,
+    ),
+    mutant(
+        "a write overtakes one that must be divided",
+        "D9",
+        200,
+        ("kv.apply.execution:Execution._charge", "for one in HALTING", "for one in HALTING[:3]"),
+        focus=SPREADS,
+    ),
+    mutant(
+        "a write that moves to another lane gets a new number",
+        "D9",
+        100,
+        ("client.core.placement:Placement._move", "if has_divided and not call.is_open:", "if True:"),
+        focus=SPREADS,
+    ),
+    mutant(
+        "a shard answers for a range of slots that it no longer has",
+        "D9",
+        200,
+        ("kv.apply.foreign:_refuse_slots", "and inner[1] in (OWN_SLOTS, slots.word)", ""),
+        focus=SPREADS | {"spreads": 2},
+    ),
+    mutant(
+        "a scan ends at the first shard",
+        "D9",
+        20,
+        ("kv.commands.key_scans:scan", "first_cursor(slots.end % SLOTS)", "0"),
+        focus=SPREADS,
+    ),
+    mutant(
+        "a scan returns the keys of other shards",
+        "D10",
+        200,
+        ("kv.state.key_ranges:slice_keys", "if shards.spread and", "if False and"),
+        focus=SPREADS | {"scaled_limits": True},
+    ),
+    mutant(
+        "a sweep ends after its first batch",
+        "D10",
+        20,
+        ("kv.apply.sweeping:sweep", "rest = () if then is None else", "rest = () if True else"),
+        focus=SPREADS | {"scaled_limits": True},
     ),
 )

@@ -13,8 +13,7 @@ from balsadb.cli.diagnosis import Answer
 from balsadb.cli.shard.family import ask_all
 from balsadb.cli.shard.listing import spell
 from balsadb.client.tools.contact import Contact, reason
-from balsadb.kv.protocol.shard_map import Newcomer, ShardMap
-from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.protocol.shard_map import Newcomer, Shard, ShardMap
 from balsadb.shards.reports import ASK_FOR_REPORT, read_report
 from balsadb.shards.reports import Report as ShardReport
 from balsadb.storage.repair.inspect import Report
@@ -41,7 +40,8 @@ class Splits:
         """Return the lines for the report."""
         return [
             f"The shard {shard.name} was split off after the end of that log. The recovered node leaves "
-            f"database{'s' * (len(shard.databases) > 1)} {spell(shard.databases)} to it."
+            f"{'some slots of ' * (shard.first_slot > 0)}database{'s' * (len(shard.databases) > 1)} "
+            f"{spell(shard.databases)} to it."
             for shard in self.lost.shards
         ]
 
@@ -73,8 +73,7 @@ def find_splits(
         for server, reply in ask_all(contact, servers, ASK_FOR_REPORT, seconds).items():
             inquiry.take(server, reply)
     known, newcomers = inquiry.known, inquiry.newcomers.values()
-    owned = set(shards.owned_by(shards.itself) if shards.shards else range(1, DATABASES))
-    lost = [one for one in known.shards if one.born and not shards.find(one.key) and owned & {*one.databases}]
+    lost = [one for one in known.shards if one.born and not shards.find(one.key) and _takes_from(shards, one)]
     return Splits(
         lost=ShardMap(known.family, shards=tuple(lost)),
         doubts=[
@@ -86,6 +85,11 @@ def find_splits(
         belongs_to=copy.itself.name if copy and known.find(copy.own) else "",
         were_asked=bool(lost or newcomers),
     )
+
+
+def _takes_from(shards: ShardMap, other: Shard) -> bool:
+    """Tell whether a shard was born with a slot that a map gives to its own shard."""
+    return any(other.first_slot in shards.slots_of(shards.itself, number) for number in other.databases)
 
 
 class _Inquiry:

@@ -29,8 +29,9 @@ def first_shard(contact: Contact) -> tuple[Contact, int]:
 
 
 def owner_of(contact: Contact, database: int) -> Contact:
-    """Return how to reach a database's shard; `contact` itself if there are no shards, or nobody tells."""
-    return next((found.contact for found in _split_shards(contact) if database in found.databases), contact)
+    """Return how to reach a database's shards; `contact` itself if no shards are known."""
+    servers = [found.contact.servers or "" for found in _split_shards(contact) if database in found.databases]
+    return replace(contact, servers=",".join(servers)) if servers else contact
 
 
 def _given_shards(contact: Contact) -> list[tuple[Found, list[str]]]:

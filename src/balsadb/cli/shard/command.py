@@ -1,4 +1,4 @@
-"""The commands `balsadb shard ...` and their flags. `listing.py` and `split.py` do the work."""
+"""The commands `balsadb shard ...` and their flags. `listing.py`, `split.py` and `spread.py` do the work."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from balsadb.cli.contact import with_contact
 from balsadb.cli.flags import Json, Seconds
 from balsadb.client.tools.contact import Contact
 
-app = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help="Give a database servers of its own.")
+app = typer.Typer(
+    no_args_is_help=True, rich_markup_mode=None, help="Give a database servers of its own, or more."
+)
 
 
 @app.command(name="list")
@@ -26,28 +28,31 @@ def list_(contact: Contact, timeout: Seconds = 2.0, as_json: Json = False) -> No
     show(contact, timeout, as_json)
 
 
+Name = Annotated[str, typer.Argument(metavar="NAME", show_default=False)]
+Nodes = Annotated[
+    int | None,
+    typer.Option(metavar="N", min=1, help="How many new nodes to wait for.  [default: as many as vote now]"),
+]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Only say what would happen.")]
+Force = Annotated[bool, typer.Option("--force", help="Go on although it breaks traffic or clients.")]
+Patience = Annotated[
+    float, typer.Option(metavar="SECONDS", min=0.1, help="Give up after this long without progress.")
+]
+
+
 @app.command()
 @with_contact
 def split(
-    name: Annotated[str, typer.Argument(metavar="NAME", show_default=False)],
+    name: Name,
     databases: Annotated[
         list[int],
         typer.Option("--database", metavar="N", min=1, max=15, help="The database to move. May be repeated."),
     ],
     contact: Contact,
-    nodes: Annotated[
-        int | None,
-        typer.Option(
-            metavar="N", min=1, help="How many new nodes to wait for.  [default: as many as vote now]"
-        ),
-    ] = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would happen.")] = False,
-    force: Annotated[
-        bool, typer.Option("--force", help="Split although it breaks traffic or clients.")
-    ] = False,
-    timeout: Annotated[
-        float, typer.Option(metavar="SECONDS", min=0.1, help="Give up after this long without progress.")
-    ] = 60.0,
+    nodes: Nodes = None,
+    dry_run: DryRun = False,
+    force: Force = False,
+    timeout: Patience = 60.0,
 ) -> None:
     """Move a database to a new shard while it serves. A split can't be undone.
 
@@ -61,3 +66,39 @@ def split(
     from balsadb.cli.shard.split import Split
 
     Split(contact, name, databases, nodes, timeout).run(dry_run=dry_run, force=force)
+
+
+@app.command()
+@with_contact
+def spread(
+    name: Name,
+    database: Annotated[
+        int, typer.Option("--database", metavar="N", min=0, max=15, help="The database to spread.")
+    ],
+    contact: Contact,
+    divide: Annotated[
+        bool,
+        typer.Option(
+            "--divide",
+            help="Let our clients and the proxy divide MGET, MSET, DEL and transactions of this database by "
+            "slot. They are then not atomic. This can't be undone.",
+        ),
+    ] = False,
+    nodes: Nodes = None,
+    dry_run: DryRun = False,
+    force: Force = False,
+    timeout: Patience = 60.0,
+) -> None:
+    """Move half of the hash slots of a database's largest shard to a new shard. This can't be undone.
+
+    First start the shard's nodes with `balsadb serve --join ADDRESS --shard NAME`. From then on, a command,
+    transaction or script in this database must stay in one slot. The command can be interrupted and repeated
+    at any time. See docs/shards.md.
+
+    \b
+    balsadb shard spread cache2 --database 1 --divide --dry-run
+    balsadb shard spread cache2 --database 1 --divide
+    """
+    from balsadb.cli.shard.spread import Spread
+
+    Spread(contact, name, database, divide, nodes, timeout).run(dry_run=dry_run, force=force)

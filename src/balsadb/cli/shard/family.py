@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from balsadb.client.core.call import Address
@@ -29,6 +29,10 @@ class Found:
     """The replies of its nodes by address, the one that has applied most first. Empty if none answers."""
     contact: Contact
     """How a command reaches this shard."""
+    slots: Mapping[int, range] = field(default_factory=dict)
+    """Its slots of each of its databases that is spread."""
+    dividing: tuple[int, ...] = ()
+    """Those of them in which clients divide commands."""
 
     @property
     def map(self) -> ShardMap:
@@ -84,7 +88,10 @@ def find_shards(contact: Contact, seconds: float) -> list[Found]:
     for shard in merged.shards:
         own = {server: report for server, report in newest if report.map.own == shard.key}
         servers = ",".join(dict.fromkeys([*shard.servers, *own]))
-        found.append(Found(shard, merged.owned_by(shard), own, replace(contact, servers=servers)))
+        databases = merged.owned_by(shard)
+        slots = {number: merged.slots_of(shard, number) for number in databases if merged.is_spread(number)}
+        dividing = tuple(filter(merged.divides, slots))
+        found.append(Found(shard, databases, own, replace(contact, servers=servers), slots, dividing))
     return found
 
 

@@ -25,8 +25,12 @@ def show(contact: Contact, seconds: float, as_json: bool) -> None:
     for found in shards:
         servers = found.shard.servers
         answering = f"{sum(server in found.reports for server in servers)} of {len(servers)}"
-        rows.append((found.shard.name, spell(found.databases), answering, ",".join(servers)))
+        rows.append((found.shard.name, spell_share(found), answering, ",".join(servers)))
     say_columns(rows)
+    for number in sorted({number for found in shards for number in found.slots}):
+        divides = any(number in found.dividing for found in shards)
+        fate = "are divided (--divide), and are not atomic" if divides else "get CROSSSLOT"
+        say(f"database {number} is spread; MGET, MSET, DEL and transactions across slots {fate}")
     for found in shards:
         for name in dict.fromkeys(one.shard for one in found.map.newcomers):
             nodes = ",".join(one.client_address for one in found.map.newcomers if one.shard == name)
@@ -41,10 +45,24 @@ def _describe(found: Found) -> dict[str, Any]:
     return {
         "name": found.shard.name,
         "databases": found.databases,
+        "slots": {str(number): [slots[0], slots[-1]] for number, slots in found.slots.items()},
+        "divide": found.dividing,
         "servers": found.shard.servers,
         "answering": [server for server in found.shard.servers if server in found.reports],
         "waiting": waiting,
     }
+
+
+def spell_share(found: Found) -> str:
+    """Return a shard's databases, each spread one with its slots, as in `0,2-15,1[0-8191]`."""
+    whole = spell([number for number in found.databases if number not in found.slots])
+    parts = [f"{number}[{spell_slots(slots)}]" for number, slots in found.slots.items()]
+    return ",".join(filter(None, [whole, *parts]))
+
+
+def spell_slots(slots: range) -> str:
+    """Return a range of slots as Redis Cluster writes it."""
+    return f"{slots[0]}-{slots[-1]}"
 
 
 def spell(databases: Sequence[int]) -> str:

@@ -34,7 +34,7 @@ class Group:
 
 
 def survey_shards(contact: Contact, seconds: float, answers: list[Answer]) -> list[Group]:
-    """Extend a `survey` of `contact` to all shards, home first. Without shards, nobody is asked again."""
+    """Extend a `survey` of `contact` to all shards, home first. Without shards, no node is asked again."""
     knowing = [
         answer.address
         for answer in answers

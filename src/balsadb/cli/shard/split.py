@@ -8,7 +8,7 @@ from typing import Final
 
 from balsadb.cli.shard.breakage import find_breakage
 from balsadb.cli.shard.family import Found, ask_all, find_shards
-from balsadb.cli.shard.listing import spell
+from balsadb.cli.shard.listing import spell, spell_share
 from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.client.tools.ask import pairs
 from balsadb.client.tools.contact import Contact, reason
@@ -31,7 +31,7 @@ SAY_SECONDS: Final = 2.0
 
 
 class Split:
-    """One run of the command. Each round looks at the cluster anew, and takes the step that is due."""
+    """One run of the command. Each round asks the cluster again, and takes the step that is due."""
 
     def __init__(
         self, contact: Contact, name: str, databases: Sequence[int], nodes: int | None, timeout: float
@@ -74,17 +74,21 @@ class Split:
                 self._note(str(error))
 
     def _foretell(self, shards: list[Found]) -> None:
-        if self._find_child(shards) is not None:
-            say(f"the shard {self._name} has {self._what} already")
+        if (child := self._find_child(shards)) is not None:
+            say(f"the shard {self._name} has {self._what_it_has(child)} already")
             return
         parent = self._find_parent(shards)
-        waiting = [] if parent is None else self._newcomers(parent)
-        if parent is None or not waiting:
+        host = self._find_stray(shards, parent) or parent
+        waiting = [] if host is None else self._newcomers(host)
+        if parent is None or host is None or not waiting:
             raise BalsaError(self._how_to_start(parent))
-        say(f"{self._what} would move from {parent.shard.name} to {self._name}: {','.join(waiting)}")
-        if stage := self._find_missing(parent) or self._find_lagging(parent)[0]:
+        what = self._what_moves(parent)
+        say(f"{what} would move from {parent.shard.name} to {self._name}: {','.join(waiting)}")
+        if host is not parent:
+            say(f"not yet: the new nodes have joined {host.shard.name}, and would start again")
+        elif stage := self._find_missing(parent) or self._find_lagging(parent)[0]:
             say(f"not yet: {stage}")
-        broken = find_breakage(parent, self._databases, ASK_SECONDS)
+        broken = self._find_breakage(parent)
         for sentence in broken:
             say(f"breaks: {sentence}")
         say("the split needs --force" if broken else "no traffic or client is known that it would break")
@@ -94,7 +98,11 @@ class Split:
         if (child := self._find_child(shards)) is not None:
             return self._await_service(child)
         parent = self._find_parent(shards)
-        if parent is None or not self._newcomers(parent):
+        if parent is not None and self._refer(shards, parent):
+            self._note(
+                f"the new nodes have joined another shard, and now copy {parent.shard.name}", "referred"
+            )
+        elif parent is None or not self._newcomers(parent):
             is_down = parent is not None and not parent.reports
             self._note("no server of the database's shard answers" if is_down else self._how_to_start(parent))
         elif (fence := parent.map.fence) is not None:
@@ -124,21 +132,48 @@ class Split:
             self._said, self._said_at = stage, now
             say(stage)
 
-    # ------------------------------------------------------------ before the fence
+    # ------------------------------------------------- what a spread does differently
+
+    def _what_moves(self, parent: Found) -> str:
+        return self._what
+
+    def _what_it_has(self, child: Found) -> str:
+        return self._what
+
+    def _has_made(self, child: Found) -> bool:
+        return child.shard.databases == self._databases and not child.shard.first_slot
+
+    def _fence_words(self) -> list[str]:
+        return ["FENCE", self._name, *map(str, self._databases)]
+
+    def _find_breakage(self, parent: Found) -> list[str]:
+        return find_breakage(parent, self._databases, ASK_SECONDS)
 
     def _find_parent(self, shards: list[Found]) -> Found | None:
         owners = [found for found in shards if set(found.databases) & set(self._databases)]
+        if any(number in found.slots for found in owners for number in self._databases):
+            raise UsageError("a spread database can't be split off; see balsadb shard spread")
         if len(owners) > 1:
             raise UsageError(f"{self._what} are in different shards; a split takes them from one")
         if owners and owners[0].databases == self._databases:
             raise UsageError(f"the shard {owners[0].shard.name} has nothing but {self._what}")
-        for found in shards:
-            if found not in owners and self._newcomers(found):
-                raise UsageError(
-                    f"the nodes of {self._name} have joined {found.shard.name}, which does not have "
-                    f"{self._what}. Remove them there, and start them again with --join {_first(owners[0])}"
-                )
         return owners[0] if owners else None
+
+    # ------------------------------------------------------------ before the fence
+
+    def _find_stray(self, shards: list[Found], parent: Found | None) -> Found | None:
+        """Return another shard than the parent that the new nodes have joined."""
+        return next((found for found in shards if found is not parent and self._newcomers(found)), None)
+
+    def _refer(self, shards: list[Found], parent: Found) -> bool:
+        """Send the new nodes to the parent, if any are elsewhere; tell whether that is under way."""
+        stray, key = self._find_stray(shards, parent), parent.shard.key
+        if self._name in dict(parent.map.referrals):
+            self._change(parent, "REFER", self._name, key)
+        elif stray is not None and parent.reports and stray.map.find(key) is not None:
+            self._change(stray, "REFER", self._name, key)
+        is_referred = any((self._name, key) in found.map.referrals for found in shards)
+        return stray is not None or (is_referred and not self._newcomers(parent))
 
     def _newcomers(self, parent: Found) -> list[str]:
         return [one.client_address for one in parent.map.newcomers if one.shard == self._name]
@@ -168,7 +203,7 @@ class Split:
         return "; ".join(stages), progress or None
 
     def _check_breakage(self, parent: Found, force: bool) -> None:
-        broken = find_breakage(parent, self._databases, ASK_SECONDS)
+        broken = self._find_breakage(parent)
         if broken and not force:
             lines = "".join(f"\n{sentence}" for sentence in broken)
             raise BalsaError(f"the split would break this; --force splits anyway:{lines}")
@@ -187,19 +222,22 @@ class Split:
             servers = [one for one in servers if pairs(replies[one]).get("snapshot_index", target) < target]
 
     def _ask_for_fence(self, parent: Found) -> None:
-        server = min(parent.reports, key=lambda one: one not in parent.shard.servers)
-        words = ["RAFT", "SHARD", "FENCE", self._name, *map(str, self._databases)]
+        if isinstance(index := self._change(parent, *self._fence_words()), int):
+            self._fence = index
+            self._note(f"database {spell(self._databases)} is fenced; the new nodes sync their copies", index)
+
+    def _change(self, found: Found, *words: str) -> object:
+        """Send RAFT SHARD to a shard. Return the reply, or None if the next round must try again."""
+        server = min(found.reports, key=lambda one: one not in found.shard.servers)
         try:
-            self._fence = int(self._contact.ask(parse_address(server), words, FENCE_SECONDS))
-            self._note(
-                f"database {spell(self._databases)} is fenced; the new nodes sync their copies", self._fence
-            )
+            return self._contact.ask(parse_address(server), ["RAFT", "SHARD", *words], FENCE_SECONDS)
         except CommandError as error:
             if judge(str(error).encode()) not in (ErrorClass.NOT_APPLIED, ErrorClass.OPEN):
                 raise
             self._note(f"{server} says {error}")
         except ClientError as error:
             self._note(str(error))
+        return None
 
     # ------------------------------------------------------------- after the fence
 
@@ -215,16 +253,16 @@ class Split:
 
     def _find_child(self, shards: list[Found]) -> Found | None:
         child = next((found for found in shards if found.shard.name == self._name), None)
-        if child is not None and child.shard.databases != self._databases:
-            raise UsageError(
-                f"the shard {self._name} exists, and was split off with {spell(child.shard.databases)}"
-            )
+        if child is not None and not self._has_made(child):
+            raise UsageError(f"the shard {self._name} exists, and has the databases {spell_share(child)}")
         return child
 
     def _await_service(self, child: Found) -> bool:
         replies = ask_all(self._contact, child.reports, ["RAFT", "STATUS"], ASK_SECONDS)
         if any(pairs(reply).get("ready") for reply in replies.values()):
-            say(f"the shard {self._name} serves {self._what} at {','.join(child.shard.servers)}")
+            say(
+                f"the shard {self._name} serves {self._what_it_has(child)} at {','.join(child.shard.servers)}"
+            )
             return True
         self._note(f"the split is decided; {self._name} serves once a majority of its nodes runs", "decided")
         return False

@@ -164,6 +164,7 @@ class Call:
         "early",
         "error",
         "first_sent",
+        "holder",
         "is_open",
         "kind",
         "losses",
@@ -195,6 +196,8 @@ class Call:
         """Opaque data of the frontend, such as a future; None for the core's internal calls."""
         self.then = then
         """Completion callback, for the core's internal calls."""
+        self.holder: Any = None
+        """In a spread database, the `Lane` that has the call, or its `Whole` if it was divided."""
         self.serial = 0
         """The call's position in the order of submission."""
         self.ordered = False

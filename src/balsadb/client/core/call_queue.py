@@ -36,8 +36,8 @@ _LARGE_BYTES: Final = 64 * 1024
 _LARGE_ITEMS: Final = 256
 """A reply with a string of `_LARGE_BYTES`, or a list of this many items, is acknowledged soon."""
 _REJECTED_UNRUN: Final = frozenset((ErrorClass.REFUSED, ErrorClass.NOT_LOGGED_IN, ErrorClass.EXPIRED))
-_NO_EFFECT: Final = command(Kind.ONCE, b"EXISTS", b"")
-"""Uses up a sequence number. It does so even if its user may not run it."""
+_NO_EFFECT: Final = command(Kind.ONCE, b"OBJECT", b"HELP")
+"""Uses up a sequence number, in any shard. It does so even if its user may not run it."""
 _CREDITED_LOSSES: Final = 2
 """A call keeps the time that a server has worked on it through this many lost connections."""
 
@@ -315,7 +315,7 @@ class CallQueue:
         held, session = self._held, self.session
         while held:
             call = held[0]
-            if not call.done and call.kind is Kind.ONCE:
+            if not call.done and _needs_number(call):
                 if session is None or not session.id or not session.has_room:
                     return
                 call.session, call.sequence = session, session.next_number()

@@ -52,7 +52,7 @@ from balsadb.client.core.call import (
     Random,
     Send,
 )
-from balsadb.client.core.call_queue import CallQueue
+from balsadb.client.core.lane_queue import LaneQueue
 from balsadb.client.core.link import Link
 from balsadb.client.core.route import WRONG_SHARD, Route
 from balsadb.client.core.server_selector import ServerSelector
@@ -133,7 +133,7 @@ class ClerkCore:
         # Errors from the handshake, by server; cleared when a handshake succeeds.
         self._shut_out: dict[Address, CommandError] = {}
         self.server_selector = ServerSelector(servers, options, random, self.topology)
-        self.call_queue = CallQueue(options, random, self.server_selector)
+        self.call_queue = LaneQueue(options, random, self.server_selector)
         self.route = Route(servers, database, self.server_selector, self.call_queue)
         self.retries = 0
         """Total number of times that a call was sent again."""
@@ -200,7 +200,7 @@ class ClerkCore:
         """
         has_logged_in, self._handshake = handshake.logins != self._handshake.logins, handshake
         self._is_stirred = bool(self._links) or self.listening or self._is_stirred
-        self._members = [] if self.route.select(handshake.database, self.topology) else self._members
+        self._members = [] if self.route.select(handshake, self.topology) else self._members
         for link in list(self._links.values()):
             if link is not self._answering or (has_logged_in and link.sent):
                 self._discard(link, "the connection's state has changed")

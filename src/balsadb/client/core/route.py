@@ -10,7 +10,7 @@ from balsadb.client.core.call_queue import CallQueue
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.session import Session
 from balsadb.client.core.topology import Topology
-from balsadb.client.protocol.handshake import read_hello
+from balsadb.client.protocol.handshake import Handshake, read_hello
 from balsadb.kv.protocol.reply import ErrorReply
 
 WRONG_SHARD: Final = ErrorReply(b"ELSEWHERE it belongs to a shard that does not have the database")
@@ -24,6 +24,8 @@ class Route:
     ) -> None:
         self.is_free = False
         """Set for a command that any shard can answer, until the next `select`."""
+        self.slot = 0
+        """Decides the shard in a spread database."""
         self._given = given
         self._database = database
         self._selector = selector
@@ -31,15 +33,20 @@ class Route:
         self._sessions: dict[Topology, Session | None] = {}
         """The idle sessions in other shards, for a client that selects a database there again."""
 
-    def select(self, database: int, current: Topology) -> bool:
-        """Note the connection's database; tell whether another shard has it."""
-        self._database, self.is_free = database, False
-        return current.directory.owner(database) is not current
+    def select(self, handshake: Handshake, current: Topology) -> bool:
+        """Note the connection's database and slot; tell whether another shard has them."""
+        self._database, self.is_free = handshake.database, False
+        return self.choose_slot(handshake.slot, current)
+
+    def choose_slot(self, slot: int, current: Topology) -> bool:
+        """Note the slot alone; tell whether another shard has it."""
+        self.slot = slot
+        return current.directory.owner(self._database, slot) is not current
 
     def follow(self, current: Topology) -> Topology:
         """Return the shard to talk to. If that is another one, switch the servers and the session."""
         directory = current.directory
-        wanted = directory.owner(self._database)
+        wanted = directory.owner(self._database, self.slot)
         if self.is_free:
             has_failed = self._selector.has_failed_round
             wanted = directory.avoid_failing(directory.after(current) if has_failed else current)

@@ -46,7 +46,7 @@ class ServerSelector:
         self.begin(given, topology, ())
 
     def begin(self, given: Sequence[Address], topology: Topology, guides: Sequence[Address]) -> None:
-        """Start anew, with the servers of one shard. If all fail, `guides` may know of others."""
+        """Start again, with the servers of one shard. If all fail, `guides` may know of others."""
         self.given = list(dict.fromkeys(given))
         self.servers = list(self.given)
         """All servers, the configured ones first."""

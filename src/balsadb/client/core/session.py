@@ -137,6 +137,19 @@ class Session:
             command.body,
         )
 
+    def fork(self) -> Session:
+        """Return the session of the same id in a new shard, which has inherited it, without any write."""
+        fork = Session(self.nonce, self.ttl)
+        fork.opened(self.id, self.renewed_at)
+        fork._next = fork._lowest = self._next
+        return fork
+
+    def take_over(self, sequence: int, parent: Session) -> None:
+        """Await the reply to a write in place of the session that this one is a fork of."""
+        parent.answered(sequence)
+        self._open.add(sequence)
+        self._lowest = min(self._lowest, sequence)
+
     def answered(self, sequence: int) -> None:
         """Record that the write with this sequence number no longer awaits a reply."""
         self._open.discard(sequence)

@@ -9,11 +9,13 @@ Threads share a `Topology` without a lock: every update is one assignment.
 from __future__ import annotations
 
 import re
+from bisect import bisect_right
 from collections.abc import Sequence
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from balsadb.client.core.call import Address
+from balsadb.kv.protocol.hash_slots import SLOTS
 
 MEMBERS_MAX: Final = 64
 """A member list longer than this is ignored as implausible."""
@@ -82,8 +84,25 @@ class Topology:
         return at if now < at + AVOID_SECONDS else -inf
 
 
+class Spread(NamedTuple):
+    """How a database's slots are divided among shards."""
+
+    starts: tuple[int, ...]
+    """The first slot of each shard, ascending."""
+    divides: bool
+    """True if the operator lets clients divide commands."""
+
+    def start_of(self, slot: int) -> int:
+        """Return the first slot of the shard that has a slot."""
+        return self.starts[bisect_right(self.starts, slot) - 1]
+
+    def ranges(self) -> list[range]:
+        """Return the slots of each shard."""
+        return list(map(range, self.starts, (*self.starts[1:], SLOTS)))
+
+
 class Directory:
-    """Which shard has which database. Of the shards that were born with one, the youngest has it."""
+    """Which shard has which database or slot. Of the shards that were born with one, the youngest has it."""
 
     def __init__(self, root: Topology) -> None:
         self.root = root
@@ -91,11 +110,16 @@ class Directory:
         self._family = b""
         self._shards: dict[bytes, Topology] = {}
         """By key, such as `cache@1234`, whose number is the log index of the shard's birth."""
-        self._owners: dict[int, tuple[int, Topology]] = {}
+        self._owners: dict[tuple[int, int], tuple[int, Topology]] = {}
+        """By database and first slot."""
+        self._dividing: set[int] = set()
+        self.spreads: dict[int, Spread] = {}
+        """The spread databases. Replaced, never modified."""
 
-    def owner(self, database: int) -> Topology:
-        """Return the shard of a database."""
-        found = self._owners.get(database)
+    def owner(self, database: int, slot: int = 0) -> Topology:
+        """Return the shard of a database, or of that slot of it."""
+        spread = self.spreads.get(database)
+        found = self._owners.get((database, 0 if spread is None else spread.start_of(slot)))
         return self.root if found is None else found[1]
 
     def after(self, topology: Topology) -> Topology:
@@ -115,43 +139,61 @@ class Directory:
         match shards:
             case [bytes(family), bytes(own), list(rows)] if family:
                 if family != self._family:  # the first contact, or the cluster was restored from a backup
-                    self._family, self._shards = family, {own: self.root}
+                    self._family, self._shards, self._dividing = family, {own: self.root}, set()
                     self._set_owners({})
                 asked = self._find(own)
                 for row in rows:
                     match row:
-                        case [bytes(key), list(databases), bytes(hints)]:
-                            self._take_shard(key, databases, None if key == own else hints)
+                        case [bytes(key), list(databases), bytes(hints), int(first), int(divides)]:
+                            self._dividing.update([one for one in databases if divides and type(one) is int])
+                            self._take_shard(key, databases, None if key == own else hints, first % SLOTS)
+                self._find_spreads()
         if refresh or not asked.members:
             asked.learn(members)
         return asked
 
     def take_refusal(self, text: bytes) -> bool:
-        """Learn from a node's error; tell whether it says that a database is in another shard."""
+        """Learn from a node's error; tell whether it says that keys are in another shard."""
         found = _ELSEWHERE.match(text)
         if found is not None:
             self._take_shard(found[2], [int(found[1])], found[3])
-        return found is not None
+        return text.startswith(b"ELSEWHERE ")
 
     def _find(self, key: bytes) -> Topology:
         return self._shards.get(key) or self._shards.setdefault(key, self.root.make_sibling())
 
-    def _take_shard(self, key: bytes, databases: Sequence[object], hints: bytes | None) -> None:
+    def _take_shard(
+        self, key: bytes, databases: Sequence[object], hints: bytes | None, first: int = 0
+    ) -> None:
         number = key.rpartition(b"@")[2]
         if not number.isdigit() or len(number) > _DIGITS_MAX or len(self._shards) > SHARDS_MAX:
             return
         shard, born, owners = self._find(key), int(number), self._owners
         if hints is not None:
             shard.take_hints(hints)
-        taken = [one for one in databases if isinstance(one, int) and owners.get(one, (-1, shard))[0] < born]
+        named = [(one, first) for one in databases if isinstance(one, int)]
+        taken = [one for one in named if owners.get(one, (-1, shard))[0] < born]
         if taken:
             self._set_owners(owners | dict.fromkeys(taken, (born, shard)))
 
-    def _set_owners(self, owners: dict[int, tuple[int, Topology]]) -> None:
+    def _set_owners(self, owners: dict[tuple[int, int], tuple[int, Topology]]) -> None:
         before, self._owners = self._owners, owners
         if owners != before:
-            for topology in [self.root, *[shard for _, shard in before.values()]]:
-                topology.members = topology.members.copy()  # which makes its cores look up their shard
+            self._stir([shard for _, shard in before.values()])
+
+    def _find_spreads(self) -> None:
+        starts: dict[int, set[int]] = {}
+        for database, first in self._owners:
+            if first:
+                starts.setdefault(database, {0}).add(first)
+        spreads = {one: Spread(tuple(sorted(starts[one])), one in self._dividing) for one in starts}
+        if spreads != self.spreads:
+            self.spreads = spreads
+            self._stir(list(self._shards.values()))
+
+    def _stir(self, shards: list[Topology]) -> None:
+        for topology in [self.root, *shards]:
+            topology.members = topology.members.copy()  # which makes its cores look up their shard
 
 
 def _read_addresses(text: bytes) -> list[Address]:
@@ -163,11 +205,11 @@ def _read_addresses(text: bytes) -> list[Address]:
 def read_members(reply: object) -> list[Address]:
     """Return the members' addresses from a reply to CLUSTER SLOTS, the leader first.
 
-    Any other reply gives an empty list.
+    Any other reply gives an empty list, and so does one that describes several shards.
     """
     found: list[Address] = []
     match reply:
-        case [[_, _, *nodes], *_]:
+        case [[_, _, *nodes]]:
             for node in nodes:
                 match node:
                     case [bytes(host), int(port), *_] if host and 0 < port < 65536:

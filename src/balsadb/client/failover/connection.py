@@ -14,7 +14,7 @@ from math import inf
 from typing import Any, Final, Protocol
 
 from balsadb.client.core.call import Call
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.core.waiting import NULLS
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import (
@@ -34,22 +34,20 @@ from balsadb.client.failover.routes import (
     QUICK_WRITE,
     READ,
     WRITE,
+    is_write_near,
     name_of,
     route_of,
 )
-from balsadb.client.failover.state import NO_REVISION, SUBSCRIBING, ConnectionState, Identity
+from balsadb.client.failover.state import SUBSCRIBING, ConnectionState, Identity
 from balsadb.client.failover.transaction import OK, TOO_LARGE, Transaction, is_discard
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import CONNECTION_STATE, Command, Kind, unchecked
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import AuthenticationError, UsageError
+from balsadb.kv.protocol.command_slots import NO_REVISION, NO_SLOT
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import decode_frame
 
-NEAR_COMMANDS: Final = 16
-"""A read runs in the session if a write follows within this many commands. Otherwise that write would have to
-wait for the read's reply, which costs a pipeline of alternating reads and writes a round trip for each
-pair."""
 SHARED_BYTES_MAX: Final = 16 * 1024
 """A larger command never goes to a shared connection."""
 WRONG_PASSWORDS_MAX: Final = 3
@@ -65,20 +63,20 @@ _OF_NODES: Final = b"CLERK", b"HEARTBEAT"
 class Sharing(Protocol):
     """Connections that serve many clients, one quick command of each at a time."""
 
-    def share(self, identity: Identity, command: Command, owner: Any, own: ClerkCore) -> Call | None:
+    def share(self, identity: Identity, command: Command, owner: Any, own: Router) -> Call | None:
         """Submit a command, or return None. `own` is the client's own connection."""
         ...
 
 
 class FailoverConnection:
-    """Runs the commands in `queued` through a `ClerkCore` with raw replies.
+    """Runs the commands in `queued` through a `Router` with raw replies.
 
     Call `advance` after adding commands and after every event of the core, and take the replies from `ready`.
     """
 
     def __init__(
         self,
-        core: ClerkCore,
+        core: Router,
         state: ConnectionState,
         timeout: float,
         by_id: dict[bytes, FailoverConnection],
@@ -318,23 +316,16 @@ class FailoverConnection:
         if writes and self._replies.reads:
             return False
         command, once, call = unchecked(_ONCE if writes else _READ, argv), False, None
+        if self._only_listens:
+            command.slot = NO_SLOT  # only the connection that has subscribed refuses it
         if is_lone and route in (QUICK_WRITE, QUICK_READ, QUICK_ASK):
             call = self._share(command)
         elif route == QUICK_READ and self.queued and not (self._replies.reads or self.state.listens):
-            once = self._is_write_near()
+            once = is_write_near(self.queued)
         pending = self._pending(call or self._submit(self._cached(command), once))
         pending.holds_writes = route in (QUICK_READ, READ) and not once
         self._replies.expect(pending)
         return True
-
-    def _is_write_near(self) -> bool:
-        left = NEAR_COMMANDS
-        for argv in self.queued:
-            route = route_of(argv)
-            left -= 1
-            if route != QUICK_READ or not left:
-                return route <= WRITE
-        return False
 
     def _share(self, command: Command) -> Call | None:
         """Send a command on a shared connection, if the client can't tell that from its own."""
@@ -420,6 +411,7 @@ class FailoverConnection:
         if not self.state.resp3:
             self.core.end_session(self._now)  # it could not be renewed
         self._caching = b""
+        self.core.listen_at(self.state.slot_of_channels(argv))
         self._run_alone(self._pending(self._submit(command)), partial(self._subscribed, argv))
         self._only_listens = not self.state.resp3
 

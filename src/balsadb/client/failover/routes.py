@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from balsadb.client.protocol.command_table import having
@@ -37,6 +38,7 @@ _ROUTES: Final[dict[bytes, int]] = {
         (WRITE, list(having(b"write", b"script"))),
         (READ, list(READS)),
         (QUICK_READ, list(having(b"quick", b"once"))),
+        (READ, [b"DBSIZE"]),  # in a spread database it can't run in a session
         (ASK, list(NODE_QUESTIONS)),
         (QUICK_ASK, b"ECHO PING TIME".split()),
         (OTHER, [*CONNECTION_STATE, *NODE_COMMANDS, *TIMEOUT_AT, *TIMEOUT_AFTER_BLOCK]),
@@ -45,6 +47,11 @@ _ROUTES: Final[dict[bytes, int]] = {
     for spelling in (name, name.lower())
 }
 """Routes by command name. A later row overrides an earlier one."""
+
+NEAR_COMMANDS: Final = 16
+"""A read runs in the session if a write follows within this many commands. Otherwise that write would have to
+wait for the read's reply, which costs a pipeline of alternating reads and writes a round trip for each
+pair."""
 
 ON_OTHERS: Final = frozenset(b"KILL PAUSE UNBLOCK UNPAUSE".split())
 """The subcommands of CLIENT that act on other connections of a node, and can't be retried."""
@@ -63,3 +70,14 @@ def route_of(argv: list[bytes]) -> int:
     if route == OTHER and len(argv) > 1 and name_of(argv[1]) in NODE_READS.get(name_of(argv[0]), ()):
         return READ
     return route
+
+
+def is_write_near(commands: Iterable[list[bytes]]) -> bool:
+    """Tell whether one of the first `NEAR_COMMANDS` is a write, with only quick reads before it."""
+    left = NEAR_COMMANDS
+    for argv in commands:
+        route = route_of(argv)
+        left -= 1
+        if route != QUICK_READ or not left:
+            return route <= WRITE
+    return False

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from balsadb.client.protocol.handshake import Handshake
+from balsadb.kv.protocol.command_slots import CHANNELS_SLOT, NO_REVISION
+from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.resp.decode import encode_command
 
 SUBSCRIBING: Final = {
@@ -17,8 +19,6 @@ SUBSCRIBING: Final = {
 }
 """The commands that change subscriptions, each with the kind that it changes and whether it adds."""
 
-NO_REVISION: Final = b"-"
-"""The revision of a watched key that must count as changed."""
 
 Login: TypeAlias = tuple[bytes, ...]
 """The arguments of an AUTH; empty for the user that a connection has at first."""
@@ -173,6 +173,7 @@ class ConnectionState:
         """Return the commands that restore this state on a new connection, except for the watches."""
         logins, state = self._restoring(list(self._settings.values()))
         state += self.tracking
+        settings = len(state)
         state += [[b"MONITOR"]] * self.monitors
         state += [[kind, channel] for kind, held in self.subscriptions.items() for channel in held]
         for_older: list[list[bytes]] = []
@@ -181,7 +182,17 @@ class ConnectionState:
             # database of a WATCH. A retry of an EXEC that has run still gets the reply from its session.
             for_older = [[b"WATCH", next(iter(self.watched))]]
             for_older += [[b"SELECT", b"%d" % number] for number in (0, 1, self.database)]
-        return Handshake(_encoded(logins), _encoded(state), _encoded(for_older), self.database)
+        handshake = Handshake(_encoded(logins), _encoded(state), _encoded(for_older), self.database)
+        handshake.settings, handshake.slot = handshake.state[:settings], self.slot_of_channels([])
+        return handshake
+
+    def slot_of_channels(self, argv: list[bytes]) -> int:
+        """Return the slot of the subscriptions, or without any, of those that a command adds."""
+        channels = self.subscriptions.get(b"SSUBSCRIBE", ())
+        is_first = not self.subscriptions and len(argv) > 1 and argv[0].upper() == b"SSUBSCRIBE"
+        return (
+            key_slot(argv[1]) if is_first else key_slot(next(iter(channels))) if channels else CHANNELS_SLOT
+        )
 
     def identity(self) -> Identity | None:
         """Return what a shared connection needs to stand for this one; None if it can't."""

@@ -13,9 +13,10 @@ is a command's name, its traits, and after a bar its keys in the notation of `kv
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Final
 
-from balsadb.kv.protocol.key_specs import key_places, parse_specs
+from balsadb.kv.protocol.key_specs import KeySpec, key_places, parse_specs
 
 _TABLE: Final = b"""
 APPEND write once | 1
@@ -240,7 +241,17 @@ def having(*traits: bytes) -> frozenset[bytes]:
     return frozenset(name for name, (found, _) in _ROWS.items() if all(one in found for one in traits))
 
 
+def specs_of(name: bytes) -> tuple[KeySpec, ...]:
+    """Return the key specifications of the command with a name in upper case."""
+    row = _ROWS.get(b"EXISTS" if name == b"WATCH" else name)
+    return () if row is None else _parsed(row[1])
+
+
+@cache
+def _parsed(keys: bytes) -> tuple[KeySpec, ...]:
+    return parse_specs(keys)
+
+
 def places_of_keys(argv: list[bytes]) -> list[int]:
     """Return the positions of a command's keys among its arguments."""
-    row = _ROWS.get(argv[0].upper())
-    return [] if row is None else key_places(parse_specs(row[1]), argv)
+    return key_places(specs_of(argv[0].upper()), argv)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import Enum
-from typing import Any
+from typing import Any, Final
 
 from balsadb.client.protocol.command_table import having
 from balsadb.errors import CommandError, UsageError
@@ -78,6 +78,8 @@ TIMEOUT_AFTER_BLOCK = having(b"timeout=BLOCK")
 """Blocking commands whose timeout follows BLOCK, in milliseconds."""
 _SCRIPTS = having(b"script")
 
+UNKNOWN_SLOT: Final = -3
+
 MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 
 
@@ -108,6 +110,7 @@ class Command:
         "older",
         "seconds",
         "size",
+        "slot",
     )
 
     def __init__(self, kind: Kind, count: int, body: bytes, lead: bytes = b"", led: int = 0) -> None:
@@ -129,6 +132,8 @@ class Command:
         """For a blocking read, the same read with the shortest timeout."""
         self.older: Command | None = None
         """What to send instead to a node that does not know CLERK; None if that is this command too."""
+        self.slot = UNKNOWN_SLOT
+        """What the command is routed by in a spread database (`kv.protocol.command_slots`)."""
 
     @property
     def name(self) -> bytes:

@@ -41,6 +41,7 @@ _BY_CODE: Final = {
     b"CLUSTERDOWN": ErrorClass.NOT_APPLIED,
     b"TRYAGAIN": ErrorClass.NOT_APPLIED,
     b"ELSEWHERE": ErrorClass.NOT_APPLIED,
+    b"MOVED": ErrorClass.NOT_APPLIED,
     b"LOADING": ErrorClass.NOT_APPLIED,
     b"UNKNOWN": ErrorClass.OPEN,
     b"SESSIONEXPIRED": ErrorClass.EXPIRED,
@@ -60,6 +61,8 @@ _BY_CODE: Final = {
 _BY_BEGINNING: Final = (
     # An error reply with one of these prefixes is classified here, not by its error code (`_BY_CODE`).
     (b"ERR max number of clients reached", ErrorClass.NOT_APPLIED),
+    (b"CROSSSLOT Keys in request ", ErrorClass.NOT_APPLIED),
+    (b"CROSSSLOT the script ", ErrorClass.ANSWERED),
     (b"ERR AUTH <password> called without any password", ErrorClass.NOT_LOGGED_IN),
     (b"EXECABORT Transaction discarded because of", ErrorClass.REFUSED),
     (b"ERR unknown command ", ErrorClass.REFUSED),

@@ -19,7 +19,7 @@ ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 class Handshake:
     """The encoded commands that give a new connection its state. Each has one reply, and must succeed."""
 
-    __slots__ = ("database", "for_older", "logins", "state")
+    __slots__ = ("database", "for_older", "logins", "settings", "slot", "state")
 
     def __init__(
         self, logins: list[bytes], state: list[bytes], for_older: list[bytes] | None = None, database: int = 0
@@ -32,6 +32,10 @@ class Handshake:
         """What a node that gives no tag gets next."""
         self.state = state
         """The other commands."""
+        self.settings = state
+        """Those of them that a connection to a further shard needs: all but subscriptions and MONITOR."""
+        self.slot = 0
+        """The slot of the channels, which decides the shard in a spread database."""
 
 
 def read_hello(reply: Any) -> list[Any]:

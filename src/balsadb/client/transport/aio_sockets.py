@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from balsadb.client.config.servers import Turns, describe_failure, is_lasting
 from balsadb.client.core.call import Address, Call, Close, Connect, Probe, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.util.address import is_ip_address
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class AsyncSockets:
 
     def __init__(
         self,
-        core: ClerkCore,
+        core: Router,
         tls: Callable[[], SSLContext] | None,
         loop: asyncio.AbstractEventLoop,
         deliver: Callable[[list[Call]], None],

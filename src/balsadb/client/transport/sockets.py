@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, cast
 from balsadb.client.config.servers import Turns, describe_failure, is_lasting
 from balsadb.client.config.tls import TlsClient
 from balsadb.client.core.call import Action, Address, Call, Close, Connect, Probe, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.protocol.encoding import Command
 from balsadb.client.transport.fork import tell_when_forked
 from balsadb.errors import OutcomeUnknown
@@ -53,7 +53,7 @@ class _Connection:
 class Sockets:
     """Drives one `ClerkCore` with non-blocking sockets, on behalf of any number of threads."""
 
-    def __init__(self, core: ClerkCore, tls: Callable[[], SSLContext] | None) -> None:
+    def __init__(self, core: Router, tls: Callable[[], SSLContext] | None) -> None:
         self.core = core
         self.process = os.getpid()
         """The pid of the owning process; 0 once this object is unusable."""

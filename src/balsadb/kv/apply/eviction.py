@@ -105,7 +105,7 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
                 space.select(number)
             space.remove(name, cell.stored())
             count += 1
-            if space.state.events:
+            if space.state.events and not space.state.shards.hides(number, space.key(name)):
                 space.notify(EVICTED, b"evicted", space.key(name))
         else:
             # So that the leader does not choose the key again at once.

@@ -191,7 +191,7 @@ class Execution:
         """Run the commands from `position` up to `stop`; return the position at which to continue."""
         space = self._space
         meter, stopwatch = space.meter, space.observed.stopwatch
-        is_guarded = len(self.skips) > 0 or space.state.shards.refusals[space.database] is not None
+        is_guarded = len(self.skips) > 0 or _is_guarded(space)
         databases, pending, work_max = space.databases, space.sizes.pending, self._work_max
         change_bytes, entry_bytes = space.features.limits.change_bytes, space.features.limits.entry_bytes
         while position < stop and position < self.stop:
@@ -213,7 +213,7 @@ class Execution:
                     _use_up_budget(space)
             else:
                 reply, position = self._run_uncommon(commands, position)
-                is_guarded = is_guarded or space.state.shards.refusals[space.database] is not None
+                is_guarded = is_guarded or _is_guarded(space)
             position += 1
             if type(reply) is not _STATUS:
                 reply = self._charge(reply, min(position, len(commands)))
@@ -241,8 +241,11 @@ class Execution:
     def _run_uncommon(self, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
         """Run or refuse any command or transaction; return the reply, and the last position that it takes."""
         space, argv = self._space, commands[position]
-        if space.state.shards.closed and (denied := refuse_foreign(space, argv)) is not None:
-            return denied, _last_of(commands, position)
+        if _is_guarded(space):
+            last = _last_of(commands, position)
+            denied = refuse_foreign(space, argv, commands[position + 1 : last + 1] if last > position else ())
+            if denied is not None:
+                return denied, last
         if self._verdicts(position):
             return self._skip(commands, position)
         if space.full and (denied := refuse_growth(space, argv)) is not None:
@@ -307,6 +310,10 @@ class Execution:
                 reply = attempt.end(space, refusal)
         space.position = last
         return reply, last
+
+
+def _is_guarded(space: Keyspace) -> bool:
+    return space.state.shards.guarded >> space.database & 1 != 0 or space.state.slot_traffic.is_wanted
 
 
 def _last_of(commands: list[list[bytes]], position: int) -> int:

@@ -49,7 +49,9 @@ class ExpiringKeys:
         if cell is not None and database is not None:
             space.select(database)
             header = cell.stored()
-            if not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(
+            if space.state.shards.hides(database, space.key(name)):
+                space.remove(name, header)  # its owner tells whether it has expired
+            elif not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(
                 header[VALUE], Collection
             ):
                 self._look_at_fields(name, now_ms)

@@ -508,7 +508,7 @@ class StateMachine:
 
     def read(self, argv: list[bytes]) -> Reply:
         """Answer a read-only command from the current state."""
-        runner = _READS.get(argv[0]) if argv and not self.state.shards.closed else None
+        runner = _READS.get(argv[0]) if argv and not self.state.shards.guarded else None
         try:
             if runner is not None and runner[1] <= len(argv) <= runner[2] and not self._reader.state.events:
                 return runner[0](self._reader, argv)

@@ -18,7 +18,7 @@ from balsadb.kv.protocol.features import NEWEST, UNSHARED, features_at
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS
+from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, SLOTS_READ, SLOTS_WRITE
 
 BACKUP: Final = b"RAFT|BACKUP"
 """The permission for a backup over HTTP, which is checked as if it were the command RAFT BACKUP."""
@@ -182,6 +182,8 @@ class Permissions:
                 # The state machine checks the command inside a ONCE, but never an EXEC.
                 is_exec = command.name == ONCE and argv[HEADER_ARGUMENTS][: len(EXEC) + 1].upper() == EXEC
                 return self.refuse([EXEC], level) if is_exec else None
+            if command.name in (SLOTS_READ, SLOTS_WRITE):
+                return None if argv[2].upper().startswith(b"SLOTS.") else self.refuse(argv[2:], level)
             name = name or name_of(command, argv)
         if name is None:
             return None

@@ -23,8 +23,9 @@ from balsadb.kv.apply.runners import (
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.spec import Handler, Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.batch import EXEC, RUN_AS
 from balsadb.kv.protocol.errors import (
+    LEFT_SLOT,
     NOT_A_READ,
     NOT_IN_TRANSACTION,
     READ_FAILED,
@@ -42,7 +43,8 @@ _READS: Final = READS  # a module-level alias: mypyc looks up an imported name o
 
 def run_read(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run one command that changes nothing."""
-    if space.state.shards.closed and (denied := refuse_foreign(space, argv)) is not None:
+    is_guarded = space.state.shards.guarded >> space.database & 1
+    if is_guarded and (denied := refuse_foreign(space, argv, ())) is not None:
         return denied
     if space.state.events & MISS and argv:
         notify_misses(space, argv)
@@ -111,6 +113,12 @@ READS[RUN_AS] = _read_as, HEADER_ARGUMENTS + 1, ANY_COUNT
 
 def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:
     """Run a transaction that changes nothing."""
+    if space.state.shards.guarded and commands:
+        space.select(run_as_database(commands[0]) if commands[0][0] == RUN_AS else 0)
+        denied = refuse_foreign(space, [EXEC, b""], [unwrap_run_as(argv) for argv in commands])
+        space.select(0)
+        if denied is not None:
+            return denied
     replies: list[Reply] = []
     size, stopwatch = 0, space.observed.stopwatch
     for argv in commands:
@@ -126,7 +134,7 @@ def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Re
             return read_failed(space, argv, error)
         if isinstance(reply, Blocked):
             reply = reply.otherwise
-        elif type(reply) is ErrorReply and any(reply is one for one in space.state.shards.refusals):
+        elif reply is LEFT_SLOT:
             return reply
         size += charged_size(space, reply)
         if size > space.limits.reply_bytes:

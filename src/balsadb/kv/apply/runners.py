@@ -103,6 +103,7 @@ for _name in INSIDE:
     if b"noscript" not in _flags(_name) and COMMANDS[_name.upper()].level != UNSHARED:
         scripting.DIRECT[_name] = COMMANDS[_name.upper()]
 
+scripting.SPECS.update({name: command.specs for name, command in COMMANDS.items()})
 LOGGED.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in acl.WRITES.items()})
 READS.update({name: (handler, least, ANY_COUNT) for name, (handler, least) in acl.READS.items()})
 LOGGED[RAISE_LEVEL] = _of_nodes(eviction.raise_level_and_measure), 2, 2

@@ -2,10 +2,14 @@
 
     JOIN family shard id peer-address client-address    a node wants to become a member of a new shard
     FORGET id                                           it was removed
+    REFER shard key                                     its nodes must join the shard with that key instead
     FENCE shard database [database ...]                 a split begins; the reply is the entry's index
+    SPREAD shard database 0|1                           the same for half of its slots; 1 lets clients divide
     PREPARED index id                                   a newcomer has synced the state at that fence
     ABORT index                                         the split does not happen
     SERVERS [address ...]                               this shard's voters; a new shard also drops other data
+    SWEEP                                               deletes some keys of other shards' slots
+    DIVIDE                                              clients may divide commands in this shard's database
     MERGE map [catalog]                                 what another shard knows; the reply is the new map
     AS nonce user born command [argument ...]           another shard's client changes users or functions
 
@@ -22,6 +26,7 @@ import msgspec
 from msgspec.structs import replace
 
 from balsadb.kv.apply.acl import decode_users
+from balsadb.kv.apply.sweeping import sweep
 from balsadb.kv.commands import acl
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.crossing import changes_catalog, end_catalog_change, set_map
@@ -58,6 +63,7 @@ FORWARDED_TTL_MS: Final = 600_000
 """For this long, home recognizes a change of the catalog that is forwarded again."""
 
 _CATALOG: Final = Decoder(tuple[bytes, tuple[Kept, ...]])
+_OF_OPERATORS: Final = b"FENCE", b"SPREAD", b"REFER", b"DIVIDE"
 _ONLY_NODES: Final = ErrorReply(b"NOPERM only nodes and the user default may send this RAFT SHARD command")
 _OTHER_FAMILY: Final = ErrorReply(b"ERR this shard belongs to another cluster")
 _SPLITTING: Final = ErrorReply(b"TRYAGAIN another split is in progress; nothing was done", by_node=True)
@@ -76,7 +82,7 @@ def shard(space: Keyspace, argv: list[bytes]) -> Reply:
     handler, least, most = _ACTIONS.get(action, (_join, 1, 0))
     if not least <= len(argv) - 2 <= most:
         return SYNTAX_ERROR
-    if space.caller is not None and action != b"FENCE":
+    if space.caller is not None and action not in _OF_OPERATORS:
         return _ONLY_NODES
     try:
         return handler(space, space.state.shards.map, argv[2:])
@@ -114,6 +120,8 @@ def _join(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
         return OK
     if shards.named(name) is not None:
         return _refusal(f"the shard {name} exists already")
+    if name in dict(shards.referrals):
+        return _refusal(f"the nodes of {name} must join the shard {dict(shards.referrals)[name]}")
     if any(one.id == node or one.peer_address == new.peer_address for one in shards.newcomers):
         return _refusal(f"another new node has the id {node} or the address {new.peer_address}")
     if len(shards.newcomers) >= NODES_MAX or len(shards.shards) >= SHARDS_MAX:
@@ -131,19 +139,48 @@ def _forget(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     return OK
 
 
+def _refer(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    """Send the newcomers of a name to another shard, or with this shard's key let them join here again."""
+    name, key = _text(words[0], is_shard_name), words[1].decode("latin-1")
+    if shards.named(name) is not None or shards.find(key) is None:
+        return _refusal(f"the shard {name} exists already, or its parent is not known here yet")
+    referrals = [one for one in shards.referrals if one[0] != name and shards.named(one[0]) is None]
+    if key != shards.own:
+        referrals = [*referrals[1 - NODES_MAX :], (name, key)]
+        fence = None if shards.fence is not None and shards.fence.shard == name else shards.fence
+        others = tuple([one for one in shards.newcomers if one.shard != name])
+        shards = replace(shards, newcomers=others, fence=fence)
+    set_map(space, replace(shards, referrals=tuple(referrals)))
+    return OK
+
+
 def _fence(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
-    name = _text(words[0], is_shard_name)
     databases = tuple(sorted({database_number(word) for word in words[1:]}))
-    nodes = tuple(sorted([one.id for one in shards.newcomers if one.shard == name]))
-    if shards.fence is not None:
-        is_same = (shards.fence.shard, shards.fence.databases) == (name, databases)
-        return shards.fence.index if is_same else _SPLITTING
-    if not nodes or shards.named(name) is not None:
-        return _refusal(f"no node waits here to become the shard {name}")
-    owned = shards.owned_by(shards.itself)
-    if 0 in databases or not set(databases) < set(owned):
-        return _refusal("a split moves databases of this shard, but neither database 0 nor the last one")
-    set_map(space, replace(shards, fence=Fence(space.index, name, databases, nodes)))
+    problem = ""
+    if 0 in databases or not set(databases) < set(shards.owned_by(shards.itself)):
+        problem = "a split moves databases of this shard, but neither database 0 nor the last one"
+    elif any(shards.is_spread(number) for number in databases):
+        problem = "a spread database can only be spread further"
+    return _begin(space, shards, Fence(space.index, _text(words[0], is_shard_name), databases, ()), problem)
+
+
+def _spread(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    name, database = _text(words[0], is_shard_name), database_number(words[1])
+    slots = shards.slots_of(shards.itself, database)
+    fence = Fence(space.index, name, (database,), (), (), slots.start + len(slots) // 2, words[2] == b"1")
+    return _begin(space, shards, fence, "this shard has too few slots of that database" * (len(slots) < 2))
+
+
+def _begin(space: Keyspace, shards: ShardMap, new: Fence, problem: str) -> Reply:
+    """Put up a fence for the newcomers of its shard, unless there is one, or a problem."""
+    nodes, old = tuple(sorted([one.id for one in shards.newcomers if one.shard == new.shard])), shards.fence
+    if old is not None:
+        return old.index if replace(old, index=new.index, nodes=(), prepared=()) == new else _SPLITTING
+    if not nodes or shards.named(new.shard) is not None:
+        return _refusal(f"no node waits here to become the shard {new.shard}")
+    if problem:
+        return _refusal(problem)
+    set_map(space, replace(shards, fence=replace(new, nodes=nodes)))
     return space.index
 
 
@@ -162,7 +199,10 @@ def _prepared(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
 def after_split(shards: ShardMap, fence: Fence) -> ShardMap:
     """Return the parent's map once a split is decided."""
     servers = tuple([one.client_address for one in shards.newcomers if one.id in fence.nodes])
-    child = Shard(fence.shard, fence.index, fence.databases, servers, 0, shards.itself.catalog)
+    catalog = shards.itself.catalog
+    child = Shard(
+        fence.shard, fence.index, fence.databases, servers, 0, catalog, fence.first_slot, fence.divides
+    )
     others = tuple([one for one in shards.newcomers if one.id not in fence.nodes])
     return replace(shards.having(child), newcomers=others, fence=None)
 
@@ -176,7 +216,7 @@ def _abort(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
 def _take(space: Keyspace, shards: ShardMap) -> None:
     """Replace the map, and delete the databases that belong to other shards by it."""
     before = space.state.shards
-    set_map(space, replace(shards, is_swept=True))
+    set_map(space, replace(shards.sweeping(before.map), is_swept=True))
     dropped = before.foreign if before.map.is_swept else 0
     lost = space.state.shards.foreign & ~dropped
     space.check_memory()
@@ -200,6 +240,13 @@ def _servers(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     return OK
 
 
+def _divide(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    if not shards.itself.first_slot:
+        return _refusal("this shard was not made by a spread")
+    set_map(space, shards.having(replace(shards.itself, divides=True)))
+    return OK
+
+
 def _merge(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     other = decode_map(words[0])
     if not other.shards or other.shards[0].born:
@@ -211,7 +258,7 @@ def _merge(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     merged, own = shards.merged(other), shards.itself
     if len(merged.shards) > SHARDS_MAX:
         return SYNTAX_ERROR
-    if merged.owned_by(merged.itself) != shards.owned_by(own):
+    if any(merged.slots_of(own, number) != shards.slots_of(own, number) for number in own.databases):
         merged = replace(merged, fence=None)  # `balsadb recover` has lost a split
     version = other.shards[0].catalog
     if len(words) > 1 and space.state.shards.is_child and version > own.catalog:
@@ -267,6 +314,10 @@ _ACTIONS: Final[dict[bytes, tuple[Callable[[Keyspace, ShardMap, list[bytes]], Re
     b"JOIN": (_join, 5, 5),
     b"FORGET": (_forget, 1, 1),
     b"FENCE": (_fence, 2, 1 + DATABASES),
+    b"SPREAD": (_spread, 3, 3),
+    b"REFER": (_refer, 2, 2),
+    b"SWEEP": (sweep, 0, 0),
+    b"DIVIDE": (_divide, 0, 0),
     b"PREPARED": (_prepared, 2, 2),
     b"ABORT": (_abort, 1, 1),
     b"SERVERS": (_servers, 0, NODES_MAX),

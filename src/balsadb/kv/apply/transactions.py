@@ -15,6 +15,7 @@ from balsadb.kv.commands.sessions import Attempt
 from balsadb.kv.protocol.errors import (
     BAD_TRANSACTION,
     CROSSES_SHARDS,
+    LEFT_SLOT,
     NOT_IN_TRANSACTION,
     OVER_BUDGET,
     reply_too_long,
@@ -45,8 +46,8 @@ def run_transaction(
     """Run the transaction whose header is at `position`, atomically.
 
     As in Redis, a failing command does not stop the others. The whole transaction is rejected, without any
-    change, if it is malformed, adds data to a full database, uses another shard, has too long a reply, or
-    exceeds the write budget (rule S5).
+    change, if it is malformed, adds data to a full database, uses another shard or slot, has too long a
+    reply, or exceeds the write budget (rule S5).
     """
     if count is None:
         return BAD_TRANSACTION  # the rest of the batch is skipped too, since the transaction's end is unknown
@@ -89,7 +90,9 @@ def _run_queued(
         reply = run_inside(inner, commands[inner.position], NOT_IN_TRANSACTION)
         if isinstance(reply, Blocked):
             reply = reply.otherwise  # commands don't block inside a transaction
-        if reply is CROSSES_SHARDS or (inner.full and reply is not None and reply is inner.no_room()):
+        if reply is CROSSES_SHARDS or reply is LEFT_SLOT:
+            return reply
+        if inner.full and reply is not None and reply is inner.no_room():
             return reply
         if reply is OVER_BUDGET:
             space.spent = space.spent_max + 1  # the discarded transaction still uses up the write budget

@@ -24,9 +24,9 @@ CLUSTER: Final = (
     sub("MYID", 2, _STALE, "Return this node's id in Redis Cluster format"),
     sub("NODES", 2, _STALE, "List the nodes with their ids, addresses and roles"),
     sub("REPLICAS", 3, "admin stale", "List the replicas of the given master (the leader)", _DANGEROUS),
-    sub("SHARDS", 2, _STALE, "Return the only shard with its slots and nodes, the leader first"),
+    sub("SHARDS", 2, _STALE, "Return each shard with its slots and nodes, the leader first"),
     sub("SLAVES", 3, "admin stale", "List the replicas of a master; alias of REPLICAS", _DANGEROUS),
-    sub("SLOTS", 2, _STALE, "Return the single hash slot range and its nodes, the leader first"),
+    sub("SLOTS", 2, _STALE, "Return each range of hash slots with its nodes, the leader first"),
 )
 
 _cluster.command(

@@ -8,6 +8,7 @@ from typing import Final
 
 from balsadb.kv.commands.needs import Prefetch
 from balsadb.kv.commands.spec import CATEGORIES, Command, Handler, Kind, Subcommand
+from balsadb.kv.protocol.command_slots import COMBINED
 from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
 
@@ -89,6 +90,7 @@ class Family:
             level=level or self._level,
             unlogged=unlogged,
             prefetch=prefetch or Prefetch(),
+            is_for_all_slots=name == "SCAN" or name.encode() in COMBINED,
         )
         self.commands.append(command)
         if handler is not None:

@@ -16,11 +16,13 @@ from balsadb.kv.commands.collection_scans import MATCHED_BYTES, ScanOptions, par
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.command_slots import first_cursor
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, CommandFailed
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
-from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as
+from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as, unwrap_slots
 from balsadb.kv.state.key_ranges import last_key, slice_keys
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.btree import SLICE_BYTES
@@ -70,10 +72,17 @@ def scan(space: Keyspace, argv: list[bytes]) -> Reply:
     cursor, options = take_cursor(argv[1]), ScanOptions(argv[2:], types=True)
     if space.in_transaction:
         return [b"0", _all_matches(space, options.glob, options.type_name)]
-    return _scan(space, cursor, min(options.count, SCAN_KEYS_MAX), options.glob, options.type_name)
+    slots = space.state.shards.slots[space.database]
+    return _scan(space, cursor, options, 0 if slots is None else first_cursor(slots.end % SLOTS))
 
 
-def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | None) -> Reply:
+def scan_here(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run a SCAN that ends with this shard's keys, as a client for Redis Cluster expects."""
+    return _scan(space, take_cursor(argv[1]), ScanOptions(argv[2:], types=True), 0)
+
+
+def _scan(space: Keyspace, cursor: int, options: ScanOptions, last_cursor: int) -> Reply:
+    count, glob, kind = min(options.count, SCAN_KEYS_MAX), options.glob, options.type_name
     start = max(space.state.cursors.resume(cursor), glob.prefix)  # no other keys can match
     keys, then, _ = slice_keys(space, start, count, glob.prefix)
     found: list[Reply] = []
@@ -85,7 +94,9 @@ def _scan(space: Keyspace, cursor: int, count: int, glob: Glob, kind: bytes | No
         left -= len(key) + 1
         if glob.matches(key) and (kind is None or _has_type(space, key, kind)):
             found.append(key)
-    return [b"%d" % (0 if then is None else space.state.cursors.cursor(then)), found]
+    slots = space.state.shards.slots[space.database]
+    first_slot = 0 if slots is None else slots.first
+    return [b"%d" % (last_cursor if then is None else space.state.cursors.cursor(then, first_slot)), found]
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
@@ -271,6 +282,8 @@ def place(argv: list[bytes], space: Keyspace) -> tuple[bytes, int] | None:
     database = 0
     if argv and argv[0] == RUN_AS:
         database, argv = run_as_database(argv), unwrap_run_as(argv)
+    if space.state.shards.spread:
+        argv = unwrap_slots(argv)
     if len(argv) < 2 or len(argv[0]) > len(b"SCAN"):
         return None
     match argv[0].upper():

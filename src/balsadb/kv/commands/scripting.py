@@ -15,13 +15,16 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.needs import ScriptKeys
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
+from balsadb.kv.protocol.command_slots import NO_SLOT, slot_of, slot_of_keys
 from balsadb.kv.protocol.errors import (
+    LEFT_SLOT,
     NOT_IN_SCRIPT,
     OVER_BUDGET,
     CommandFailed,
     script_too_large,
     wrong_arity,
 )
+from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import (
     OK,
@@ -71,6 +74,9 @@ WRITES: Final = 2
 DIRECT: Final[dict[bytes, Command]] = {}
 """The commands whose handlers a script that may write can call directly, without the checks of `run_inside`.
 Keyed by name, and filled by `kv.apply.runners`."""
+SPECS: Final[dict[bytes, tuple[KeySpec, ...]]] = {}
+"""The key specifications of all commands, filled there too."""
+_ANY_SLOT: Final = -3
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_STEPS: Final = 16
 """Steps of a script that count as one unit of work (`WorkMeter`)."""
@@ -82,6 +88,14 @@ _ELEMENT_BYTES: Final = 128
 
 class _Exhausted(Exception):
     """Raised when a script's writes exceed its write budget."""
+
+
+class _LeftSlot(Exception):
+    """Raised when a script in a spread database uses another slot than that of its keys (rule D8)."""
+
+
+def _specs_of(name: bytes) -> tuple[KeySpec, ...]:
+    return SPECS.get(name, ())
 
 
 class Compiling(Host):
@@ -100,7 +114,11 @@ class Compiling(Host):
 class _Commands(Host):
     """Runs the `redis.call` commands of one script, inside the transaction that buffers its writes."""
 
-    def __init__(self, space: Keyspace, inner: Keyspace, known: dict[bytes, Command]) -> None:
+    def __init__(
+        self, space: Keyspace, inner: Keyspace, known: dict[bytes, Command], keys: list[bytes]
+    ) -> None:
+        is_guarded = space.state.shards.guarded >> space.database & 1 or space.state.slot_traffic.is_wanted
+        self._slot = slot_of_keys(keys) if is_guarded else _ANY_SLOT
         self._known = known
         self._space = space
         self._inner = inner
@@ -116,6 +134,8 @@ class _Commands(Host):
     def call(self, words: list[bytes]) -> Reply:
         inner, command = self._inner, self._find(words[0]) if self._is_direct else None
         inner.meter.add(_COMMAND_UNITS)
+        if self._slot != _ANY_SLOT:
+            self._check_slot(words)
         if (
             command is None
             or command.handler is None
@@ -137,6 +157,14 @@ class _Commands(Host):
         if isinstance(reply, KeyedReply):
             return [[key, value] for key, value in reply.pairs]
         return 0 if isinstance(reply, PublishCount) else reply
+
+    def _check_slot(self, words: list[bytes]) -> None:
+        slot, space = slot_of(words, _specs_of, True), self._space
+        if slot != NO_SLOT and slot != self._slot:
+            if space.state.shards.slots[space.database] is not None:
+                raise _LeftSlot
+            space.state.slot_traffic.note(b"a script", space.database, False, space.log_time_ms)
+            self._slot = _ANY_SLOT
 
     def _find(self, name: bytes) -> Command | None:
         """Look up a command in `DIRECT`, through a per-script cache.
@@ -250,7 +278,11 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
     steps = min(budget, _TRANSACTION_SCRIPTS * budget - space.steps)
     memory = space.state.settings.script_memory if space.features.script_memory else UNLIMITED_MEMORY
     try:
-        reply: Reply = program.run(_Commands(space, inner, program.commands), keys, arguments, steps, memory)
+        host = _Commands(space, inner, program.commands, keys)
+        reply: Reply = program.run(host, keys, arguments, steps, memory)
+    except _LeftSlot:
+        space.spent += inner.spent
+        return LEFT_SLOT
     except ScriptError as error:
         space.spent += inner.spent  # a failed script's discarded writes still count towards the write budget
         return ErrorReply(error.text)

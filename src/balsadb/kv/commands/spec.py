@@ -94,6 +94,8 @@ class Command:
     """True for a READ whose reply is node-local or random, and so must never be in the log (rule S4)."""
     prefetch: Prefetch
     """Which records to load into the cache before the command runs."""
+    is_for_all_slots: bool = False
+    """True if clients for Redis Cluster send the command to each shard."""
 
     def check_arity(self, argc: int) -> bool:
         """Tell whether an argument vector of length `argc` has a valid arity."""

@@ -36,6 +36,7 @@ from balsadb.kv.commands import (
     server,
     sessions,
     sets,
+    slots,
     sorted_set_algebra,
     sorted_set_pops,
     sorted_set_ranges,
@@ -54,6 +55,7 @@ from balsadb.kv.commands import sort as sorting
 from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
 from balsadb.kv.protocol.errors import unknown_command, wrong_arity
 from balsadb.kv.protocol.features import TYPES, UNSHARED
+from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 
 __all__ = [
@@ -64,6 +66,7 @@ __all__ = [
     "Subcommand",
     "is_too_new",
     "lookup",
+    "specs_of",
     "unknown_command",
     "wrong_arity",
 ]
@@ -101,6 +104,7 @@ COMMANDS: Final[dict[bytes, Command]] = {
         memory,
         lcs,
         key_scans,
+        slots,
         connection,
         server,
         acl,
@@ -126,6 +130,12 @@ NEWEST_COMMAND: Final = max(command.level for command in COMMANDS.values() if co
 def lookup(name: bytes) -> Command | None:
     """Return the command with a name, given in any letter case; None if there is no such command."""
     return _BY_NAME.get(name) or (COMMANDS.get(name.upper()) if len(name) <= NAME_BYTES_MAX else None)
+
+
+def specs_of(name: bytes) -> tuple[KeySpec, ...]:
+    """Return the key specifications of the command with a name in upper case."""
+    command = COMMANDS.get(name)
+    return () if command is None else command.specs
 
 
 def is_too_new(name: bytes, level: int) -> bool:

@@ -110,9 +110,20 @@ FENCED: Final = ErrorReply(
     b"TRYAGAIN the database is moving to another shard; nothing was done", by_node=True
 )
 CROSSES_SHARDS: Final = ErrorReply(
-    b"ERR the command would use a database of another shard (see balsadb shard list); nothing was done"
+    b"ERR the command would use a database of another shard, or a spread one (see balsadb shard list); "
+    b"nothing was done"
 )
-HALTING: Final[tuple[ErrorReply, ...]] = (SESSIONS_TOO_LARGE, USER_SESSIONS_TOO_LARGE, FENCED)
+CROSS_SLOT: Final = ErrorReply(b"CROSSSLOT Keys in request don't hash to the same slot", by_node=True)
+CROSS_SLOT_IN_SESSION: Final = ErrorReply(CROSS_SLOT.text, by_node=True)
+LEFT_SLOT: Final = ErrorReply(
+    b"CROSSSLOT the script has used a key outside the hash slot of its KEYS; nothing was done"
+)
+HALTING: Final[tuple[ErrorReply, ...]] = (
+    SESSIONS_TOO_LARGE,
+    USER_SESSIONS_TOO_LARGE,
+    FENCED,
+    CROSS_SLOT_IN_SESSION,
+)
 """From feature level 4 on, these refusals end their log entry, so that no later command overtakes the refused
 one (rule P9)."""
 BAD_NONCE: Final = ErrorReply(b"ERR a session's nonce has 1 to %d bytes" % SESSION_NONCE_BYTES_MAX)

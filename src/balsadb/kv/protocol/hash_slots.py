@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-import binascii
+from binascii import crc_hqx
 from typing import Final
 
 SLOTS: Final = 16_384
 """Number of hash slots in a Redis cluster."""
+
+_CRC: Final = crc_hqx  # a module-level alias: mypyc looks up an imported name on every use
 
 
 def key_slot(key: bytes) -> int:
@@ -21,4 +23,4 @@ def key_slot(key: bytes) -> int:
         if end > start:
             key = key[start:end]
     # binascii's CRC-CCITT with a start value of 0 is the XMODEM variant that Redis uses.
-    return binascii.crc_hqx(key, 0) % SLOTS
+    return _CRC(key, 0) % SLOTS

@@ -2,7 +2,8 @@
 
 A database only ever moves from a shard to a new child of it, whose log continues the parent's. So among the
 shards that were born with a database, the one with the highest birth index owns it, and two maps merge by
-taking the union.
+taking the union. The same holds for each hash slot of a *spread* database. A child takes the upper half of
+its parent's slots, so a shard keeps its first slot forever, and its range ends where the next one begins.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.util.messagepack import Decoder
 
 HOME: Final = "home"
@@ -39,6 +41,10 @@ class Shard(msgspec.Struct, frozen=True):
     servers_version: int = 0
     catalog: int = 0
     """The version of the users and functions that it has committed, at least."""
+    first_slot: int = 0
+    """Above 0 if it was born with only the slots of one database from this one on."""
+    divides: bool = False
+    """True if the operator lets clients divide commands in that database."""
 
     @property
     def key(self) -> str:
@@ -64,6 +70,18 @@ class Fence(msgspec.Struct, frozen=True):
     nodes: tuple[int, ...]
     prepared: tuple[int, ...] = ()
     """Those of `nodes` that have synced the state at `index`."""
+    first_slot: int = 0
+    divides: bool = False
+
+
+class Sweep(msgspec.Struct, frozen=True):
+    """A database of which this shard still stores keys of other shards' slots."""
+
+    database: int
+    slots: int
+    """How many slots its memory limit was meant for."""
+    start: bytes = b""
+    """No smaller key belongs to another shard."""
 
 
 class ShardMap(msgspec.Struct, frozen=True):
@@ -79,6 +97,9 @@ class ShardMap(msgspec.Struct, frozen=True):
     fence: Fence | None = None
     is_swept: bool = True
     """False while a new shard still has its parent's other databases."""
+    sweeps: tuple[Sweep, ...] = ()
+    referrals: tuple[tuple[str, str], ...] = ()
+    """The names of future shards, each with the key of the shard that its nodes must join instead."""
 
     def find(self, key: str) -> Shard | None:
         """Return the shard with a key."""
@@ -93,13 +114,43 @@ class ShardMap(msgspec.Struct, frozen=True):
         """The shard whose map this is."""
         return self.find(self.own) or Shard(HOME, 0, ())
 
-    def owner(self, database: int) -> Shard | None:
-        """Return the shard that owns a database; None if the map is empty."""
-        return next((shard for shard in reversed(self.shards) if database in shard.databases), None)
+    def ranges(self, database: int) -> list[tuple[range, Shard]]:
+        """Return the shards that have slots of a database, each with these, in their order."""
+        by_first = {shard.first_slot: shard for shard in self.shards if database in shard.databases}
+        starts = [*sorted(by_first), SLOTS]
+        return [(range(starts[at], starts[at + 1]), by_first[starts[at]]) for at in range(len(by_first))]
+
+    def owner(self, database: int, slot: int = 0) -> Shard | None:
+        """Return the shard that owns a database, or that slot of it; None if the map is empty."""
+        return next((shard for slots, shard in self.ranges(database) if slot in slots), None)
+
+    def slots_of(self, shard: Shard, database: int) -> range:
+        """Return the slots of a database that a shard owns now."""
+        if not self.shards:
+            return range(SLOTS)
+        return next((slots for slots, one in self.ranges(database) if one.key == shard.key), range(0))
 
     def owned_by(self, shard: Shard) -> tuple[int, ...]:
-        """Return the databases that a shard owns now."""
-        return tuple([number for number in shard.databases if self.owner(number) == shard])
+        """Return the databases of which a shard owns any slot now."""
+        return tuple([number for number in shard.databases if self.slots_of(shard, number)])
+
+    def is_spread(self, database: int) -> bool:
+        """Tell whether several shards have slots of a database."""
+        return any(shard.first_slot and database in shard.databases for shard in self.shards)
+
+    def divides(self, database: int) -> bool:
+        """Tell whether clients may divide commands in a database."""
+        return any(shard.divides and database in shard.databases for shard in self.shards)
+
+    def sweeping(self, before: ShardMap) -> ShardMap:
+        """Return a copy with a sweep for each database of which this shard has lost some of the slots."""
+        sweeps = {one.database: one for one in self.sweeps}
+        owned = self.owned_by(self.itself)
+        for number in owned:
+            had = len(before.slots_of(before.itself, number))
+            if len(self.slots_of(self.itself, number)) < had:
+                sweeps[number] = Sweep(number, sweeps[number].slots if number in sweeps else had)
+        return replace(self, sweeps=tuple([sweeps[number] for number in owned if number in sweeps]))
 
     def having(self, shard: Shard) -> ShardMap:
         """Return a copy in which a shard is added or replaced."""
@@ -113,7 +164,7 @@ class ShardMap(msgspec.Struct, frozen=True):
             ours = merged.find(theirs.key) or theirs
             newer = theirs if theirs.servers_version > ours.servers_version else ours
             catalog = ours.catalog if ours.key == self.own else max(ours.catalog, theirs.catalog)
-            merged = merged.having(replace(newer, catalog=catalog))
+            merged = merged.having(replace(newer, catalog=catalog, divides=ours.divides or theirs.divides))
         return merged
 
 
@@ -138,6 +189,7 @@ def _is_sound(shard: Shard) -> bool:
     return (
         is_shard_name(shard.name)
         and all(0 <= number < 2**62 for number in numbers)
+        and 0 <= shard.first_slot < (SLOTS if len(shard.databases) == 1 else 1)
         and len(shard.servers) <= NODES_MAX
         and all(is_address(server) for server in shard.servers)
     )

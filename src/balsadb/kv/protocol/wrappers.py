@@ -1,9 +1,10 @@
-"""The two commands that wrap another one, and how to get at the command inside.
+"""The commands that wrap another one, and how to get at the command inside.
 
     ONCE id sequence ack command [argument ...]         runs a command exactly once in a session
     ACL.AS name born database command [argument ...]    runs a read as a user, in a database
+    SLOTS.READ | SLOTS.WRITE slots command [argument ...]   runs a command for one shard's slots
 
-Each wrapper has its own `unwrap` function, because the two are trusted differently. Clients send ONCE, in any
+Each wrapper has its own `unwrap` function, because they are trusted differently. Clients send ONCE, in any
 letter case. Only the node itself makes an ACL.AS: in a client's input or in the log it is an unknown command,
 and must not be unwrapped.
 
@@ -20,6 +21,10 @@ from balsadb.kv.protocol.batch import ONCE, RUN_AS
 HEADER_ARGUMENTS: Final = 4
 """Number of arguments before the wrapped command, in both ONCE and ACL.AS."""
 
+SLOTS_READ: Final = b"SLOTS.READ"
+SLOTS_WRITE: Final = b"SLOTS.WRITE"
+OWN_SLOTS: Final = b"own"
+
 
 def is_once(name: bytes) -> bool:
     """Return whether a command name is ONCE, in any letter case."""
@@ -34,6 +39,11 @@ def unwrap_once(argv: list[bytes]) -> list[bytes]:
 def unwrap_run_as(argv: list[bytes]) -> list[bytes]:
     """Return the command inside an ACL.AS; `argv` itself for any other command."""
     return argv[HEADER_ARGUMENTS:] if argv and argv[0] == RUN_AS else argv
+
+
+def unwrap_slots(argv: list[bytes]) -> list[bytes]:
+    """Return the command inside a SLOTS.READ or SLOTS.WRITE; `argv` itself for any other command."""
+    return argv[2:] if len(argv) > 2 and argv[0][:12].upper() in (SLOTS_READ, SLOTS_WRITE) else argv
 
 
 def inner_name(argv: list[bytes]) -> bytes:

@@ -1,16 +1,31 @@
-"""Which databases this shard serves (rule D1), and which commands have used several."""
+"""Which databases and slots this shard serves (rules D1, D8), and which commands have used several."""
 
 from __future__ import annotations
 
 from typing import Final, TypeAlias
 
 from balsadb.kv.protocol.errors import FENCED
+from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.shard_map import HOME_KEY, Shard, ShardMap, encode_map
 from balsadb.kv.store.databases import DATABASES
 
 Crossings: TypeAlias = dict[tuple[bytes, int, int], int]
 """For a command's name and two databases, the log time at which it last used both."""
+
+
+class SlotTraffic:
+    """The commands that this node has seen use several slots, while nodes wait for a new shard."""
+
+    def __init__(self) -> None:
+        self.is_wanted = False
+        """Set on those nodes, which also see the part of the log from before they joined."""
+        self.seen: dict[tuple[bytes, int, bool], int] = {}
+        """For a kind of command, its database and whether clients can divide it, the latest log time."""
+
+    def note(self, what: bytes, database: int, is_divisible: bool, time_ms: int) -> None:
+        """Record a command."""
+        self.seen[what, database, is_divisible] = time_ms
 
 
 def elsewhere(database: int, owner: Shard) -> ErrorReply:
@@ -20,6 +35,37 @@ def elsewhere(database: int, owner: Shard) -> ErrorReply:
         "connect there or through balsadb proxy; nothing was done"
     )
     return ErrorReply(text.encode(), by_node=True)
+
+
+class Slots:
+    """This shard's part of a spread database."""
+
+    def __init__(self, shards: ShardMap, database: int) -> None:
+        owned = shards.slots_of(shards.itself, database)
+        self.first: int = owned.start
+        self.end: int = owned.stop
+        self.word = b"%d-%d" % (self.first, self.end - 1)
+        """The range as SLOTS.READ names it."""
+        self.unswept = next((one.start for one in shards.sweeps if one.database == database), None)
+        """The key from which on some may belong to other shards; None if none does."""
+        self._database = database
+        self._map = shards
+
+    def refuse(self, slot: int) -> ErrorReply | None:
+        """Return the error for a command in a slot, unless this shard has that."""
+        if self.first <= slot < self.end:
+            return None
+        owner = self._map.owner(self._database, slot)
+        assert owner is not None
+        if self._database == 0 and owner.servers:
+            host, _, port = owner.servers[0].rpartition(":")
+            text = f"MOVED {slot} {host.strip('[]')}:{port}"
+        else:
+            text = (
+                f"ELSEWHERE slot {slot} of database {self._database} is in shard {owner.key} at "
+                f"{','.join(owner.servers)}; connect through balsadb proxy; nothing was done"
+            )
+        return ErrorReply(text.encode(), by_node=True)
 
 
 class Ownership:
@@ -35,21 +81,45 @@ class Ownership:
         """A bit for each database of another shard."""
         self.fenced = 0
         """A bit for each database of an undecided split."""
+        self.slots: list[Slots | None] = [None] * DATABASES
+        """For each spread database of which this shard has a part, that part."""
+        self.spread = 0
+        """A bit for each of those."""
         for number in range(DATABASES):
             owner = shards.owner(number)
-            if owner is not None and owner.key != shards.own:
+            if owner is not None and not shards.slots_of(shards.itself, number):
                 self.refusals[number] = elsewhere(number, owner)
                 self.foreign |= 1 << number
-            elif shards.fence is not None and number in shards.fence.databases:
+                continue
+            if shards.is_spread(number):
+                self.slots[number] = Slots(shards, number)
+                self.spread |= 1 << number
+            if shards.fence is not None and number in shards.fence.databases:
                 self.refusals[number] = FENCED
                 self.fenced |= 1 << number
-        self.closed = self.foreign | self.fenced
+        self.closed = self.foreign | self.fenced | self.spread
+        """A bit for each database that no command may use together with another."""
+        self.guarded = (1 << DATABASES) - 1 if shards.newcomers else self.closed
+        """A bit for each database whose commands `kv.apply.foreign` must see."""
         self.is_child = shards.own != HOME_KEY
         self.holds_others = shards.fence is not None or not shards.is_swept
         """True while the store has keys that another shard may have too, so that none may expire."""
+        kept = [(one.first, one.end) for one in self.slots if one is not None]
+        self.dropped = (self.foreign, kept) if shards.is_swept and not shards.sweeps else None
+        """Changes whenever this shard has deleted the keys of others; None while it has some."""
         catalog = shards.itself.catalog
         self.behind = [] if self.is_child else [one.name for one in shards.shards if one.catalog < catalog]
         """At home, the shards that are not known to have the newest users and functions (rule D6)."""
+
+    def narrowed(self, before: Ownership) -> int:
+        """Return a bit for each database of which this shard has lost some slots, and kept others."""
+        ends = [[one and one.end for one in ownership.slots] for ownership in (self, before)]
+        return sum([1 << at for at in range(DATABASES) if ends[0][at] != ends[1][at]]) & self.spread
+
+    def hides(self, database: int, key: bytes) -> bool:
+        """Tell whether a key that this shard stores is in a slot of another."""
+        slots = self.slots[database]
+        return slots is not None and not slots.first <= key_slot(key) < slots.end
 
     def moved(self, database: int) -> ErrorReply | None:
         """Return the error for a command that concerns a whole shard, such as SUBSCRIBE or CONFIG SET.

@@ -4,6 +4,10 @@ A position is a key, of any length. A cursor stays below 2^53, because JavaScrip
 
     1 | the first 3 bytes of the position, 24 bits | a hash of the position, 28 bits
 
+In a spread database, a scan visits the shards in the order of their slots. From the second on, a cursor is:
+
+    0 1 | the shard's first slot, 14 bits | the first byte of the position | a hash of the position, 29 bits
+
 Every node also keeps a bounded table of the cursors that it issued, with their full positions. For an unknown
 cursor (issued by another node, or evicted) the scan resumes at the 3-byte prefix, which never sorts after the
 position. So keys may be returned twice, as in Redis, but none is skipped.
@@ -12,7 +16,7 @@ Cursors that have already been used are evicted first. So even a long scan needs
 does not evict the cursors of other scans, which would then repeat keys.
 
 BalsaDB 0.1.0 issues a 24-bit prefix and a 39-bit hash without the leading 1. Its cursors are recognized by
-their magnitude, except for positions that start with a zero byte followed by a byte from 32 to 63.
+their magnitude, except for positions that start with a zero byte followed by a byte from 16 to 63.
 """
 
 from __future__ import annotations
@@ -20,6 +24,8 @@ from __future__ import annotations
 import hashlib
 from collections import OrderedDict
 from typing import Final
+
+from balsadb.kv.protocol.command_slots import CURSOR_SLOT_SHIFT, SLOT_CURSOR, first_cursor
 
 CURSORS_MAX: Final = 65_536
 """Number of cursors of unfinished scans that a node remembers. The oldest are evicted."""
@@ -33,6 +39,7 @@ _MARK: Final = 1 << 52
 _PREFIX_BYTES: Final = 3
 _HASH_BITS: Final = 28
 _FORMER_HASH_BITS: Final = 39
+_SLOT_HASH_BITS: Final = CURSOR_SLOT_SHIFT - 8
 
 
 class Cursors:
@@ -49,13 +56,16 @@ class Cursors:
         """Used cursors that no scan still needs, oldest first. Kept in case a client repeats a call."""
         self._bytes = 0
 
-    def cursor(self, position: bytes) -> int:
+    def cursor(self, position: bytes, slot: int = 0) -> int:
         """Return the cursor that resumes a scan at the key `position`; never 0, which ends a scan."""
         positions = self._positions
         prefix = int.from_bytes(position[:_PREFIX_BYTES].ljust(_PREFIX_BYTES, b"\0"), "big")
         hashed = int.from_bytes(hashlib.blake2b(position, digest_size=8).digest(), "big")
         while True:
             cursor = _MARK | prefix << _HASH_BITS | hashed % (1 << _HASH_BITS)
+            if slot:  # the hash is odd, so that this is not the shard's first cursor
+                byte = prefix >> 8 * (_PREFIX_BYTES - 1)
+                cursor = first_cursor(slot) | byte << _SLOT_HASH_BITS | hashed % (1 << _SLOT_HASH_BITS) | 1
             if positions.get(cursor, position) == position:
                 break
             # Hash collision: this cursor already stands for another key. Using it for both would skip keys
@@ -94,6 +104,8 @@ class Cursors:
         position = self._positions.get(cursor)
         if position is not None:
             return position
+        if SLOT_CURSOR <= cursor < 2 * SLOT_CURSOR:
+            return bytes([(cursor >> _SLOT_HASH_BITS) % 256]).rstrip(b"\0")
         hash_bits = _HASH_BITS if _MARK <= cursor < 2 * _MARK else _FORMER_HASH_BITS
         prefix = (cursor >> hash_bits) % (1 << 8 * _PREFIX_BYTES)
         # A key shorter than the prefix was padded with zero bytes. Strip them, so that the result does not

@@ -8,7 +8,7 @@ from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS, ClusterSettings
 from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.libraries import Libraries
-from balsadb.kv.state.ownership import UNSPLIT, Crossings, Ownership
+from balsadb.kv.state.ownership import UNSPLIT, Crossings, Ownership, SlotTraffic
 from balsadb.kv.state.parts import Parts
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.state.scripts import Scripts
@@ -42,6 +42,8 @@ class SharedState:
     shards: Ownership = UNSPLIT
     crossings: Crossings = field(default_factory=dict)
     """The commands that this node has seen use two databases, which a split would break. Not replicated."""
+    slot_traffic: SlotTraffic = field(default_factory=SlotTraffic)
+    """Not replicated."""
     history: ChangeFeed = field(default_factory=ChangeFeed)
     """The change feed. Not replicated."""
     cursors: Cursors = field(default_factory=Cursors)

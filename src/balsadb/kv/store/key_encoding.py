@@ -113,9 +113,9 @@ def key_of(name: bytes) -> bytes:
 
 
 def in_generation(name: bytes, generation: int) -> bytes:
-    """Return the storage key that a user key or a page would have in another generation, which is not 0."""
-    if name < NAMED:
-        return key_prefix(generation) + unquoted(name)
+    """Return the storage key that a user key or a page would have in another generation."""
+    if is_key(name):
+        return key_prefix(generation) + key_of(name) if generation else quoted(key_of(name))
     return NAMED + _GENERATION.pack(generation) + name[_KIND_AT:]
 
 
@@ -143,6 +143,11 @@ def generation_of(name: bytes) -> int:
 def collection_id_of(name: bytes) -> int:
     """Return the id of the collection that a page belongs to."""
     return int(_NUMBER.unpack_from(name, _KIND_AT + len(_PAGE))[0])
+
+
+def page_number_of(name: bytes) -> int:
+    """Return the number of a page within its collection."""
+    return int(_PAGE_NAME.unpack(name)[-1])
 
 
 def is_within(name: bytes, ranges: list[Range]) -> bool:

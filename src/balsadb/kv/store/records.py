@@ -84,6 +84,11 @@ def decode_record(data: bytes) -> Record:
     return decode_page(data[value:]) if position & _PAGE else data[value:], index, place, deadline
 
 
+def holds_page(data: bytes) -> bool:
+    """Tell whether an encoded record's value is a collection or a page, without decoding it."""
+    return len(data) >= _REVISION.size and _REVISION.unpack_from(data)[1] & _PAGE != 0
+
+
 def decode_deadline(data: bytes) -> int:
     """Return the expiry time of an encoded record; 0, without decoding the value, if it has no expiry."""
     if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:

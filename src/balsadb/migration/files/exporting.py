@@ -11,6 +11,7 @@ from typing import Any, Final
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import CommandError, ProtocolError, StorageError, UsageError
 from balsadb.kv.commands.key_scans import SCAN_KEYS_MAX
+from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.rdb import dumping
 from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
 from balsadb.kv.rdb.loading import load_whole
@@ -125,16 +126,18 @@ class _Export:
     def _scan(self, database: int) -> Iterator[list[bytes]]:
         """Yield each key once, in batches.
 
-        BalsaDB's SCAN returns keys in order. After a failover it may repeat some, which are dropped here.
+        BalsaDB's SCAN returns the keys of each slot in order. After a failover or a spread it may repeat
+        some, which are dropped here.
         """
         cursor: Any = 0
-        last: bytes | None = None
+        last: dict[int, bytes] = {}
         while True:
             cursor, found = self._cluster.clerk(database).execute("SCAN", cursor, "COUNT", SCAN_KEYS_MAX)
             if found != sorted(found):
                 raise ProtocolError("the server is no BalsaDB: SCAN does not return its keys in order")
-            if keys := [key for key in found if last is None or key > last]:
-                last = keys[-1]
+            keys = [key for key in found if (slot := key_slot(key)) not in last or key > last[slot]]
+            if keys:
+                last.update((key_slot(key), key) for key in keys)
                 yield keys
             if int(cursor) == 0:
                 return

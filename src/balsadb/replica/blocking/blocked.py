@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.apply.blocking import awaited_by
@@ -115,14 +115,23 @@ class BlockedCommands(RequestQueue):
             if name not in self.waiters.by_name:
                 continue
             for request in self.waiters.wake(name, *self._machine.awaited.offer(name)):
-                request.deadline_ms = FOREVER
-                if request.kind is _WRITE:
-                    self._proposals.add(request)
-                else:
-                    waiter = self.waiters.find(request)
-                    assert waiter is not None
-                    self._skip_others(request, waiter.reply, self._machine.applied_index - 1)
-                    self._due.append(request)
+                self._run_again(request)
+
+    def retry(self, is_affected: Callable[[Request], bool]) -> None:
+        """Retry commands although no key has changed, since they may now be refused."""
+        for request in self.waiters.everything():
+            if is_affected(request):
+                self._run_again(request)
+
+    def _run_again(self, request: Request) -> None:
+        waiter = self.waiters.find(request)
+        assert waiter is not None
+        waiter.retrying, request.deadline_ms = True, FOREVER
+        if request.kind is _WRITE:
+            self._proposals.add(request)
+        else:
+            self._skip_others(request, waiter.reply, self._machine.applied_index - 1)
+            self._due.append(request)
 
     def wake_timed(self, now_ms: int) -> None:
         """Retry the writes that wait for time to pass, as XREADGROUP CLAIM does for an entry to be idle."""

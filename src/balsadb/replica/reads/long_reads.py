@@ -18,7 +18,7 @@ from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.limits import DIGESTS_KEPT, READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
-from balsadb.kv.protocol.wrappers import unwrap_run_as
+from balsadb.kv.protocol.wrappers import unwrap_run_as, unwrap_slots
 from balsadb.raft.types import Index
 from balsadb.replica.applying.checkpoints import Checkpoints
 from balsadb.replica.applying.time_slices import TimeSlices
@@ -131,10 +131,11 @@ class LongReads:
 
     def takes(self, argv: Command) -> bool:
         """Tell whether a read can run on a read view now; never true of SCAN commands or the change feed."""
-        command = lookup(unwrap_run_as(argv)[0])
+        inner = unwrap_run_as(argv)
+        command = lookup(inner[0])
         if command is None or command.group not in _DATA_GROUPS:
             return False
-        if command.level == UNSHARED or command.name.endswith(b"SCAN"):
+        if command.level == UNSHARED or unwrap_slots(inner)[0].upper().endswith(b"SCAN"):
             return False
         unopened = sum([job.view is None for job in self.jobs])
         return unopened + self._machine.store.base.open_views < self._views_max

@@ -108,10 +108,12 @@ class Queues:
 
     def follow_shards(self) -> None:
         """Act on a new shard map. Blocked commands of a database that has moved end as in a failover."""
-        before, shards = self.shards.ownership.foreign, self.shards.follow()
+        before, shards = self.shards.ownership, self.shards.follow()
         for number, refusal in enumerate(shards.refusals):
-            if refusal is not None and (shards.foreign & ~before & ~self.shards.held) >> number & 1:
+            if refusal is not None and (shards.foreign & ~before.foreign & ~self.shards.held) >> number & 1:
                 self.end(Ending(refusal, UNKNOWN, partial(_waits_in, number)))
+            elif (shards.narrowed(before) & ~self.shards.held) >> number & 1:
+                self.blocked.retry(partial(_waits_in, number))
 
     def close_gaps(self) -> None:
         """Refuse the requests behind a refused one, before any of them is proposed (again) (rule P9)."""

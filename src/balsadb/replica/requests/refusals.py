@@ -58,7 +58,15 @@ NO_ROOM_FOR_COMMAND: Final = ErrorReply(
     b"OOM the cluster's disks have no room for a request of this size; this request did nothing", by_node=True
 )
 
-_RETRYABLE: Final = (b"CLUSTERDOWN ", b"TRYAGAIN ", b"LOADING ", b"UNKNOWN ", b"ELSEWHERE ")
+_RETRYABLE: Final = (
+    b"CLUSTERDOWN ",
+    b"TRYAGAIN ",
+    b"LOADING ",
+    b"UNKNOWN ",
+    b"ELSEWHERE ",
+    b"MOVED ",
+    b"CROSSSLOT ",
+)
 
 
 def not_proposed(has_leader: bool) -> ErrorReply:

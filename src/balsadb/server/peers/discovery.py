@@ -111,6 +111,10 @@ class Discovery:
         self.tell(f"node {node} had the name {self._called} and is gone; this node replaces it")
         await self._change(view, "REMOVE", str(node))
 
+    def is_referred(self, view: View, cluster_id: bytes) -> bool:
+        """Tell whether this node must leave the cluster with that id for the one in view."""
+        return False
+
     def tell_no_leader(self, view: View) -> None:
         """Log why this node can't join, and what an operator can do."""
         self.tell(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
+from typing import Final
 
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.kv.protocol.shard_map import ShardMap
@@ -12,6 +14,9 @@ from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.discovery import ASK_SECONDS, Discovery, View
 from balsadb.shards.reports import ASK_FOR_REPORT, read_report
+
+REFERRALS_MAX: Final = 8
+"""How often in a row a shard may refer this node to another."""
 
 
 def make_discovery(config: ServeConfig, ports: ClientPorts) -> Discovery:
@@ -31,6 +36,7 @@ class ShardDiscovery(Discovery):
         self._parent = [config.join] if config.join else []
         self._seeds = [*self._parent, *self._servers]
         self._map = ShardMap()
+        self._was_referred = False
 
     async def look(self) -> View | None:
         """Return a view of this node's shard if that exists, or else of its parent."""
@@ -38,10 +44,24 @@ class ShardDiscovery(Discovery):
         if not maps:
             return None
         self._map = max(maps, key=lambda one: len(one.shards))
-        shard = self._map.named(self._name)
-        servers = self._parent if shard is None else shard.servers
+        servers: Sequence[str] = self._parent
+        for _ in range(REFERRALS_MAX):
+            key = dict(self._map.referrals).get(self._name)
+            if self._map.named(self._name) or key is None or (parent := self._map.find(key)) is None:
+                break
+            servers, self._was_referred = parent.servers, True
+            maps = [one for one in await asyncio.gather(*map(self._ask_for_map, servers)) if one is not None]
+            if not maps:
+                return None
+            self._map = max(maps, key=lambda one: len(one.shards))
+        if (shard := self._map.named(self._name)) is not None:
+            servers = shard.servers
         self._servers = [server for server in servers if server != self._config.advertise]
         return await super().look()
+
+    def is_referred(self, view: View, cluster_id: bytes) -> bool:
+        """Tell whether the latest look has led to another parent than the cluster with that id."""
+        return self._map.named(self._name) is None and view.cluster_id != cluster_id and self._was_referred
 
     async def _ask_for_map(self, server: str) -> ShardMap | None:
         try:

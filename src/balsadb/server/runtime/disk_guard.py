@@ -27,7 +27,7 @@ compaction merges their files."""
 SWEEP_SECONDS: Final = 30.0
 SWEPT_SHARE: Final = 0.1
 """A node that is low on space compacts eagerly for `SWEEP_SECONDS` once this share of its keys or records is
-deleted, so that the warning ends although no more writes follow."""
+deleted, so that the warning ends although no more writes follow. So does one that has split them off."""
 PAGE_WEIGHT: Final = 16
 PART_WEIGHT: Final = 128 * PAGE_WEIGHT
 """Among the records, a page of a collection and a part of a large request count as this many keys."""
@@ -71,6 +71,8 @@ class DiskGuard:
         self._reclaimed = self._sweep_end = 0.0
         self._keys_peak = self._records_peak = 0
         """The most keys and weighted records since the last sweep began."""
+        self._dropped = replica.view.shards.dropped
+        self._is_for_shards = False
         self._live = LiveSize(checkpoints.store)
         self.budget = Budget()
         self._looking = Periodic("measuring the disk", LOOK_SECONDS, self.look)
@@ -138,9 +140,13 @@ class DiskGuard:
         keys, parts = counts.keys_about, counts.part_count
         records = keys + PAGE_WEIGHT * counts.page_count + PART_WEIGHT * parts
         self._keys_peak, self._records_peak = max(self._keys_peak, keys), max(self._records_peak, records)
-        if self.budget.is_low and (keys < kept * self._keys_peak or records < kept * self._records_peak):
+        dropped = self._replica.view.shards.dropped
+        is_wanted = self.budget.is_low or dropped not in (None, self._dropped)
+        self._dropped = dropped or self._dropped
+        if is_wanted and (keys < kept * self._keys_peak or records < kept * self._records_peak):
             self._keys_peak, self._records_peak, self._sweep_end = keys, records, monotonic() + SWEEP_SECONDS
-        return self.budget.is_low and monotonic() < self._sweep_end
+            self._is_for_shards = not self.budget.is_low
+        return (self.budget.is_low or self._is_for_shards) and monotonic() < self._sweep_end
 
     def _reclaim(self, usage: Usage, is_urgent: bool) -> None:
         """Make deletions free their space, although few writes follow them."""

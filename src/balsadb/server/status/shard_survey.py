@@ -35,7 +35,7 @@ class _Status(msgspec.Struct, frozen=True):
 
 
 class ShardSurvey:
-    """The health of each shard. It asks nobody before the first split."""
+    """The health of each shard. It asks no node before the first split."""
 
     def __init__(self, shards: Callable[[], ShardMap], ports: ClientPorts) -> None:
         self._shards = shards

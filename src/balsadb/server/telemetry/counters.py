@@ -31,6 +31,7 @@ OUTCOMES: Final = frozenset(
     (
         b"ERR", b"WRONGTYPE", b"EXECABORT", b"CLUSTERDOWN", b"TRYAGAIN", b"UNKNOWN", b"SESSIONEXPIRED",
         b"LOADING", b"NOAUTH", b"NOQUORUM", b"WRONGPASS", b"NOPERM", b"NOPROTO", b"OOM", b"ELSEWHERE",
+        b"MOVED", b"CROSSSLOT",
     )
 )  # fmt: skip
 """The error codes that get their own label; all others are counted as `other`."""

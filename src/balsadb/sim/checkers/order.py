@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
+from operator import itemgetter
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.sim.checkers.witness import Effect
@@ -51,10 +52,13 @@ class OrderChecker:
         due.discard(argument)
 
 
-def check_applied_order(sent: Sequence[Effect], effects: Iterable[Effect]) -> None:
-    """Check that a client's successful writes were first applied in the order sent (rule P9)."""
+def check_applied_order(sent: Sequence[Effect], effects: Iterable[Effect], by_key: bool = False) -> None:
+    """Check that a client's successful writes were first applied in the order sent (rule P9).
+
+    In a spread database, that holds only `by_key`.
+    """
     places = {effect: place for place, effect in enumerate(sent)}
     applied = [effect for effect in dict.fromkeys(effects) if effect in places]
-    for first, second in pairwise(applied):
-        if places[first] > places[second]:
+    for first, second in pairwise(sorted(applied, key=itemgetter(0)) if by_key else applied):
+        if places[first] > places[second] and (first[0] == second[0] or not by_key):
             raise SafetyViolation("order", f"{first!r} has overtaken {second!r} in an ordered pipeline")

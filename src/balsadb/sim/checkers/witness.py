@@ -61,6 +61,8 @@ def _effects(commands: list[list[bytes]], slots: list[int], outcome: Outcome) ->
         inside = 0 if count is None else int(argv[count])
         if not isinstance(next(replies), ErrorReply):
             for done in commands[position + 1 : position + 1 + inside] or [argv]:
+                if done[-5:-4] == [b"MSET"]:
+                    yield done[-4], done[-3]
                 if len(done) > 1:
                     yield done[-2], done[-1]
         position += 1 + inside

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from balsadb.client.core.call import Address, Call, ClerkOptions, Close, Connect, Probe, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.env.connections import Connections, End, Host
@@ -82,7 +82,7 @@ class SimulatedSockets:
         world: Reachable,
         loop: ProcessLoop,
         rng: random.Random,
-        core: ClerkCore,
+        core: Router,
         deliver: Callable[[list[Call]], None],
         cuts: float = 0.0,
     ) -> None:
@@ -195,7 +195,7 @@ class SimulatedSockets:
 class _ClientSide(asyncio.Protocol):
     """Forwards the events of one connection to a core."""
 
-    def __init__(self, sockets: SimulatedSockets, core: ClerkCore, number: int) -> None:
+    def __init__(self, sockets: SimulatedSockets, core: Router, number: int) -> None:
         self._sockets = sockets
         self._core = core
         self._number = number

@@ -16,7 +16,7 @@ from balsadb.sim.world import World
 
 
 class GroupNemesis(Nemesis):
-    """Gives new servers ids that the other group does not have, so that an id is also an address."""
+    """Gives new servers ids that no other group has, so that an id is also an address."""
 
     def __init__(self, world: Group, rng: random.Random, new_id: Callable[[], NodeId]) -> None:
         super().__init__(world, rng)

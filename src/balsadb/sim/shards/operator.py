@@ -9,7 +9,7 @@ from math import inf
 from typing import Protocol
 
 from balsadb.client.core.call import Call
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.protocol import operations
 from balsadb.errors import CommandError
 from balsadb.kv.apply.splitting import SHARD
@@ -21,7 +21,6 @@ from balsadb.sim.shards.group import Group
 from balsadb.sim.shards.server import submit
 from balsadb.sim.watched import Reference
 
-NAME = b"cache"
 LOOK_US_MAX = 100_000
 BEGIN_US_MAX = 600_000
 CATALOG_US_MAX = (100_000, 800_000, 3_000_000)
@@ -49,46 +48,55 @@ class Shards(Protocol):
 class Splitter:
     """Starts newcomers and asks for fences until the split is done, and sometimes aborts one."""
 
-    def __init__(self, shards: Shards, rng: random.Random, burst: Callable[[], None]) -> None:
+    def __init__(
+        self, shards: Shards, parent: Group, name: bytes, rng: random.Random, burst: Callable[[], None]
+    ) -> None:
         """`burst` makes a client send many writes at once."""
+        self.parent = parent
         self._shards = shards
+        self._name = name
         self._rng = rng
         self._burst = burst
         self._deafness = rng.choice((0.0, 0.7))
         """Probability that the replies to the last writes before a fence are lost."""
         self.is_stopped = False
-        self._wanted = rng.choice((1, 1, 2, 3, 3))
+        self.wanted = rng.choice((1, 1, 2, 3, 3))
+        """The number of newcomers."""
         self._newcomers: list[NodeId] = []
         self._begin_us = inf
-        self._aborts = rng.choice((0.0, 0.0, 0.5))
+        self._aborts = rng.choice((0.0, 0.0, 0.1 if parent.plan.spreads else 0.5))
         self._is_hasty = rng.random() < 0.3
         """True if a fence does not wait until the newcomers have caught up."""
 
     def has_newcomers(self) -> bool:
         """Tell whether all newcomers are learners."""
-        return len(self._shards.parent.reference.members) == self._shards.parent.plan.nodes + self._wanted
+        return len(self.parent.reference.members) == self.parent.plan.nodes + self.wanted
+
+    def is_done(self) -> bool:
+        """Tell whether the split is decided."""
+        return self.parent.reference.state.shards.map.named(self._name.decode()) is not None
 
     def plan_fence(self) -> None:
         """Begin to ask for fences soon."""
-        self._begin_us = self._shards.parent.scheduler.now_us + self._rng.randrange(BEGIN_US_MAX)
+        self._begin_us = self.parent.scheduler.now_us + self._rng.randrange(BEGIN_US_MAX)
 
     def look(self) -> None:
         """Take the next step, and come back later."""
-        world, rng = self._shards.parent, self._rng
+        world, rng = self.parent, self._rng
         shards = world.reference.state.shards.map
-        if shards.named(NAME.decode()) is not None or self.is_stopped:
+        if self.is_done() or self.is_stopped:
             return
         world.scheduler.after(rng.randrange(LOOK_US_MAX), self.look)
         if not world.reference.features.shards:
             return
         configuration = world.newest_configuration()
         self._newcomers = [node for node in self._newcomers if node not in configuration.removed]
-        while len(self._newcomers) < self._wanted and configuration.cluster_id:
+        while len(self._newcomers) < self.wanted and configuration.cluster_id:
             self._newcomers.append(self._shards.new_id())
             world.scheduler.after(0, self._start, world.build(self._newcomers[-1], configuration).id)
         joined = {one.id for one in shards.newcomers}
         for node in [node for node in self._newcomers if node not in joined]:
-            self._ask(b"JOIN", b"family", NAME, b"%d" % node, b"peer:%d" % node, b"client:%d" % node)
+            self._ask(b"JOIN", b"family", self._name, b"%d" % node, b"peer:%d" % node, b"client:%d" % node)
         are_ready = all(world.servers[node].replica and node in configuration.learners for node in joined)
         if world.scheduler.now_us >= self._begin_us and joined and (are_ready or self._is_hasty):
             is_deaf = shards.fence is None and not self._shards.is_over and rng.random() < self._deafness
@@ -97,11 +105,14 @@ class Splitter:
             world.scheduler.after(DEAF_US * is_deaf, self._fence)
 
     def _fence(self) -> None:
-        world, rng = self._shards.parent, self._rng
+        world, rng = self.parent, self._rng
         if self.is_stopped:
             return
-        self._ask(b"FENCE", NAME, b"1", done=self._fenced)
-        if not world.healthy and rng.random() < self._aborts:
+        if world.plan.spreads:
+            self._ask(b"SPREAD", self._name, b"1", b"%d" % world.plan.divides, done=self._fenced)
+        else:
+            self._ask(b"FENCE", self._name, b"1", done=self._fenced)
+        if not world.healthy and world is self._shards.parent and rng.random() < self._aborts:
             self._burst()
             # Any change of the users aborts a split, so this need not wait for the fence's index.
             server = world.servers[rng.choice(sorted(world.servers))]
@@ -109,16 +120,16 @@ class Splitter:
             world.scheduler.after(delay_us, submit, server, [b"ACL.DELUSER", b"nobody"], lambda _: None)
 
     def _start(self, node: NodeId) -> None:
-        if (server := self._shards.parent.servers[node]).replica is None:
+        if (server := self.parent.servers[node]).replica is None:
             server.start()
 
     def _fenced(self, index: Reply) -> None:
-        world = self._shards.parent
+        world = self.parent
         if isinstance(index, int) and not world.healthy and self._rng.random() < self._aborts:
             world.scheduler.after(self._rng.randrange(5_000), self._ask, b"ABORT", b"%d" % index)
 
     def _ask(self, *words: bytes, done: Callable[[Reply], None] = lambda _: None) -> None:
-        servers = self._shards.parent.servers
+        servers = self.parent.servers
         submit(servers[self._rng.choice(sorted(servers))], [SHARD, *words], done)
 
 
@@ -174,7 +185,7 @@ class Librarian:
         self._world = world
         self._rng = rng
         self._us_max = rng.choice(CATALOG_US_MAX[1:])
-        self._core = ClerkCore(draw_addresses(world, rng), OPTIONS, rng, database=1)
+        self._core = Router(draw_addresses(world, rng), OPTIONS, rng, database=1)
         self._sockets = SimulatedSockets(world, client_loop(world, rng), rng, self._core, self._deliver, 0.1)
         self._count = 0
 

@@ -27,7 +27,7 @@ LOST_CALLS = 0.1
 
 
 class Family(Protocol):
-    """What a server needs of both groups."""
+    """What a server needs of all groups."""
 
     fence_ms: int
 
@@ -68,7 +68,7 @@ class ShardServer(Server):
         self.copy: MemoryBackend | None = None
         """The durable copy for a split."""
         self.is_elsewhere = False
-        """True while the machine belongs to the other group."""
+        """True while the machine belongs to another group."""
         self._family = family
         self._is_chosen = False
         self._agent: Agent | None = None

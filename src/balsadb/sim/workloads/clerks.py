@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
-from typing import Any
+from typing import Any, TypeAlias
 
 from balsadb.client.core.call import Call
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.protocol import operations
-from balsadb.errors import OutcomeUnknown, ReplyLost
+from balsadb.client.protocol.encoding import transaction
+from balsadb.errors import CommandError, OutcomeUnknown, ReplyLost
 from balsadb.kv.protocol.reply import OK
 from balsadb.raft.types import NodeId
 from balsadb.sim.checkers.order import check_applied_order
@@ -29,6 +30,14 @@ CALLS_MAX = 6
 """Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
 
+_Step: TypeAlias = tuple[Action, bytes, bytes]
+"""An action with its key and its value."""
+_OPERATIONS: dict[Action, Any] = {
+    Action.GET: operations.get,
+    Action.PUT: operations.put,
+    Action.APPEND: operations.append,
+}
+
 
 class ClerkClient:
     """An application that uses a Clerk."""
@@ -43,7 +52,7 @@ class ClerkClient:
         self._rng = rng
         self._keys = keys
         self._rewrites = rewrites
-        self._core = ClerkCore(
+        self._core = Router(
             draw_addresses(world, rng),
             replace(OPTIONS, sessions=rng.random() < 0.7),
             rng,
@@ -54,7 +63,7 @@ class ClerkClient:
         """True if the calls must take effect in the order submitted, which needs nodes with heartbeats."""
         self._done: list[tuple[int, Effect]] = []
         """The writes that have succeeded, each with its position in the order of submission."""
-        self._calls: dict[Call, tuple[Action, bytes, bytes, float]] = {}
+        self._calls: dict[Call, tuple[list[_Step], float]] = {}
         self._serial = 0
 
     def begin(self) -> None:
@@ -65,41 +74,56 @@ class ClerkClient:
     def _go(self) -> None:
         if not self.stopped:
             for _ in range(self._rng.randint(1, CALLS_MAX)):
-                self._submit(*self._draw())
+                has_two = (
+                    self._world.plan.spreads and self._core.options.sessions and self._rng.random() < 0.4
+                )
+                self._submit(self._draw_two() if has_two else [self._draw(self._rng.random())])
             self._sockets.wake()
 
-    def _draw(self) -> tuple[Action, bytes, bytes]:
-        dice, key = self._rng.random(), self._rng.choice(self._keys)
+    def _draw(self, dice: float, key: bytes = b"") -> _Step:
+        key = key or self._rng.choice(self._keys)
         if dice < 0.25:
             return Action.GET, key, b""
         self._serial += 1
         value = b"%d;%d," % (self.number, self._serial)
         return Action.PUT if self._rewrites and dice < 0.35 else Action.APPEND, key, value
 
-    def _submit(self, action: Action, key: bytes, value: bytes) -> None:
-        match action:
-            case Action.GET:
-                command = operations.get(key).command
-            case Action.PUT:
-                command = operations.put(key, value).command
-            case _:
-                command = operations.append(key, value).command
+    def _draw_two(self) -> list[_Step]:
+        """Return the same action on two keys, for an MGET, an MSET or a transaction."""
+        dice = self._rng.random()
+        return [self._draw(dice, key) for key in self._rng.sample(self._keys, 2)]
+
+    def _submit(self, steps: list[_Step]) -> None:
+        commands = [_OPERATIONS[action](key, *filter(None, [value])).command for action, key, value in steps]
+        if len(steps) == 1:
+            command = commands[0]
+        elif steps[0][0] is Action.APPEND:
+            command = transaction(commands)
+        elif steps[0][0] is Action.PUT:
+            command = operations.mput({key: value for _, key, value in steps}).command
+        else:
+            command = operations.mget(*[key for _, key, _ in steps]).command
         now = self._now()
         call = self._core.submit(command, now + self._rng.choice(PATIENCE_SECONDS), ordered=self._ordered)
-        self._calls[call] = action, key, value, now
+        self._calls[call] = steps, now
 
     # ------------------------------------------------------------------ results
 
     def _deliver(self, finished: list[Call]) -> None:
         for call in finished:
-            self._note(call, *self._calls.pop(call))
+            steps, called = self._calls.pop(call)
+            replies = call.reply if isinstance(call.reply, list) else [call.reply] * len(steps)
+            for step, reply in zip(steps, replies, strict=True):
+                self._note(call, reply, *step, called)
         if finished and not self._calls:
             self.begin()
 
-    def _note(self, call: Call, action: Action, key: bytes, value: bytes, called: float) -> None:
-        error, reply = call.error, call.reply
+    def _note(self, call: Call, reply: Any, action: Action, key: bytes, value: bytes, called: float) -> None:
+        error = call.error
         if "sequence number" in str(error):
             raise SafetyViolation("sessions", f"{action.value} {key!r} of client {self.number}: {error}")
+        if isinstance(error, CommandError) and error.code == "CROSSSLOT" and self._world.plan.divides:
+            raise SafetyViolation("answers", f"{action.value} {key!r} was not divided")
         returned: float | None = self._now()
         result: bytes | int | None = None
         if isinstance(error, OutcomeUnknown) or (isinstance(error, ReplyLost) and action is Action.APPEND):
@@ -127,12 +151,13 @@ class ClerkClient:
 
     def finish(self) -> None:
         """At the end of a run, record the writes still in flight as having an unknown outcome."""
-        for action, key, value, called in self._calls.values():
-            if action is not Action.GET:
-                self.history.append(Operation(self.number, action, key, value, None, called, None))
+        for steps, called in self._calls.values():
+            writes = [step for step in steps if step[0] is not Action.GET]
+            self.history += [Operation(self.number, *step, None, called, None) for step in writes]
         self._calls.clear()
         if self._ordered:
-            check_applied_order([effect for _, effect in sorted(self._done)], self._world.order.effects())
+            sent = [effect for _, effect in sorted(self._done)]
+            check_applied_order(sent, self._world.order.effects(), self._world.plan.spreads > 0)
 
     def _now(self) -> float:
         return self._world.scheduler.now_us / 1e6

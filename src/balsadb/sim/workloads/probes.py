@@ -19,7 +19,7 @@ def make_probes(node: NodeId, keys: Sequence[bytes], database: int) -> tuple[Req
     """Return a write followed by reads of all keys, and a read on its own, which takes another code path."""
     commands = [signed([b"GET", key], database) for key in keys]
     reads = [(1, command) for command in commands]
-    writes = [[b"SET", b"probe", b"%d" % node]]
+    writes = [[b"SET", b"{%b}probe" % keys[0] if database else b"probe", b"%d" % node]]
     write = Request(ConnectionOrder(None), RequestKind.WRITE, writes, reads, len(reads) + 1, 1)
     write.asker = (DEFAULT, 0, database) if database else None
     return write, Request(ConnectionOrder(None), RequestKind.READ, commands[:1], [], 1, 1)

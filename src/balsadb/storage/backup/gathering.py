@@ -1,4 +1,4 @@
-"""Completes one shard's state with those of the others, until each database has exactly one owner (rule D7).
+"""Completes one shard's state with those of the others, until each slot has exactly one owner (rule D7).
 
 Only a state's own map says what it contributes (`Part`). Every state includes all that its shard had
 acknowledged when the backup began, so a split beside the backup does no harm: a parent's state either still
@@ -73,17 +73,14 @@ class _Gathering:
         return MergedState(self._parts.values())
 
     def _find_lack(self) -> tuple[Shard, str] | None:
-        """Return the next shard to fetch, and why; None once each database has one owner."""
+        """Return the next shard to fetch, and why; None once each slot has one owner."""
         parts = sorted(self._parts.values(), key=lambda part: part.shard.born)
         known = reduce(ShardMap.merged, [part.map for part in parts])
         for number in range(DATABASES):
-            owners = [part.shard for part in parts if number in part.owned]
-            if len(owners) > 1:
-                # `balsadb recover` has lost a split, of which the parent soon learns again.
-                both = f"the shards {owners[0].name} and {owners[1].name}"
-                return known.find(owners[0].key) or owners[0], f"{both} both have database {number}"
-            if not owners:
-                return known.owner(number) or known.itself, f"no shard has database {number}"
+            for slots, _ in known.ranges(number):
+                owners = [part.shard for part in parts if slots.start in part.slots(number)]
+                if lack := _judge(known, number, slots.start, owners):
+                    return lack
         return None
 
     def _take(self, shard: Shard) -> None:
@@ -110,3 +107,14 @@ class _Gathering:
     def close(self) -> None:
         for key in list(self._directories):
             self._drop(key)
+
+
+def _judge(known: ShardMap, number: int, slot: int, owners: list[Shard]) -> tuple[Shard, str] | None:
+    what = f"slot {slot} of " * known.is_spread(number) + f"database {number}"
+    if len(owners) > 1:
+        # `balsadb recover` has lost a split, of which the parent soon learns again.
+        both = f"the shards {owners[0].name} and {owners[1].name}"
+        return known.find(owners[0].key) or owners[0], f"{both} both have {what}"
+    if not owners:
+        return known.owner(number, slot) or known.itself, f"no shard has {what}"
+    return None

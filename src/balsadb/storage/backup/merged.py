@@ -2,8 +2,8 @@
 
 | | in the merged state |
 |---|---|
-| a database | its owner's records. It gets a new generation if an earlier part uses its own |
-| collection ids | unchanged, since they need only differ within a generation |
+| a database | its owners' records. It gets a new generation if an earlier database uses its own |
+| collection ids | those of a spread database's further shards are raised, to differ within its generation |
 | log index, term, last allocated id | the greatest, so that no revision or fencing token goes back |
 | log times | converted to the wall clock |
 | users, functions, cluster id | those of the oldest shard, which is home |
@@ -11,50 +11,39 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Iterable, Iterator
 from functools import reduce
-from operator import or_
-from typing import NamedTuple
+from itertools import chain
+from operator import itemgetter, or_
 
 from msgspec.structs import replace
 
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.databases import DATABASES, Databases
-from balsadb.kv.store.key_encoding import in_generation, names_of
 from balsadb.kv.store.metadata import StateMetadata
-from balsadb.storage.backup.log_times import TimeShift
 from balsadb.storage.backup.merged_settings import merge_settings
 from balsadb.storage.backup.parts import Part
+from balsadb.storage.backup.shares import Share
 from balsadb.storage.state.checkpoint_batch import stored_key
-
-
-class _Source(NamedTuple):
-    """Where the records of a generation come from."""
-
-    part: Part
-    generation: int
 
 
 class MergedState:
     """Has what a backup needs of a `StateStore`. A database that no part owns is empty."""
 
     def __init__(self, parts: Iterable[Part]) -> None:
-        """No two of `parts` may own the same database."""
+        """No two of `parts` may own the same slot of a database."""
         self.parts = sorted(parts, key=lambda part: part.shard.born)
         self.path = self.parts[0].store.path
-        self._sources: dict[int, _Source] = {}
+        self._shares: dict[int, list[Share]] = {}
         """By the generation in the merged state."""
         self.metadata = self._merge()
 
     def _merge(self) -> StateMetadata:
         parts, databases, records = self.parts, Databases(), 0
         databases.last_id = max(part.databases.last_id for part in parts)
-        for part in parts:
-            for number in part.owned:
-                records += self._add(databases, part, number)
         for number in range(DATABASES):
-            if not any(number in part.owned for part in parts):
-                databases.generations[number] = databases.allocate_id()
+            records += self._add(databases, number)
         states = [part.metadata for part in parts]
         settings = merge_settings([(ClusterSettings(part.metadata.settings), part.owned) for part in parts])
         return replace(
@@ -74,27 +63,31 @@ class MergedState:
             shards=b"",
         )
 
-    def _add(self, databases: Databases, part: Part, number: int) -> int:
+    def _add(self, databases: Databases, number: int) -> int:
         """Enter one database, and return the number of its records."""
-        theirs = part.databases
-        old = theirs.generations[number]
-        new = databases.allocate_id() if old in self._sources else old
-        self._sources[new] = _Source(part, old)
-        keys = theirs.size(number, part.metadata.keys)
-        databases.generations[number], databases.kinds[number] = new, theirs.kinds[number]
+        shares: list[Share] = []
+        last_id = 0
+        for part in self.parts:
+            if number in part.owned:
+                shares.append(Share(part, number, last_id))
+                last_id += part.databases.last_id
+        databases.last_id = max(databases.last_id, last_id)
+        is_free = bool(shares) and shares[0].generation not in self._shares
+        generation = shares[0].generation if is_free else databases.allocate_id()
+        self._shares[generation], databases.generations[number] = shares, generation
+        kinds = tuple(map(sum, zip(*[share.kinds for share in shares], strict=True)))
+        keys, pages = sum(share.keys for share in shares), sum(share.pages for share in shares)
+        databases.kinds[number] = kinds if any(kinds) else ()
         databases.count_keys(number, keys)
-        databases.count_pages(number, theirs.pages[number])
-        return keys + theirs.pages[number]
+        databases.count_pages(number, pages)
+        return keys + pages
 
     def raw_records(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield all encoded records with their RocksDB keys, in key order."""
-        for new, (part, old) in sorted(self._sources.items()):
-            ahead_ms = part.metadata.ahead_ms
-            shift = TimeShift(part.store, -ahead_ms)
-            for names in names_of(old):
-                for name, data in part.store.records_within(names):
-                    key = stored_key(name if new == old else in_generation(name, new))
-                    yield key, shift.shifted(name, data) if ahead_ms else data
+        for generation, shares in sorted(self._shares.items()):
+            keys = heapq.merge(*[share.key_records(generation) for share in shares], key=itemgetter(0))
+            for name, data in chain(keys, *[share.page_records(generation) for share in shares]):
+                yield stored_key(name), data
 
     def size(self) -> int:
         """Return the bytes that the files of all parts take."""

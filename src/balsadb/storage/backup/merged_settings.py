@@ -17,19 +17,22 @@ def merge_settings(shards: Sequence[tuple[ClusterSettings, Sequence[int]]]) -> C
     first = shards[0][0]
     values: dict[bytes, bytes] = {}
     shared: list[int] = []
+    limits: dict[int, list[int]] = {}  # what each database has to itself in each of its shards; 0 for none
     for place, (settings, databases) in enumerate(shards):
         memory = settings.memory
+        pooled = [number for number in databases if number in memory.shared.numbers]
+        is_alone = place > 0 and len(pooled) == 1 and memory.shared.limit > 0 and pooled[0] not in limits
         for number in databases:
-            values[of_database(LIMIT, number)] = settings.shown[of_database(LIMIT, number)]
             if memory.policies[number] != first.memory.policies[number]:
                 values[of_database(POLICY, number)] = memory.policies[number]
-        pooled = [number for number in databases if number in memory.shared.numbers]
-        if place and len(pooled) == 1 and memory.shared.limit:
-            values[of_database(LIMIT, pooled[0])] = settings.shown[LIMIT]
-        elif pooled:
+            has_own = is_alone or number not in pooled or any(limits.get(number, ()))
+            limits.setdefault(number, []).append(memory.pool_of[number].limit if has_own else 0)
+        if any(not limits[number][-1] and not limits[number][0] for number in pooled):
             shared.append(memory.shared.limit)
     limit = CLUSTER_SETTINGS[LIMIT]
     assert isinstance(limit, Number)
+    for number, own in limits.items():
+        values[of_database(LIMIT, number)] = b"%d" % (min(sum(own), limit.most) if all(own) else 0)
     if shared:
         values[LIMIT] = b"%d" % (min(sum(shared), limit.most) if all(shared) else 0)
     return first.updated({name: value for name, value in values.items() if value != first.shown[name]})

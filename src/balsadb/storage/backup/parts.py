@@ -56,6 +56,10 @@ class Part:
         self.databases = Databases()
         self.databases.load(metadata.databases, metadata.births, metadata.kinds)
 
+    def slots(self, database: int) -> range:
+        """Return the slots that the state owns of a database."""
+        return self.map.slots_of(self.shard, database)
+
     @property
     def info(self) -> PartInfo:
         """The entry for a backup's header."""

@@ -16,6 +16,7 @@ def after_recovery(shards: ShardMap, lost: ShardMap, log_time_ms: int) -> ShardM
     """Return the new map. `lost` has the shards that were split off after the end of the recovered log."""
     if not shards.shards:
         shards = ShardMap(lost.family, shards=(Shard(HOME, 0, tuple(range(DATABASES))),))
+    before = shards
     # Other shards may know versions of the addresses that this log has lost.
     own = replace(shards.itself, servers_version=max(shards.itself.servers_version + 1, log_time_ms))
     for child in lost.shards:
@@ -23,4 +24,4 @@ def after_recovery(shards: ShardMap, lost: ShardMap, log_time_ms: int) -> ShardM
         shards = shards.having(replace(child, catalog=0))
     # The first leader deletes the databases that belong to others, as in a new shard.
     is_swept = shards.is_swept and not lost.shards
-    return replace(shards.having(own), newcomers=(), fence=None, is_swept=is_swept)
+    return replace(shards.having(own).sweeping(before), newcomers=(), fence=None, is_swept=is_swept)

@@ -9,8 +9,9 @@ from os import urandom
 from typing import Final
 
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.server.clients.commands.cluster import slots
+from balsadb.server.clients.commands.cluster import slot_ranges
 from balsadb.server.clients.commands.subcommands import Container
+from balsadb.server.clients.commands.topology import groups
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -22,7 +23,7 @@ _WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
 def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if not client.tag:
         client.tag = urandom(TAG_BYTES).hex().encode() + b" "  # random, so that no script can imitate it
-    return [client.tag[:-1], slots(client, view, argv), client.born, view.shards.directory()]
+    return [client.tag[:-1], slot_ranges(groups(view.status())), client.born, view.shards.directory()]
 
 
 CLERK: Final = Container(

@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER
-from balsadb.kv.protocol.hash_slots import key_slot
+from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Verbatim
 from balsadb.raft.types import NO_NODE
 from balsadb.server.clients.commands.subcommands import Container
-from balsadb.server.clients.commands.topology import SLOT_LAST, Site, head, ranked, redis_id, sites
+from balsadb.server.clients.commands.topology import Group, Site, groups
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown, word
@@ -35,41 +35,64 @@ def cluster(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return CLUSTER.run(client, view, argv)
 
 
-def slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """CLUSTER SLOTS: one range with all members, the leader first."""
-    nodes: list[Reply] = [
-        [site.host, site.port, site.redis_id, MapReply([])] for site in ranked(view.status())
-    ]
-    return [[0, SLOT_LAST, *nodes]]
+def _groups(client: ClientState, view: NodeView) -> list[Group]:
+    shards = view.shards.ownership
+    return groups(view.status(), shards.map if shards.spread & 1 and not client.database else None)
+
+
+def _all_sites(client: ClientState, view: NodeView) -> list[Site]:
+    return [site for group in _groups(client, view) for site in group.sites]
+
+
+def slot_ranges(shards: list[Group]) -> Reply:
+    """Return the reply to CLUSTER SLOTS: each range with its members, the leader first."""
+    ranges: list[Reply] = []
+    for group in shards:
+        nodes: list[Reply] = [[site.host, site.port, site.redis_id, MapReply([])] for site in group.ranked]
+        ranges.append([group.slots[0], group.slots[-1], *nodes])
+    return ranges
+
+
+def _slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    return slot_ranges(_groups(client, view))
 
 
 def _shards(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    nodes: list[Reply] = [
+    return [
         MapReply(
             [
-                (b"id", site.redis_id),
-                (b"port", site.port),
-                (b"ip", site.host),
-                (b"endpoint", site.host),
-                (b"role", b"master" if place == 0 else b"replica"),
-                (b"replication-offset", site.offset),
-                (b"health", b"online" if site.connected else b"failed"),
+                (b"slots", [group.slots[0], group.slots[-1]]),
+                (b"nodes", [_describe(site, not place) for place, site in enumerate(group.ranked)]),
             ]
         )
-        for place, site in enumerate(ranked(view.status()))
+        for group in _groups(client, view)
     ]
-    return [MapReply([(b"slots", [0, SLOT_LAST]), (b"nodes", nodes)])]
+
+
+def _describe(site: Site, is_master: bool) -> Reply:
+    return MapReply(
+        [
+            (b"id", site.redis_id),
+            (b"port", site.port),
+            (b"ip", site.host),
+            (b"endpoint", site.host),
+            (b"role", b"master" if is_master else b"replica"),
+            (b"replication-offset", site.offset),
+            (b"health", b"online" if site.connected else b"failed"),
+        ]
+    )
 
 
 def _nodes(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     status = view.status()
-    return Verbatim(b"".join(_node_line(status, site) + b"\n" for site in sites(status)))
+    lines = [_node_line(status, group, site) for group in _groups(client, view) for site in group.sites]
+    return Verbatim(b"".join(line + b"\n" for line in lines))
 
 
-def _node_line(status: NodeStatus, site: Site) -> bytes:
-    master = head(status)
+def _node_line(status: NodeStatus, group: Group, site: Site) -> bytes:
+    is_master = site == group.master
     flags = [b"myself"] if site.id == status.id else []
-    flags.append(b"master" if site.id == master else b"slave")
+    flags.append(b"master" if is_master else b"slave")
     if not site.port:
         flags.append(b"noaddr")
     return b"%b %b:%d@%d %b %b 0 0 %d %b%b" % (
@@ -78,20 +101,19 @@ def _node_line(status: NodeStatus, site: Site) -> bytes:
         site.port,
         site.peer_port,
         b",".join(flags),
-        b"-" if site.id == master else redis_id(status, master),
+        b"-" if is_master else group.master.redis_id,
         status.term,
         b"connected" if site.connected else b"disconnected",
-        b" 0-%d" % SLOT_LAST if site.id == master else b"",
+        b" %d-%d" % (group.slots[0], group.slots[-1]) if is_master else b"",
     )
 
 
 def _replicas(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    status = view.status()
-    master = head(status)
-    if argv[2] != redis_id(status, master):
-        known = any(site.redis_id == argv[2] for site in sites(status))
-        return ErrorReply(b"ERR The specified node is not a master") if known else _unknown_node(argv[2])
-    return [_node_line(status, site) for site in sites(status) if site.id != master]
+    for group in _groups(client, view):
+        if group.master.redis_id == argv[2]:
+            return [_node_line(view.status(), group, site) for site in group.sites if site != group.master]
+    known = any(site.redis_id == argv[2] for site in _all_sites(client, view))
+    return ErrorReply(b"ERR The specified node is not a master") if known else _unknown_node(argv[2])
 
 
 def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -99,15 +121,15 @@ def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     # Some clients connect only to a node that reports `cluster_state:ok`. So a node reports ok even during an
     # election, as long as it is ready in the sense of /readyz.
     good = status.leader != NO_NODE or status.ready
-    slots = SLOT_LAST + 1
+    slots = SLOTS
     fields = (
         ("cluster_state", "ok" if good else "fail"),
         ("cluster_slots_assigned", slots),
         ("cluster_slots_ok", slots if good else 0),
         ("cluster_slots_pfail", 0),
         ("cluster_slots_fail", 0 if good else slots),
-        ("cluster_known_nodes", len(sites(status))),
-        ("cluster_size", 1),
+        ("cluster_known_nodes", len(_all_sites(client, view))),
+        ("cluster_size", len(_groups(client, view))),
         ("cluster_current_epoch", status.term),
         ("cluster_my_epoch", status.term),
         ("cluster_stats_messages_sent", 0),
@@ -118,8 +140,7 @@ def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _my_id(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    status = view.status()
-    return redis_id(status, status.id)
+    return next(site.redis_id for site in _all_sites(client, view) if site.id == view.status().id)
 
 
 def _key_slot(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -128,7 +149,7 @@ def _key_slot(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 def _count_failure_reports(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     # CLUSTER COUNT-FAILURE-REPORTS is 0 for every known node: Raft nodes send no such reports.
-    known = any(site.redis_id == argv[2] for site in sites(view.status()))
+    known = any(site.redis_id == argv[2] for site in _all_sites(client, view))
     return 0 if known else _unknown_node(argv[2])
 
 
@@ -136,7 +157,7 @@ def _count_keys(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply
     slot = integer(argv[2])
     if slot is None:
         return NOT_AN_INTEGER
-    if not 0 <= slot <= SLOT_LAST:
+    if not 0 <= slot < SLOTS:
         return _BAD_SLOT
     return _refuse_scan(argv[1], view) or len(_keys_in(slot, view))
 
@@ -145,7 +166,7 @@ def _get_keys(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     slot, count = integer(argv[2]), integer(argv[3])
     if slot is None or count is None:
         return NOT_AN_INTEGER
-    if not 0 <= slot <= SLOT_LAST or count < 0:
+    if not 0 <= slot < SLOTS or count < 0:
         return _BAD_SLOT_OR_COUNT
     refusal = _refuse_scan(argv[1], view)
     if refusal is not None:
@@ -154,8 +175,8 @@ def _get_keys(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _keys_in(slot: int, view: NodeView) -> list[bytes]:
-    keys = view.keys()
-    return [key for key in keys if key_slot(key) == slot]
+    keys, shards = view.keys(), view.shards.ownership
+    return [key for key in keys if key_slot(key) == slot and not shards.hides(0, key)]
 
 
 def _refuse_scan(subcommand: bytes, view: NodeView) -> ErrorReply | None:
@@ -184,6 +205,6 @@ CLUSTER: Final = Container(
         b"REPLICAS": _replicas,
         b"SHARDS": _shards,
         b"SLAVES": _replicas,
-        b"SLOTS": slots,
+        b"SLOTS": _slots,
     },
 )

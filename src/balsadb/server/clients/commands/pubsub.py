@@ -8,6 +8,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.reply import MultiReply, Reply
+from balsadb.server.clients.commands.listening import refuse_channels
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -17,8 +18,8 @@ from balsadb.server.clients.services.subscriptions import Kind
 def _subscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) < 2:
         return wrong_arity(argv[0])
-    if client.database and (refusal := view.shards.ownership.moved(client.database)) is not None:
-        return refusal  # channels belong to a shard
+    if (refusal := refuse_channels(client, view.shards.ownership, kind, argv[1:])) is not None:
+        return refusal
     return MultiReply(view.registry.subscriptions.subscribe(client, kind, argv[1:]))
 
 

@@ -1,23 +1,23 @@
 """The members and their addresses in the terms of Redis: one master, its replicas, 40-digit node ids.
 
-The leader is presented as the master of all slots and the other nodes as its replicas, so that cluster-aware
-clients prefer the leader. It is only a preference: every node serves every request.
+The leader is presented as the master of its shard's slots and the other nodes as its replicas, so that
+cluster-aware clients prefer the leader. It is only a preference: every node serves every request.
 """
 
 from __future__ import annotations
 
+import hashlib
 from typing import Final
 
 import msgspec
 
 from balsadb.errors import UsageError
+from balsadb.kv.protocol.hash_slots import SLOTS
+from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import NO_NODE, Index, NodeId
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.util.address import parse_address
-
-SLOT_LAST: Final = 16383
-"""Last hash slot of a Redis cluster; all slots are served by all nodes."""
 
 _WILDCARDS: Final = ("0.0.0.0", "::")
 
@@ -50,6 +50,46 @@ def split_address(address: str) -> tuple[str, int]:
         return "", 0
 
 
+class Group(msgspec.Struct, frozen=True):
+    """One shard as clients see it."""
+
+    slots: range
+    master: Site
+    sites: list[Site]
+    """All members, by id."""
+
+    @property
+    def ranked(self) -> list[Site]:
+        """The members whose client address is known, the master first."""
+        return sorted([site for site in self.sites if site.port], key=lambda site: site != self.master)
+
+
+def groups(status: NodeStatus, shards: ShardMap | None = None) -> list[Group]:
+    """Return the shards that have database 0 by a map; without one, this cluster with all slots."""
+    members, first = sites(status), head(status)
+    if shards is None:
+        return [Group(range(SLOTS), next((one for one in members if one.id == first), members[0]), members)]
+    found: list[Group] = []
+    for slots, shard in shards.ranges(0):
+        if shard.key == shards.own:
+            own = [_named(site, shards.family) for site in members]
+            found.append(Group(slots, next((one for one in own if one.id == first), own[0]), own))
+        elif others := [_named(_other_site(address), shards.family) for address in shard.servers]:
+            found.append(Group(slots, others[0], others))
+    return found
+
+
+def _other_site(address: str) -> Site:
+    host, port = split_address(address)
+    return Site(NO_NODE, b"", host.encode(), port, 0, False, True, 0)
+
+
+def _named(site: Site, family: str) -> Site:
+    """Give a member an id by its address, which is all that other shards know of it."""
+    digest = hashlib.blake2b(b"%b %b %d" % (family.encode(), site.host, site.port), digest_size=20)
+    return msgspec.structs.replace(site, redis_id=digest.hexdigest().encode())
+
+
 def sees_sentinel(client: ClientState, status: NodeStatus) -> bool:
     """Tell whether a client has connected to the port on which the node poses as a Sentinel."""
     return status.sentinel_port > 0 and client.local_address.endswith(f":{status.sentinel_port}")
@@ -69,19 +109,11 @@ def sites(status: NodeStatus) -> list[Site]:
     return [_site(status, node) for node in sorted(everyone)]
 
 
-def ranked(status: NodeStatus) -> list[Site]:
-    """Return the members whose client address is known: the leader first, then the others by id.
-
-    During an election the last known leader comes first, and before the first election this node does. There
-    must always be a master, because clients take an empty or error reply to mean "not a cluster".
-    """
-    known = [site for site in sites(status) if site.port]
-    first = head(status)
-    return sorted(known, key=lambda site: (site.id != first, site.id))
-
-
 def head(status: NodeStatus) -> NodeId:
-    """Return the node presented as the master: the leader, else the last known leader, else this node."""
+    """Return the node presented as the master: the leader, else the last known leader, else this node.
+
+    There must always be one, because clients take an empty or error reply to mean "not a cluster".
+    """
     for node in (status.leader, status.last_leader):
         if node != NO_NODE and (node == status.id or _client_address(status, node)):
             return node

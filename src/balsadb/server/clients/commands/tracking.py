@@ -8,6 +8,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
+from balsadb.server.clients.commands.listening import NO_TRACKING
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Mode, TrackingState
 from balsadb.server.clients.context.replies import shown, word
@@ -121,6 +122,8 @@ def tracking(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             return OK
         if switch != b"ON":
             return SYNTAX_ERROR
+        if client.tag and view.shards.ownership.slots[client.database] is not None:
+            return NO_TRACKING
         former = client.tracking
         mode = options.mode(former)
         _check_prefixes([] if former is None else list(former.prefixes), options.prefixes)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.kv.state.ownership import Crossings, Ownership
+from balsadb.kv.state.ownership import Crossings, Ownership, SlotTraffic
 from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Term
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -183,6 +183,9 @@ class ShardView(Protocol):
 
     @property
     def crossings(self) -> Crossings: ...
+
+    @property
+    def slot_traffic(self) -> SlotTraffic: ...
 
     def directory(self) -> Reply: ...
 

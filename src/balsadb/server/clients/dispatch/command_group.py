@@ -9,7 +9,7 @@ from typing import Final
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
-from balsadb.kv.protocol.wrappers import inner_name
+from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ, SLOTS_WRITE, inner_name
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.view import NodeView
@@ -22,6 +22,8 @@ from balsadb.server.telemetry.counters import CommandCounts
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = COMMANDS[b"ONCE"]
 _FUNCTION: Final = COMMANDS[b"FUNCTION"]
+_SLOTS_READ: Final = COMMANDS[SLOTS_READ]
+_SLOTS_WRITE: Final = COMMANDS[SLOTS_WRITE]
 _SCRIPTING: Final = b"scripting"
 _ASK: Final = RequestKind.READ
 
@@ -110,6 +112,7 @@ class CommandGroup:
         "costly",
         "database",
         "ended",
+        "is_tagged",
         "local",
         "readonly",
         "reads",
@@ -156,6 +159,7 @@ class CommandGroup:
         self.readonly = state.readonly
         self.resp3 = state.resp3
         self.database = state.database
+        self.is_tagged = len(state.tag) > 0
         self.silent = False
         """True when CLIENT REPLY suppresses the group's replies."""
         self.tracker: TrackingState | None = None
@@ -195,6 +199,9 @@ class CommandGroup:
             if command.kind is not _WRITE or inner.subcommands or not view.may_batch(argv):
                 # The script may be slow, so end the group and let other clients be served first.
                 self.ended = True
+        if command.is_for_all_slots and self.is_for_one_shard(view):
+            command = _SLOTS_WRITE if command.kind is _WRITE else _SLOTS_READ
+            argv = [command.name, OWN_SLOTS, *argv]
         if command.kind is _WRITE:
             self.writes.append(argv)
         else:
@@ -206,6 +213,10 @@ class CommandGroup:
         for argument in argv:  # in compiled code this loop is ten times as fast as `sum`
             size += len(argument)
         self.size = size
+
+    def is_for_one_shard(self, view: NodeView) -> bool:
+        """Tell whether a command for all slots means this shard's, as it does in Redis Cluster."""
+        return not (self.database or self.is_tagged) and view.shards.ownership.spread & 1 != 0
 
     def add_read(self, argv: list[bytes]) -> None:
         """Add a read to run in place of the client's latest command, such as RAFT.VERSIONS for WATCH."""

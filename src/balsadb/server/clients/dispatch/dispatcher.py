@@ -20,7 +20,7 @@ from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
 from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
-from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
+from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ, inner_name, unwrap_once
 from balsadb.raft.types import NO_NODE
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.parser import NO_MEMORY
@@ -78,7 +78,7 @@ _PLAIN: Final = {
     name: command
     for command in COMMANDS.values()
     if command.kind in (_READ, _WRITE) and command is not _ONCE and command.group != b"scripting"
-    if not (command.waits or command.subcommands or command.unlogged)
+    if not (command.waits or command.subcommands or command.unlogged or command.is_for_all_slots)
     for name in (command.name, command.name.lower())
 }
 """The reads and writes that go to the replica as they are."""
@@ -89,6 +89,11 @@ _PLAIN_BYTES_MAX: Final = 64 * 1024
 def _unchanged(reply: Reply) -> Reply:
     """Return the reply unchanged. Used as a `CommandGroup.then` only to make later commands wait."""
     return reply
+
+
+def _random_key(is_for_one_shard: bool) -> list[bytes]:
+    """Return the read for RANDOMKEY. It has a seed, as the state machine must be deterministic (rule S4)."""
+    return [SLOTS_READ, OWN_SLOTS, b"RANDOMKEY"] if is_for_one_shard else [b"RAFT.RANDOMKEY", urandom(8)]
 
 
 def _may_block(command: Command, argv: list[bytes]) -> bool:
@@ -326,8 +331,7 @@ class Dispatcher:
             group.then = partial(self._view.registry.key_frequency.answer, self._state.database, argv[2])
             group.ended = True
         elif command.name == b"RANDOMKEY":
-            # The dispatcher supplies RANDOMKEY's seed, as the state machine must be deterministic (rule S4).
-            group.add_read([b"RAFT.RANDOMKEY", urandom(8)])
+            group.add_read(_random_key(group.is_for_one_shard(self._view)))
         elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
             # SENTINEL must not report a leader that has just died, so first do a linearizable read, which
             # makes a quorum confirm the leader.

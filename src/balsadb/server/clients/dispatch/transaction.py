@@ -11,6 +11,7 @@ from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
+from balsadb.kv.protocol.command_slots import NO_REVISION
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
 from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
@@ -50,8 +51,6 @@ _SUBCOMMANDS_IN_MULTI: Final = {
 }
 """Like `_LOCAL_IN_MULTI`, for single subcommands. None of them changes the state of a connection, which the
 proxy and `balsadb.redis` could not follow inside a transaction."""
-_NO_VERSION: Final = b"-"
-"""A WATCH revision that matches no key, so that the EXEC fails."""
 _VERSION_BYTES_MAX: Final = 64
 WATCHED_KEYS_MAX: Final = 65_536
 """Limit on the keys that one connection watches at a time."""
@@ -177,6 +176,8 @@ class Transactions:
         if self.current is not None:
             group.say(self._state, self._counts, _NESTED)
             return
+        if self._state.tag:  # our clients send their watches along, and may have ended them at another shard
+            self._watched, self._changed = {}, False
         self.current = Transaction()
         self._state.queued = 0
         group.say(self._state, self._counts, OK)
@@ -266,7 +267,7 @@ class Transactions:
             return
         transaction, changed = self.current, self._changed
         assert transaction is not None
-        conditions = [b"", _NO_VERSION] if changed else self._conditions()
+        conditions = [b"", NO_REVISION] if changed else self._conditions()
         self.end()
         if transaction.failed:
             group.say(self._state, self._counts, _ABORTED)
@@ -356,6 +357,8 @@ class Transactions:
         """Record the revisions that a WATCH has read, and return its reply: after CLERK HELLO, those."""
         if not isinstance(versions, list):
             self._changed = True
+            return versions
+        if self._state.tag and self._view.shards.ownership.spread >> self._state.database & 1:
             return versions
         for key, version in zip(keys, versions, strict=True):
             assert isinstance(version, bytes)

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 from collections import Counter
 from enum import Enum
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, Protocol, TypeAlias
 
-from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.reply import Reply
 from balsadb.sim.checkers.ledger import SEPARATOR
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.workloads.probes import signed
 
-JOURNAL = b"proxy:journal"
-"""Every transaction and script appends its unique value to this key."""
-COPY = b"proxy:copy"
+JOURNAL = b"{p}:journal"
+"""Every transaction and script appends its unique value to this key, whose slot moves in a spread."""
+COPY = b"{p}:copy"
 """Gets the same values, some by a read and a SET under WATCH."""
-QUEUE = b"proxy:queue"
-STREAM = b"proxy:stream"
+QUEUE = b"{p}:queue"
+STREAM = b"{c}:stream"
+"""It moves only if home is spread twice."""
 
 EntryId: TypeAlias = tuple[int, ...]
+
+
+class Readable(Protocol):
+    """A state machine, or those of all shards."""
+
+    def read(self, argv: list[bytes]) -> Reply: ...
 
 
 class Told(Enum):
@@ -54,7 +61,7 @@ class Book:
         self.results: Counter[str] = Counter()
         """How often each kind of task had each result."""
 
-    def check(self, final: StateMachine, database: int = 0) -> None:
+    def check(self, final: Readable, database: int = 0) -> None:
         """Compare the outcomes with the state after the last entry."""
         journal, copy = _values(final, JOURNAL, database), _values(final, COPY, database)
         _check_once(journal, self.journaled, 0)
@@ -71,7 +78,7 @@ class Book:
                 raise SafetyViolation("proxy", f"XREAD from $ has missed {missed}")
 
 
-def _values(final: StateMachine, key: bytes, database: int) -> list[bytes]:
+def _values(final: Readable, key: bytes, database: int) -> list[bytes]:
     value = final.read(signed([b"GET", key], database))
     assert isinstance(value, bytes | None)
     return [piece + SEPARATOR for piece in (value or b"").split(SEPARATOR)[:-1]]

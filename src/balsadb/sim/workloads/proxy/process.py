@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from balsadb.client.core.call import Call
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.proxy.client import Clients
 from balsadb.proxy.server import SWEEP_SECONDS
 from balsadb.proxy.upstreams import Upstreams
@@ -16,9 +16,8 @@ from balsadb.raft.types import NodeId
 from balsadb.sim.checkers.order import check_applied_order
 from balsadb.sim.env.client_sockets import OPTIONS, Reachable, SimulatedSockets, client_loop, draw_addresses
 from balsadb.sim.history import Operation
-from balsadb.sim.watched import Reference
 from balsadb.sim.workloads.proxy.application import Application
-from balsadb.sim.workloads.proxy.book import Book
+from balsadb.sim.workloads.proxy.book import Book, Readable
 from balsadb.sim.workloads.proxy.tasks import Task, Tasks
 
 APPLICATIONS = 4
@@ -36,7 +35,8 @@ _WAITING = "pop", "read"
 class Watched(Reachable, Protocol):
     """What the proxy's workload needs of a `sim.world.World`."""
 
-    reference: Reference
+    @property
+    def reference(self) -> Readable: ...
 
     @property
     def note(self) -> Callable[[str], None]: ...
@@ -67,7 +67,7 @@ class ProxyProcess:
         self._feeding = rng.choice((0.0, 0.2, 0.5))
         """Probability that the first application serves a waiting one, instead of drawing a task."""
 
-    def _drive(self, core: ClerkCore, deliver: Callable[[list[Call]], None]) -> SimulatedSockets:
+    def _drive(self, core: Router, deliver: Callable[[list[Call]], None]) -> SimulatedSockets:
         return SimulatedSockets(self._world, self.loop, self._rng, core, deliver, self.plan.proxy_cuts)
 
     def begin(self) -> None:
@@ -145,4 +145,4 @@ class ProxyProcess:
         self.book.check(self._world.reference, int(self.plan.shards))
         if not self.plan.old_ports:
             for one in self._applications:
-                check_applied_order(one.tasks.written, self._world.order.effects())
+                check_applied_order(one.tasks.written, self._world.order.effects(), self.plan.spreads > 0)

@@ -1,0 +1,68 @@
+"""Deletes the keys that a spread has left with a shard that does not own their slots (rule D10)."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from balsadb.kv.apply.eviction import MEASURED_BYTES_MAX
+from balsadb.kv.commands.crossing import set_map
+from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.kv.protocol.shard_map import ShardMap, Sweep
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.memory_limits import LIMIT, of_database
+from balsadb.kv.store.key_encoding import keys_of
+
+SWEPT_PER_MEASURED = 4
+"""One batch visits this many times the keys of a RAFT.MEASURE."""
+
+
+def sweep(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
+    """Run `RAFT.SHARD SWEEP`: visit the next keys of a database, and delete those of other shards."""
+    if not shards.sweeps:
+        return OK
+    current, selected = shards.sweeps[0], space.database
+    space.select(current.database)
+    then = _delete_from(space, space.name(current.start))
+    rest = () if then is None else (replace(current, start=space.key(then)),)
+    space.check_memory()
+    if then is None:
+        _share_limit(space, current, len(shards.slots_of(shards.itself, current.database)))
+    space.select(selected)
+    set_map(space, replace(shards, sweeps=rest + shards.sweeps[1:]))
+    return OK
+
+
+def _delete_from(space: Keyspace, first: bytes) -> bytes | None:
+    """Delete some hidden keys from a storage key on; return the first that was not visited, if any."""
+    shards, end = space.state.shards, keys_of(space.generation)[1]
+    keys, room = SWEPT_PER_MEASURED * space.limits.measured_keys, MEASURED_BYTES_MAX
+    start: bytes | None = first
+    while start is not None and start < end:
+        # Where a slice ends differs between replicas, so only the keys themselves may decide anything.
+        found, start = space.records.slice(start, keys + 1)
+        for name, _ in found:
+            if name >= end:
+                return None
+            if not keys or room <= 0:
+                return name
+            keys -= 1
+            if shards.hides(space.database, space.key(name)) and (cell := space.records.peek(name)):
+                room -= space.bytes_of(name)
+                space.remove(name, cell.stored())
+    return None
+
+
+def _share_limit(space: Keyspace, ended: Sweep, slots: int) -> None:
+    """Lower the database's memory limit to this shard's share, unless other databases use that limit too.
+
+    That waits for the end of the sweep, since the hidden keys count until they are deleted.
+    """
+    settings = space.state.settings
+    pool = settings.memory.pool_of[ended.database]
+    others = [number for number in pool.numbers if number != ended.database]
+    if pool.limit and not any(space.databases.size(number, len(space.records)) for number in others):
+        name = LIMIT if pool is settings.memory.shared else of_database(LIMIT, ended.database)
+        share = max(1, pool.limit * slots // ended.slots)
+        space.change_state(settings=settings.updated({name: b"%d" % share}))
+        space.checksum_input.append(space.state.settings.changed)
+        space.check_memory()
