@@ -4,6 +4,7 @@
     python tests/programs/run.py --url redis://HOST:PORT [NAME ...]    on a server of yours, which is emptied
     python tests/programs/run.py --proxy [NAME ...]                    on three nodes behind `balsadb proxy`
     python tests/programs/run.py --shard [NAME ...]                    the same, in a shard of their own
+    python tests/programs/run.py --spread [NAME ...]                   in a database of four shards
 
 They use the packages of the Python that runs this. `make programs` has the newest in an environment of its
 own, and `make programs PACKAGES="celery==5.3.* redis==4.6.*"` has others.
@@ -24,6 +25,8 @@ import redis
 
 FOLDER = Path(__file__).parent
 PROGRAMS = sorted(path.stem.removeprefix("use_") for path in FOLDER.glob("use_*.py"))
+OF_INDEPENDENT_KEYS = ["caches", "django", "django_redis", "flask_caching", "flask_limiter", "flask_session"]
+"""The programs that run in a spread database."""
 SECONDS_MAX = 90
 START = """
 import asyncio, inspect, programs.use_{name} as program
@@ -86,14 +89,18 @@ def run_on_both(names: list[str]) -> int:
         return sum(done.result() for done in running)
 
 
-def run_through_proxy(names: list[str], in_shard: bool) -> int:
+def run_through_proxy(names: list[str], in_shard: bool, is_spread: bool) -> int:
     """Run programs on a cluster through a proxy, which knows only the addresses of home."""
     from balsadb.cli.shard.split import Split
     from balsadb.client.tools.contact import Contact
     from balsadb.testing import LocalCluster
     from local_proxy import local_proxy
+    from spreads import spread_over
 
-    with LocalCluster(nodes=3) as cluster, local_proxy(cluster.servers) as proxy:
+    with LocalCluster(nodes=1 if is_spread else 3) as cluster, local_proxy(cluster.servers) as proxy:
+        if is_spread:
+            spread_over(cluster, 1, 4)
+            return run_all("spread", f"redis://127.0.0.1:{proxy.port}/1", names)
         if in_shard:
             cluster.start_shard("programs")
             Split(Contact(",".join(cluster.servers)), "programs", [1], 3, 60).run(dry_run=False, force=False)
@@ -109,13 +116,17 @@ def main() -> None:
     parser.add_argument(
         "--shard", action="store_true", help="through the proxy, in a database that was split off"
     )
+    parser.add_argument("--spread", action="store_true", help="through the proxy, in a spread database")
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(PROGRAMS))
     options = parser.parse_args()
-    names, options.proxy = options.names or PROGRAMS, options.proxy or options.shard
+    names = options.names or (OF_INDEPENDENT_KEYS if options.spread else PROGRAMS)
+    options.proxy = options.proxy or options.shard or options.spread
     if options.url:
         failed = run_all("", options.url, names)
     else:
-        failed = run_through_proxy(names, options.shard) if options.proxy else run_on_both(names)
+        failed = (
+            run_through_proxy(names, options.shard, options.spread) if options.proxy else run_on_both(names)
+        )
     runs = len(names) * (1 if options.url or options.proxy else 2)
     print(f"{runs - failed} passed, {failed} failed")
     sys.exit(failed and 1)

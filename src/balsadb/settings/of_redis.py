@@ -34,7 +34,7 @@ _OURS: Final = {
     "timeout": _Ours("client-idle-ms", "MS", "in milliseconds, not seconds"),
     "maxmemory": _Ours("maxmemory", "{}"),
     "maxmemory-policy": _Ours("maxmemory-policy", "{}"),
-    "cluster-enabled": _Ours("cluster-enabled", "{}", "a cluster is one shard"),
+    "cluster-enabled": _Ours("cluster-enabled", "{}", "a cluster begins as one shard"),
     "log-format": _Ours("log-format", "json"),
     "tls-port": _Ours("listen", "HOST:{}", "with tls-cert, that port speaks only TLS"),
     "tls-cert-file": _Ours("tls-cert", "{}"),

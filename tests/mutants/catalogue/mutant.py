@@ -112,6 +112,7 @@ LEASES = structs.asdict(FaultPlan(leases=True, clock_drift=DRIFT_MAX, ambushes=1
 """Leaders with leases that are often replaced, on drifting clocks. Other faults would leave few leases."""
 SPLITS = structs.asdict(FaultPlan(shards=True, election_ticks=20, delay_us_max=5_000, proxy_cuts=0.1))
 """A split with few faults besides those that aim at its steps, so that clients get much done."""
+SPREADS = SPLITS | {"spreads": 1, "divides": True}
 ROUGH_SPLITS = SPLITS | {
     "small_checkpoints": True,
     "crashes": 60.0,
@@ -140,6 +141,7 @@ FOCUSES = {
     "proxy": PROXY,
     "healthy proxy": HEALTHY_PROXY,
     "splits": SPLITS,
+    "spreads": SPREADS,
     "rough splits": ROUGH_SPLITS,
 }
 """The fault mixes by name. The unmodified code must pass under each."""

@@ -19,7 +19,7 @@ WORD_BYTES_MAX: Final = 64
 name, so it is not converted to upper case."""
 _INSTEAD: Final = {
     b"MIGRATE": b"a log entry can't wait for another server: use DUMP and RESTORE, or balsadb export",
-    b"RESTORE-ASKING": b"every node has all keys, so no slot ever moves: use RESTORE",
+    b"RESTORE-ASKING": b"slots move only by balsadb shard spread: use RESTORE",
     b"PFDEBUG": b"it looks into Redis itself: use PFCOUNT, or GET for the registers",
     b"PFSELFTEST": b"it tests Redis itself: use PFADD and PFCOUNT",
 }
