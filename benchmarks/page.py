@@ -1,4 +1,4 @@
-"""Measures all tables of docs/performance.md, and writes them into the page. `make bench` runs it.
+"""Measures the tables of docs/performance.md for one shard, and writes them into it. `make bench` runs it.
 
     .venv-native/bin/python benchmarks/page.py --plain .venv/bin/python
 

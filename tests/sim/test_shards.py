@@ -1,8 +1,8 @@
-"""Simulated splits (rules D1 to D6). `balsadb sim --splits` runs many more."""
+"""Simulated splits and spreads (rules D1 to D10). `balsadb sim --splits` and `--spreads` run many more."""
 
 import pytest
 
-from balsadb.sim.faults import draw_for_shards
+from balsadb.sim.faults import draw_for_shards, draw_for_spreads
 from balsadb.sim.runs import Kind, describe, run_seed
 from tiers import few
 
@@ -24,3 +24,10 @@ def test_a_retried_function_load_whose_session_has_expired_is_not_forwarded():
 def test_a_seed_decides_the_run():
     first, second = (run_seed(2, draw_for_shards(2))[1] for _ in range(2))
     assert [group.trace_hash for group in first.groups()] == [group.trace_hash for group in second.groups()]
+
+
+@pytest.mark.parametrize("seed", few([26, 39, *range(100, 118)], 2))
+def test_a_database_is_spread_and_its_clients_follow(seed):
+    outcome, world = run_seed(seed, draw_for_spreads(seed))
+    assert outcome.kind is Kind.PASSED, describe(outcome)
+    assert len(world.children) == world.plan.spreads

@@ -79,11 +79,11 @@ class Group:
         self._configure(replace(old, learners=(*old.learners, node), members=(*old.members, member)))
         return node
 
-    def fence(self, name: str, *databases: int) -> Group:
+    def fence(self, name: str, *databases: int, action: str = "FENCE") -> Group:
         """Begin a split, and return the child that its newcomers prepare."""
         if not any(one.shard == name for one in self.machine.state.shards.map.newcomers):
             self.join(name)
-        self.do(0, "RAFT.SHARD", "FENCE", name, *databases)
+        self.do(0, "RAFT.SHARD", action, name, *databases)
         path = self.path.with_name(name)
         shutil.move(self.copy(self.path.parent), path)
         store = StateStore(str(path))
@@ -101,6 +101,12 @@ class Group:
     def split(self, name: str, *databases: int) -> Group:
         """Make a whole split. The child has not deleted its parent's other databases yet."""
         child = self.fence(name, *databases)
+        self.decide()
+        return child
+
+    def spread(self, name: str, database: int) -> Group:
+        """Make a whole spread. Neither side has deleted the other's keys yet."""
+        child = self.fence(name, database, 0, action="SPREAD")
         self.decide()
         return child
 

@@ -294,3 +294,33 @@ def test_the_newest_backup_is_chosen_by_the_logs_and_not_across_a_recovery_of_a_
         UsageError, match=r"(?s)a recovery of the shard cache.*recovered\.balsa.*newer\.balsa"
     ):
         choose("here", find_saved(str(directory)), None, None)
+
+
+@pytest.mark.parametrize("database", [0, 1])
+@pytest.mark.parametrize("is_swept", [False, True])
+def test_a_spread_database_has_each_key_from_its_owner(family, database, is_swept):
+    home = family.home
+    home.do(0, "CONFIG.SET", f"maxmemory-db{database}", 2**30)
+    for key in b"a", b"b", b"\xff{a}", b"\xff{b}":
+        home.do(database, "RPUSH", key, key, *ITEMS)
+    home.do(database, "MSET", "{a}deleted", 1, "{b}deleted", 1)
+    child = home.spread("more", database)
+    for group, tag in (home, "b"), (child, "a"):
+        group.do(database, "RAFT.SHARD", "SERVERS", "a:1")
+        group.do(database, "DEL", f"{{{tag}}}deleted")
+        group.do(database, "RPUSH", f"{{{tag}}}new", tag, *ITEMS[::-1])
+        group.do(database, "LSET", tag, 300, tag)
+        if is_swept:
+            group.do(0, "RAFT.SHARD", "SWEEP")
+
+    family.back_up(child)
+    new = family.restored()
+    new.do(database, "RPUSH", "later", *ITEMS)
+    assert new.read(database, "DBSIZE") == len(new.read(database, "KEYS", "*")) == 7
+    for tag in b"a", b"b":
+        assert new.read(database, "LRANGE", tag, 0, -1) == [tag, *ITEMS[:299], tag, *ITEMS[300:]]
+        assert new.read(database, "LRANGE", b"{%b}new" % tag, 0, -1) == [tag, *ITEMS[::-1]]
+        assert new.read(database, "LLEN", b"\xff{%b}" % tag) == len(ITEMS) + 1
+    pages = sum(is_page(name) for name, _ in new.machine.store.sorted_items(new.machine.meter))
+    assert new.machine.databases.pages[database] == pages
+    assert new.machine.state.settings.memory.pool_of[database].limit == 2**30 * (2 - is_swept)

@@ -59,12 +59,11 @@ class Slots:
         assert owner is not None
         if self._database == 0 and owner.servers:
             host, _, port = owner.servers[0].rpartition(":")
-            text = f"MOVED {slot} {host.strip('[]')}:{port}"
-        else:
-            text = (
-                f"ELSEWHERE slot {slot} of database {self._database} is in shard {owner.key} at "
-                f"{','.join(owner.servers)}; connect through balsadb proxy; nothing was done"
-            )
+            return ErrorReply(b"MOVED %d %b" % (slot, f"{host.strip('[]')}:{port}".encode()), by_node=True)
+        text = (
+            f"ELSEWHERE slot {slot} of database {self._database} is in shard {owner.key} at "
+            f"{','.join(owner.servers)}; connect through balsadb proxy; nothing was done"
+        )
         return ErrorReply(text.encode(), by_node=True)
 
 

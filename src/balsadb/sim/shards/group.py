@@ -12,6 +12,7 @@ from balsadb.sim.faults import FaultPlan
 from balsadb.sim.nemesis import Nemesis
 from balsadb.sim.server import Server
 from balsadb.sim.shards.server import Family, ShardServer
+from balsadb.sim.trace import Event
 from balsadb.sim.world import World
 
 
@@ -53,6 +54,11 @@ class Group(World):
     def server(self, node: NodeId) -> ShardServer:
         """Return one of the group's servers."""
         return cast(ShardServer, self.servers[node])
+
+    @property
+    def delivered(self) -> int:
+        """The number of messages that the group's servers have got."""
+        return sum(not isinstance(event, Event) for event in self._events)
 
     def pause_all(self, pauses: bool) -> None:
         """Freeze all servers, or let them go on."""

@@ -65,7 +65,7 @@ class Splitter:
         self._newcomers: list[NodeId] = []
         self._begin_us = inf
         self._aborts = rng.choice((0.0, 0.0, 0.1 if parent.plan.spreads else 0.5))
-        self._is_hasty = rng.random() < 0.3
+        self.is_hasty = rng.random() < 0.3
         """True if a fence does not wait until the newcomers have caught up."""
 
     def has_newcomers(self) -> bool:
@@ -98,7 +98,7 @@ class Splitter:
         for node in [node for node in self._newcomers if node not in joined]:
             self._ask(b"JOIN", b"family", self._name, b"%d" % node, b"peer:%d" % node, b"client:%d" % node)
         are_ready = all(world.servers[node].replica and node in configuration.learners for node in joined)
-        if world.scheduler.now_us >= self._begin_us and joined and (are_ready or self._is_hasty):
+        if world.scheduler.now_us >= self._begin_us and joined and (are_ready or self.is_hasty):
             is_deaf = shards.fence is None and not self._shards.is_over and rng.random() < self._deafness
             if is_deaf:
                 world.connections.lose_replies(DEAF_US + rng.randrange(DEAF_US))
