@@ -6,6 +6,7 @@
 
 The status is 1 if a test stops the node, or differs without an entry in differences.toml. Suites, logs and
 results are in .venv-suites/NAME. Redis is the redis-server on the PATH; a suite runs once on each version.
+A suite for Redis Cluster runs on three masters and on a database spread over four nodes, without the proxy.
 """
 
 from __future__ import annotations
@@ -17,14 +18,16 @@ import re
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 from balsadb.testing import LocalCluster
-from installed import find
+from installed import find, require
 from local_proxy import local_proxy
-from real_redis import real_redis
+from real_redis import free_port, real_redis
+from spreads import spread_over
 from suites.catalogue import SUITES, Suite
 from suites.differences import known_differences, reason_for
 from suites.install import install
@@ -36,23 +39,41 @@ RETRIES = 2
 
 
 @contextlib.contextmanager
-def redis_server() -> Iterator[int]:
+def redis_server() -> Iterator[list[int]]:
     """Run an empty Redis."""
     with tempfile.TemporaryDirectory() as directory, real_redis(Path(directory)) as port:
-        yield port
+        yield [port]
 
 
 @contextlib.contextmanager
-def node(log: Path, proxied: bool = False) -> Iterator[int]:
-    """Run an empty node, perhaps behind a proxy, and add its log to another."""
+def redis_cluster() -> Iterator[list[int]]:
+    """Run an empty Redis Cluster of three masters."""
+    with contextlib.ExitStack() as stack:
+        ports = []
+        for _ in range(3):
+            directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            options = "--cluster-enabled", "yes", "--cluster-port", str(free_port())
+            ports.append(stack.enter_context(real_redis(directory, *options)))
+        cli, addresses = require("redis-cli"), [f"127.0.0.1:{port}" for port in ports]
+        subprocess.check_output([cli, "--cluster", "create", *addresses, "--cluster-yes"], timeout=60)
+        for port in ports:
+            while b"state:ok" not in subprocess.check_output([cli, "-p", str(port), "CLUSTER", "INFO"]):
+                time.sleep(0.1)
+        yield ports
+
+
+@contextlib.contextmanager
+def node(log: Path, proxied: bool = False, spread: bool = False) -> Iterator[list[int]]:
+    """Run an empty node, or four with database 0 spread, perhaps behind a proxy. Keep their logs."""
     with LocalCluster(nodes=1) as cluster:
+        shards = spread_over(cluster, 0, 4) if spread else [cluster]
         if proxied:
             with local_proxy(cluster.servers) as proxy:
-                yield proxy.port
+                yield [proxy.port]
         else:
-            yield int(cluster.servers[0].rpartition(":")[2])
+            yield [int(shard.servers[0].rpartition(":")[2]) for shard in shards]
         with open(log, "ab") as file:
-            file.write(cluster.nodes[1].log_path.read_bytes())
+            file.writelines(one.log_path.read_bytes() for shard in shards for one in shard.nodes.values())
 
 
 def load(path: Path) -> dict[str, Result]:
@@ -66,7 +87,8 @@ def passing_on_redis(suite: Suite, folder: Path, version: str) -> list[str]:
     kept, log = folder / f"redis-{version}.json", folder / "redis.log"
     if not kept.exists():
         log.write_text("")
-        kept.write_text(json.dumps(run_tests(suite, folder, redis_server, log), indent=1))
+        server = redis_cluster if suite.spread else redis_server
+        kept.write_text(json.dumps(run_tests(suite, folder, server, log), indent=1))
     tests = [test for test, result in load(kept).items() if result.outcome == "passed" and result.used]
     if suite.newer:
         tests += [test for test, result in load(kept).items() if "version required >=" in result.message]
@@ -84,7 +106,7 @@ def run_on_node(
     kept, log, node_log = folder / f"{name}.json", folder / f"{name}.log", folder / f"{name}-node.log"
     log.write_text("")
     node_log.write_text("")
-    run = partial(run_tests, suite, folder, partial(node, node_log, proxied), log)
+    run = partial(run_tests, suite, folder, partial(node, node_log, proxied, suite.spread), log)
     known = known_differences(suite.name, proxied)
     results = {test: result for test, result in load(kept).items() if again and result.outcome == "passed"}
     results |= run([test for test in tests if test not in results])
@@ -129,6 +151,9 @@ def main() -> None:
     unknown = 0
     for name in options.names or suites:
         suite, folder = suites[name], FOLDER / name
+        if suite.spread and options.proxy:
+            print(f"{name} does not run through the proxy")
+            continue
         print(f"{name} {suite.version}; logs are in {folder}", flush=True)
         install(suite, folder)
         try:

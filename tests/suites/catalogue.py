@@ -1,4 +1,4 @@
-"""The suites: their versions, what they need, and which of their tests want nothing but one Redis."""
+"""The suites: their versions, what they need, and which of their tests want only a Redis or a cluster."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ class Suite:
     needs: str
     """Other packages, separated by spaces."""
     arguments: tuple[str, ...]
-    """For pytest; `{port}` is the server's."""
+    """For pytest; `{port}` is the server's, and `{nodes}` the number of its nodes."""
     fixed_ports: str = "6379"
     """Where its source expects a Redis. Connections to these ports go to the server under test."""
     conftest: str = ""
     """Added to the end of its tests/conftest.py."""
     newer: bool = field(default=False, repr=False)
     """Whether the tests that Redis skips for its old version must pass on a node too."""
+    spread: bool = field(default=False, repr=False)
+    """Whether it runs on a Redis Cluster and on a spread database 0."""
 
 
 REDIS_PY = "redis==8.2.1"
@@ -109,6 +111,26 @@ SUITES = (
         ),
         conftest=AS_REDIS_8_8,
         newer=True,
+    ),
+    Suite(
+        "redis-py-cluster",
+        "redis",
+        "8.2.1",
+        "pytest-asyncio packaging pybreaker numpy xxhash",
+        (
+            *(
+                f"tests/{folder}test_{name}.py"
+                for folder in ("", "test_asyncio/")
+                for name in ("cluster", "cluster_transaction", "pubsub")
+            ),
+            "--redis-url=redis://127.0.0.1:{port}/0",
+            "--redis-cluster-nodes={nodes}",
+            "-m",
+            "not (onlynoncluster or redismod or ssl)",
+            "-k",
+            "not test_pubsub.py or onlycluster",
+        ),
+        spread=True,
     ),
     # With redis-py 8.2 a worker that ends may wait a minute for its subscription, on a Redis too.
     Suite("rq", "rq", "3.1.0", "redis==7.* psutil", ("tests",)),

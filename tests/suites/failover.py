@@ -66,7 +66,7 @@ def run(files: list[str], breaks: float, tests: list[str] | None = None) -> dict
         mover.start()
         try:
             return run_tests(
-                suite, folder, lambda: contextlib.nullcontext(int(ports[0])), folder / "log", tests
+                suite, folder, lambda: contextlib.nullcontext([int(ports[0])]), folder / "log", tests
             )
         finally:
             done.set()

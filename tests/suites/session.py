@@ -21,8 +21,8 @@ ANSWER_SECONDS = 30
 SILENT_SECONDS = 3 * TEST_SECONDS + ANSWER_SECONDS
 """pytest hangs if it reports nothing for so long: a test may catch its timeout."""
 
-Server = Callable[[], contextlib.AbstractContextManager[int]]
-"""Starts an empty server, and gives its port."""
+Server = Callable[[], contextlib.AbstractContextManager[list[int]]]
+"""Starts an empty server, and gives the ports of its nodes."""
 
 
 class Result(NamedTuple):
@@ -45,8 +45,8 @@ def run_tests(
     """Run some tests, or all. What pytest prints is added to a log."""
     results: dict[str, Result] = {}
     while tests is None or tests:
-        with server() as port:
-            events = _pytest(suite, folder, port, log, tests)
+        with server() as ports:
+            events = _pytest(suite, folder, ports, log, tests)
         if not events or "tests" not in events[0] or (events[0]["tests"] and len(events) == 1):
             raise BrokenSuite(f"{suite.name}: pytest ran no test; see {log}")
         found = events[0]["tests"]
@@ -60,7 +60,7 @@ def run_tests(
     return results
 
 
-def _pytest(suite: Suite, folder: Path, port: int, log: Path, tests: list[str] | None) -> list[dict]:
+def _pytest(suite: Suite, folder: Path, ports: list[int], log: Path, tests: list[str] | None) -> list[dict]:
     """Run pytest once, and return the events that the plugin has recorded."""
     with tempfile.TemporaryDirectory() as directory, open(log, "a") as output:
         events, chosen = Path(directory, "events"), Path(directory, "chosen")
@@ -73,7 +73,8 @@ def _pytest(suite: Suite, folder: Path, port: int, log: Path, tests: list[str] |
             "TMPDIR": directory,
             "LANG": "C.UTF-8",
             "PYTHONHASHSEED": "0",
-            "SUITE_PORT": str(port),
+            "SUITE_PORT": str(ports[0]),
+            "SUITE_NODE_PORTS": " ".join(map(str, ports)),
             "SUITE_FIXED_PORTS": suite.fixed_ports,
             "SUITE_EVENTS": str(events),
             "SUITE_CHOSEN": "" if tests is None else str(chosen),
@@ -81,7 +82,7 @@ def _pytest(suite: Suite, folder: Path, port: int, log: Path, tests: list[str] |
         }
         command = [folder / "venv/bin/python", "-m", "pytest", "-p", "suite_plugin", "-p", "no:cacheprovider"]
         command += ["-o", "addopts=", "--rootdir=.", "-v", "--tb=short", f"--timeout={TEST_SECONDS}"]
-        command += [argument.format(port=port) for argument in suite.arguments]
+        command += [argument.format(port=ports[0], nodes=len(ports)) for argument in suite.arguments]
         process = subprocess.Popen(
             command,
             cwd=folder / "source",

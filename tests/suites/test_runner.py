@@ -42,7 +42,7 @@ def run(tmp_path):
     def node():
         with LocalCluster(nodes=1) as cluster:
             (source / "pid").write_text(str(cluster.nodes[1].pid))
-            yield int(cluster.servers[0].rpartition(":")[2])
+            yield [int(cluster.servers[0].rpartition(":")[2])]
 
     def run(text: str, fixed_port: int = 0) -> dict[str, Result]:
         (source / "test_it.py").write_text(HEAD + text)

@@ -14,8 +14,8 @@ import weakref
 LOOPBACK = ("127.0.0.1", "localhost")
 PORT = int(os.environ.get("SUITE_PORT", "0"))
 SERVER_PORTS = {PORT, *map(int, os.environ.get("SUITE_FIXED_PORTS", "").split())} if PORT else set()
-NODE_PORTS = set()
-"""The ports of all nodes, if the server under test is a cluster. `failover_plugin` fills it."""
+NODE_PORTS = set(map(int, os.environ.get("SUITE_NODE_PORTS", "").split()))
+"""The ports of all nodes, if the server under test is a cluster. `failover_plugin` adds those of its own."""
 
 _listeners = weakref.WeakSet()
 _listen, _connect, _connect_ex = socket.socket.listen, socket.socket.connect, socket.socket.connect_ex

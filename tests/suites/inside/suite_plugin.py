@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-PORT = int(os.environ["SUITE_PORT"])
+PORTS = [int(port) for port in os.environ["SUITE_NODE_PORTS"].split()]
 EVENTS = os.environ["SUITE_EVENTS"]
 CHOSEN = os.environ.get("SUITE_CHOSEN")
 ANSWER_SECONDS = float(os.environ["SUITE_ANSWER_SECONDS"])
@@ -29,9 +29,14 @@ def _record(**event):
 
 
 def _ask_server():
-    """Return the server's statistics or its refusal; nothing if it hangs or has ended."""
+    """Return the first node's statistics or its refusal; nothing if any node hangs or has ended."""
+    answers = [_ask_node(port) for port in PORTS]
+    return answers[0] if all(answers) else b""
+
+
+def _ask_node(port):
     try:
-        with socket.create_connection(("127.0.0.1", PORT), ANSWER_SECONDS) as connection:
+        with socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS) as connection:
             connection.sendall(b"INFO stats\r\nQUIT\r\n")
             return b"".join(iter(lambda: connection.recv(65536), b""))
     except OSError:
