@@ -78,7 +78,7 @@ def row(command) -> str:
         "timeout=-1": command.waits and syntax.endswith("timeout"),
         "timeout=BLOCK": command.waits and "BLOCK" in syntax,
     }
-    words = [command.name.decode(), *[trait for trait, holds in traits.items() if holds]]
+    words = [command.name.decode(), str(command.arity), *[trait for trait, holds in traits.items() if holds]]
     return " ".join(words) + f" | {'; '.join(map(place, command.specs))}" * bool(command.specs)
 
 

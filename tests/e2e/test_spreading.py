@@ -2,12 +2,15 @@
 
 import asyncio
 import re
+import socket
 import subprocess
 import sys
 import threading
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -19,6 +22,7 @@ import balsadb.redis.asyncio
 from balsadb import BlockingClerk, Clerk, ClerkOptions
 from balsadb.errors import CommandError, OutcomeUnknown
 from balsadb.kv.protocol.hash_slots import key_slot
+from balsadb.redis.sockets import Driver
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.test_shards import count, eventually, plain, shard
@@ -143,6 +147,68 @@ def test_what_cannot_be_divided_has_no_effect(client):
     with pytest.raises(redis.ResponseError, match="Redis Cluster"):
         client.client_tracking_on()
     assert client.dbsize() == 0
+
+
+@pytest.mark.extra
+def test_a_transaction_with_a_malformed_command_is_not_divided(client):
+    with pytest.raises(redis.ResponseError, match="wrong number"):
+        client.pipeline().set(LOW, 1).execute_command("SET", HIGH).execute()
+    assert client.dbsize() == 0
+
+
+@pytest.mark.extra
+def test_a_pipelined_call_finds_the_function_loaded_before_it(client):
+    code = "#!lua name=own\nredis.register_function('own', function() return %d end)"
+    for version in range(5):
+        together = client.pipeline(transaction=False).function_load(code % version, replace=True)
+        assert together.fcall("own", 1, HIGH).execute()[1] == version
+
+
+@pytest.mark.extra
+def test_keys_are_copied_within_their_slot(client):
+    client.set(HIGH, 1)
+    assert client.copy(HIGH, "{a}copy")
+    assert client.get("{a}copy") == b"1"
+
+
+@pytest.mark.extra
+def test_a_client_side_cache_cannot_select_a_spread_database(spread):
+    with redis.Redis(port=spread.proxy.port, db=1, protocol=3, single_connection_client=True) as caching:
+        caching.client_tracking_on()
+        with pytest.raises(redis.ResponseError, match="Redis Cluster"):
+            caching.select(0)
+
+
+@pytest.mark.extra
+def test_replies_that_wait_for_a_frozen_shard_are_limited(spread):
+    with plain(spread.home.servers[0], 0) as direct:
+        direct.set(LOW, b"x" * 2**20)
+    with socket.create_connection(("127.0.0.1", spread.proxy.port), 25) as greedy, frozen(spread.shards[3]):
+        greedy.sendall(b"GET a\r\n" + b"GET b\r\n" * 600)
+        with suppress(ConnectionResetError):
+            assert greedy.recv(1) == b""
+
+
+@contextmanager
+def frozen(cluster):
+    cluster.pause(1)
+    try:
+        yield
+    finally:
+        cluster.resume(1)
+
+
+@pytest.mark.extra
+def test_redis_py_does_not_connect_to_a_frozen_shard_to_renew_a_session(spread, monkeypatch):
+    monkeypatch.setattr("balsadb.redis.sockets.ClerkOptions", partial(ClerkOptions, session_ttl=3))
+    with balsadb.redis.Redis.from_url(f"balsadb://{spread.home.servers[0]}") as client:
+        client.mset({LOW: 0, HIGH: 0})
+        with frozen(spread.shards[3]), monkeypatch.context() as patch:
+            patch.setattr(Driver, "_connect_to", lambda *_: pytest.fail("that would block the caller"))
+            for number in range(1, 40):
+                assert client.incr(LOW) == number
+                time.sleep(0.1)
+        assert client.incr(HIGH) == 1
 
 
 @pytest.mark.extra

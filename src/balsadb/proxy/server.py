@@ -37,6 +37,8 @@ PUSHED_BYTES_MAX: Final = 4 * 1024 * 1024
 """A congested client that gets this many more bytes of messages is closed, since messages can't wait."""
 UNSENT_BYTES_MAX: Final = 32 * 1024 * 1024
 """With this many unread bytes, the replies to a client's commands in flight stay with the node."""
+PARKED_BYTES_MAX: Final = 512 * 1024 * 1024
+"""A client is closed when this many bytes of its replies wait for an earlier reply from a slower shard."""
 TOTAL_BYTES_MAX: Final = 1024 * 1024 * 1024
 """Limit on the buffers of all clients, besides the largest. Beyond it the largest clients are closed."""
 STUCK_SECONDS: Final = 30.0
@@ -197,7 +199,12 @@ class Proxy:
         now = self.loop.time()
         for connection in [one for one in self.connections if one.is_stuck(now)]:
             connection.drop("it does not read its replies")
-        sizes = {one: size for one in self.connections if (size := one.memory_bytes)}
+        sizes: dict[ClientSocket, int] = {}
+        for connection in list(self.connections):
+            if (parked := connection.client.connection.replies.parked_bytes) > PARKED_BYTES_MAX:
+                connection.drop("too many of its replies wait for a slow shard")
+            elif size := connection.memory_bytes + parked:
+                sizes[connection] = size
         total = sum(sizes.values())
         if total > TOTAL_BYTES_MAX:
             for connection in sorted(sizes, key=sizes.__getitem__, reverse=True):

@@ -174,7 +174,10 @@ class Driver(Base):
             action = self._actions.popleft() if self._actions else None
         match action:
             case Connect(number, address):
+                since = monotonic()
                 await self._connect_to(self._carrier(number), number, address)
+                with self._lock:
+                    self._core.was_connecting(number, since, monotonic())
             case Close(number) if number == self._carrier(number)._number:
                 await self._carrier(number)._cut()
 

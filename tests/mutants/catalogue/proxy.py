@@ -67,7 +67,7 @@ PROXY_BUGS = (
         150,
         (
             "client.failover.connection:FailoverConnection._run",
-            "if writes and self._replies.reads:",
+            "if writes and self.replies.reads:",
             "if False:",
         ),
         focus=HEALTHY_PROXY,

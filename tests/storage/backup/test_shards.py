@@ -323,4 +323,4 @@ def test_a_spread_database_has_each_key_from_its_owner(family, database, is_swep
         assert new.read(database, "LLEN", b"\xff{%b}" % tag) == len(ITEMS) + 1
     pages = sum(is_page(name) for name, _ in new.machine.store.sorted_items(new.machine.meter))
     assert new.machine.databases.pages[database] == pages
-    assert new.machine.state.settings.memory.pool_of[database].limit == 2**30 * (2 - is_swept)
+    assert new.machine.state.settings.memory.pool_of[database].limit == 2**30

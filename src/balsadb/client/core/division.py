@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from balsadb.client.core.call import Random
 from balsadb.client.core.topology import Spread
-from balsadb.client.protocol.command_table import specs_of
+from balsadb.client.protocol.command_table import has_wrong_arity, specs_of
 from balsadb.client.protocol.encoding import UNKNOWN_SLOT, Command, Kind, transaction, unchecked
 from balsadb.kv.protocol.command_slots import (
     COMBINED,
@@ -79,7 +79,7 @@ def _slot_of_transaction(command: Command) -> int:
     commands, watched = _queued(command)
     # A dry run, and a transaction that is to fail, get their replies at any shard.
     if upper_name(unwrap_once(_argv_of(command))) != b"EXEC" or any(
-        upper_name(argv) in (b"", b"CLERK") for argv in commands
+        upper_name(argv) in (b"", b"CLERK") or has_wrong_arity(argv) for argv in commands
     ):
         return NO_SLOT
     return slot_of_transaction(commands, watched, specs_of)

@@ -42,6 +42,15 @@ class Lane(ClerkCore):
         if self.route.choose_slot(slot, self.topology):
             self._members = []
 
+    def drop_unconnected_session(self) -> None:
+        """Let an idle session expire, if only its renewal needs a new connection."""
+        queue = self.call_queue
+        if self._links or self.listening or queue.is_empty or not (queue.session and queue.session.is_idle):
+            return
+        if all(call.then is not None for call in queue.queued()):
+            queue.session = None
+            queue.give_up("the session was dropped")
+
     def in_flight(self) -> list[Call]:
         """Return the calls that await replies."""
         return [call for call, _ in self._in_flight() if not call.done]

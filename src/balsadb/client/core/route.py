@@ -13,7 +13,7 @@ from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.handshake import Handshake, read_hello
 from balsadb.kv.protocol.reply import ErrorReply
 
-WRONG_SHARD: Final = ErrorReply(b"ELSEWHERE it belongs to a shard that does not have the database")
+WRONG_SHARD: Final = ErrorReply(b"ELSEWHERE it belongs to another shard")
 
 
 class Route:

@@ -133,6 +133,13 @@ class Router(Lane):
         for lane in self._lanes():
             ClerkCore.resume(lane, now)
 
+    def was_connecting(self, number: int, since: float, now: float) -> None:
+        """Report that the frontend read no other lane's replies while it made a connection."""
+        for lane in self._lanes():
+            if lane is not self.lane_of(number) and lane._paused_at == inf:
+                ClerkCore.pause(lane, since)
+                ClerkCore.resume(lane, now)
+
     def set_handshake(self, handshake: Handshake) -> None:
         """Replace the commands that give a new connection its state."""
         super().set_handshake(handshake)
@@ -236,6 +243,9 @@ class Router(Lane):
         self._has_news = False
         for lane in self._others:
             lane.tick(now)
+        # Such a frontend connects inline, so a frozen shard would delay the calls for all others.
+        for lane in self._lanes() if self._single and self._others else ():
+            lane.drop_unconnected_session()
 
     def actions(self, now: float) -> list[Action]:
         """Return the actions that the frontend must perform now, in order."""

@@ -109,7 +109,7 @@ class FailoverConnection:
         self._sharing = sharing
         self._owner = owner
         self._identity = state.identity()
-        self._replies = Replies()
+        self.replies = Replies()
         self._now = 0.0
         self._transaction: Transaction | None = None
         self._wrong_passwords = 0
@@ -140,7 +140,7 @@ class FailoverConnection:
     @property
     def is_idle(self) -> bool:
         """Tell whether every command has its reply in `ready`, or was taken from there."""
-        return not (self.queued or self._replies.due)
+        return not (self.queued or self.replies.due)
 
     @property
     def is_blocked(self) -> bool:
@@ -150,13 +150,13 @@ class FailoverConnection:
     @property
     def memory_bytes(self) -> int:
         """Approximate memory of an open transaction and of the commands in flight."""
-        return self._replies.bytes + (0 if self._transaction is None else self._transaction.memory_bytes)
+        return self.replies.bytes + (0 if self._transaction is None else self._transaction.memory_bytes)
 
     def take_ready(self) -> list[bytes]:
         """Remove and return the replies and messages that are ready."""
-        ready = self._replies.ready
+        ready = self.replies.ready
         if ready:
-            self._replies.ready = []
+            self.replies.ready = []
             return ready
         return []
 
@@ -164,7 +164,7 @@ class FailoverConnection:
 
     def advance(self, now: float, has_more: bool = False) -> None:
         """Take the replies that have arrived, and run further commands. With `has_more` others follow."""
-        self._now, replies = now, self._replies
+        self._now, replies = now, self.replies
         if self._is_sharing and replies.due and isinstance(replies.due[0].call.error, AuthenticationError):
             self.stop_sharing()  # the shared connection's login is stale, which this client's may not be
         while (pending := replies.take_finished()) is not None:
@@ -198,17 +198,17 @@ class FailoverConnection:
         """Give up all commands. The core is left to the caller."""
         self.drop_queued()
         self._forget_id()
-        for pending in [] if self._is_sharing else self._replies.due:
+        for pending in [] if self._is_sharing else self.replies.due:
             self.has_written = self.has_written or may_have_written(pending.call)
             self.core.abandon(pending.call)
-        self._replies.due.clear()
-        self._replies.bytes, self._alone = 0, None
+        self.replies.due.clear()
+        self.replies.bytes, self._alone = 0, None
         self.core.listening, self.core.listener = False, None
 
     def stop_sharing(self) -> None:
         """Send a command on the own connection, after a shared one has given it up without any effect."""
-        if self._is_sharing and self._replies.due:
-            pending, self._is_sharing = self._replies.due[0], False
+        if self._is_sharing and self.replies.due:
+            pending, self._is_sharing = self.replies.due[0], False
             pending.call = self._submit(pending.call.command)
 
     # ------------------------------------------------------------- `client.core.call.Listener`
@@ -218,13 +218,13 @@ class FailoverConnection:
         message = as_push(reply, tag, self._only_listens, self._expects_commands)
         if message:
             self.pushed_bytes += len(message)
-            self._replies.push(message)
+            self.replies.push(message)
         return bool(message)
 
     def restored(self, reply: Any) -> None:
         """Pass on the confirmation of a subscription."""
         if self.is_in_process and is_confirmation(reply):
-            self._replies.push(reply)
+            self.replies.push(reply)
 
     def disconnected(self) -> None:
         """Make the client's cache safe, since invalidations may be lost."""
@@ -234,12 +234,12 @@ class FailoverConnection:
         if self._redirects:
             self.drop_queued()
         elif self.state.caches:
-            self._replies.push(FLUSH)
+            self.replies.push(FLUSH)
 
     def closed_by_node(self, killed: bool) -> None:
         """End a client that was killed, or that would miss messages without a sign."""
         if self.state.hears or (killed and not self.is_in_process):
-            for pending in self._replies.due:
+            for pending in self.replies.due:
                 if not pending.call.done:
                     pending.then = self._close_at
                     if not self._is_sharing:
@@ -262,7 +262,7 @@ class FailoverConnection:
     # ------------------------------------------------------------------ reads and writes
 
     def _finish(self, pending: Pending) -> None:
-        call, ready = pending.call, self._replies.ready
+        call, ready = pending.call, self.replies.ready
         self._is_sharing = False
         if self.is_in_process and not self.has_written:
             self.has_written = may_have_written(call)
@@ -296,7 +296,7 @@ class FailoverConnection:
             self.close()
 
     def _run_queued(self, has_more: bool) -> None:
-        queued, replies = self.queued, self._replies
+        queued, replies = self.queued, self.replies
         while queued and self._alone is None and replies.has_room and not (self._is_sharing or self.is_held):
             argv = queued.popleft()
             route = route_of(argv)
@@ -313,18 +313,18 @@ class FailoverConnection:
     def _run(self, argv: list[bytes], route: int, is_lone: bool = False) -> bool:
         """Send a command that neither blocks nor changes the connection. Return False if it has to wait."""
         writes = route <= WRITE and not self._only_listens
-        if writes and self._replies.reads:
+        if writes and self.replies.reads:
             return False
         command, once, call = unchecked(_ONCE if writes else _READ, argv), False, None
         if self._only_listens:
             command.slot = NO_SLOT  # only the connection that has subscribed refuses it
         if is_lone and route in (QUICK_WRITE, QUICK_READ, QUICK_ASK):
             call = self._share(command)
-        elif route == QUICK_READ and self.queued and not (self._replies.reads or self.state.listens):
+        elif route == QUICK_READ and self.queued and not (self.replies.reads or self.state.listens):
             once = is_write_near(self.queued)
         pending = self._pending(call or self._submit(self._cached(command), once))
         pending.holds_writes = route in (QUICK_READ, READ) and not once
-        self._replies.expect(pending)
+        self.replies.expect(pending)
         return True
 
     def _share(self, command: Command) -> Call | None:
@@ -358,12 +358,12 @@ class FailoverConnection:
     def _say(self, reply: bytes) -> None:
         """Answer a command without a node. No command may be in flight."""
         if self._next_shows():
-            self._replies.ready.append(reply)
+            self.replies.ready.append(reply)
 
     def _run_alone(self, pending: Pending, then: Callable[[Pending], list[bytes]]) -> None:
         """Make later commands wait for one that was submitted, and call `then` when it has finished."""
         pending.then, self._alone, self.core.pinned = then, pending, True
-        self._replies.expect(pending)
+        self.replies.expect(pending)
 
     # ------------------------------------------------------------------ the connection's state
 
@@ -372,7 +372,7 @@ class FailoverConnection:
         if name == b"MULTI" and len(argv) == 1 and not self._only_listens:
             self._transaction, self._caching = Transaction(self._next_shows(), self._caching), b""
             return True
-        if self._replies.due:
+        if self.replies.due:
             return False
         if name == b"QUIT":
             self._say(OK)
@@ -389,7 +389,7 @@ class FailoverConnection:
                 self.state.watched = {}  # a rejected EXEC ends the watches
                 self._follow_state()
         elif name == b"CLIENT" and len(argv) > 1 and name_of(argv[1]) in ON_OTHERS:
-            self._replies.expect(self._pending(self._submit(unchecked(Kind.PLAIN, argv))))
+            self.replies.expect(self._pending(self._submit(unchecked(Kind.PLAIN, argv))))
         elif name in CONNECTION_STATE:
             self._change(name, argv)
         else:
@@ -525,10 +525,10 @@ class FailoverConnection:
             self._run_alone(self._pending(call), partial(self._found_ends, wait))
         elif wait is not None or command.seconds:
             self._block(command if wait is None else wait.command(), self._next_shows())
-        elif command.kind is Kind.PLAIN:
+        elif command.kind is Kind.PLAIN or name == b"FUNCTION":  # an FCALL may go to another shard
             self._run_alone(self._pending(self._submit(command)), Pending.reply)
         elif command.led:
-            self._replies.expect(self._pending(self._submit(command)))
+            self.replies.expect(self._pending(self._submit(command)))
         else:
             self._run(argv, WRITE if command.kind is _ONCE else READ)
 
@@ -565,7 +565,7 @@ class FailoverConnection:
             # No node knows a command without a name, so it refuses one in place of those that we keep back.
             transaction.add([b""] if name in _OF_NODES else argv, route, self._next_shows())
             return True
-        if self._replies.due:
+        if self.replies.due:
             return False
         if is_discard(argv):
             transaction.add(argv, route, self._next_shows())
@@ -607,7 +607,7 @@ class FailoverConnection:
 
     def _execute(self, transaction: Transaction, argv: list[bytes]) -> bool:
         is_alone = transaction.select is not None or bool(self.state.watched) or not self._may_begin
-        if self._replies.reads or (self._replies.due and is_alone):
+        if self.replies.reads or (self.replies.due and is_alone):
             return False
         self._transaction, command = None, transaction.whole(argv, self.state.watched)
         pending = self._pending(self._submit(command))
@@ -615,7 +615,7 @@ class FailoverConnection:
             self._run_alone(pending, partial(self._executed_alone, transaction, argv))
         else:
             pending.then, pending.holds_writes = partial(self._executed, transaction), command.kind is _READ
-            self._replies.expect(pending)
+            self.replies.expect(pending)
         return True
 
     def _executed(self, transaction: Transaction, pending: Pending) -> list[bytes]:

@@ -54,6 +54,11 @@ class Replies:
         """Tell whether another command may be sent."""
         return len(self.due) < IN_FLIGHT_MAX and self.bytes < IN_FLIGHT_BYTES_MAX
 
+    @property
+    def parked_bytes(self) -> int:
+        """Total size of the replies that wait for that of an earlier command, which another shard has."""
+        return sum([len(pending.call.reply or b"") for pending in self.due if pending.call.done])
+
     def expect(self, pending: Pending) -> None:
         """Add a command that was submitted."""
         self.due.append(pending)

@@ -41,7 +41,7 @@ _ROUTES: Final[dict[bytes, int]] = {
         (READ, [b"DBSIZE"]),  # in a spread database it can't run in a session
         (ASK, list(NODE_QUESTIONS)),
         (QUICK_ASK, b"ECHO PING TIME".split()),
-        (OTHER, [*CONNECTION_STATE, *NODE_COMMANDS, *TIMEOUT_AT, *TIMEOUT_AFTER_BLOCK]),
+        (OTHER, [*CONNECTION_STATE, *NODE_COMMANDS, *TIMEOUT_AT, *TIMEOUT_AFTER_BLOCK, b"FUNCTION"]),
     )
     for name in names
     for spelling in (name, name.lower())

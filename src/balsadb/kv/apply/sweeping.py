@@ -8,8 +8,10 @@ from balsadb.kv.apply.eviction import MEASURED_BYTES_MAX
 from balsadb.kv.commands.crossing import set_map
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.protocol.shard_map import ShardMap, Sweep
+from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.memory_limits import LIMIT, of_database
+from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import keys_of
 
 SWEPT_PER_MEASURED = 4
@@ -26,7 +28,7 @@ def sweep(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     rest = () if then is None else (replace(current, start=space.key(then)),)
     space.check_memory()
     if then is None:
-        _share_limit(space, current, len(shards.slots_of(shards.itself, current.database)))
+        _share_limit(space, shards, current)
     space.select(selected)
     set_map(space, replace(shards, sweeps=rest + shards.sweeps[1:]))
     return OK
@@ -52,17 +54,21 @@ def _delete_from(space: Keyspace, first: bytes) -> bytes | None:
     return None
 
 
-def _share_limit(space: Keyspace, ended: Sweep, slots: int) -> None:
-    """Lower the database's memory limit to this shard's share, unless other databases use that limit too.
-
-    That waits for the end of the sweep, since the hidden keys count until they are deleted.
-    """
-    settings = space.state.settings
+def with_share(settings: ClusterSettings, shards: ShardMap, ended: Sweep, used: list[int]) -> ClusterSettings:
+    """Lower a database's memory limit to a shard's share, unless another `used` database has that limit."""
     pool = settings.memory.pool_of[ended.database]
-    others = [number for number in pool.numbers if number != ended.database]
-    if pool.limit and not any(space.databases.size(number, len(space.records)) for number in others):
-        name = LIMIT if pool is settings.memory.shared else of_database(LIMIT, ended.database)
-        share = max(1, pool.limit * slots // ended.slots)
-        space.change_state(settings=settings.updated({name: b"%d" % share}))
+    if not pool.limit or any(number != ended.database and number in used for number in pool.numbers):
+        return settings
+    name = LIMIT if pool is settings.memory.shared else of_database(LIMIT, ended.database)
+    share = pool.limit * len(shards.slots_of(shards.itself, ended.database)) // ended.slots
+    return settings.updated({name: b"%d" % max(1, share)})
+
+
+def _share_limit(space: Keyspace, shards: ShardMap, ended: Sweep) -> None:
+    """Apply `with_share` at the end of a sweep. Until then the hidden keys count against the limit."""
+    used = [number for number in range(DATABASES) if space.databases.size(number, len(space.records))]
+    settings = with_share(space.state.settings, shards, ended, used)
+    if settings is not space.state.settings:
+        space.change_state(settings=settings)
         space.checksum_input.append(space.state.settings.changed)
         space.check_memory()

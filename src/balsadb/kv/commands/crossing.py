@@ -23,7 +23,8 @@ _OF_FUNCTIONS: Final = b"LOAD", b"DELETE", b"FLUSH", b"RESTORE"
 
 def reach(space: Keyspace, command: bytes, one: int, other: int) -> None:
     """Note that a command uses two databases. Raises CommandFailed unless this shard serves both."""
-    closed = space.state.shards.closed
+    shards = space.state.shards
+    closed = shards.foreign | shards.fenced if one == other else shards.closed
     if closed >> one & 1 or closed >> other & 1:
         raise CommandFailed(CROSSES_SHARDS)
     if one != other:

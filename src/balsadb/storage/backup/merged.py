@@ -19,7 +19,6 @@ from operator import itemgetter, or_
 
 from msgspec.structs import replace
 
-from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.databases import DATABASES, Databases
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.storage.backup.merged_settings import merge_settings
@@ -45,7 +44,7 @@ class MergedState:
         for number in range(DATABASES):
             records += self._add(databases, number)
         states = [part.metadata for part in parts]
-        settings = merge_settings([(ClusterSettings(part.metadata.settings), part.owned) for part in parts])
+        settings = merge_settings([(part.settings, part.owned) for part in parts])
         return replace(
             states[0],
             index=max(state.index for state in states),

@@ -5,7 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from balsadb.errors import DataError, StorageError
+from balsadb.kv.apply.sweeping import with_share
 from balsadb.kv.protocol.shard_map import ShardMap, decode_map
+from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.databases import Databases
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index
@@ -59,6 +61,15 @@ class Part:
     def slots(self, database: int) -> range:
         """Return the slots that the state owns of a database."""
         return self.map.slots_of(self.shard, database)
+
+    @property
+    def settings(self) -> ClusterSettings:
+        """The settings as they will be after the sweeps."""
+        settings = ClusterSettings(self.metadata.settings)
+        used = [number for number in self.owned if self.databases.size(number, self.metadata.keys)]
+        for sweep in self.map.sweeps:
+            settings = with_share(settings, self.map, sweep, used)
+        return settings
 
     @property
     def info(self) -> PartInfo:

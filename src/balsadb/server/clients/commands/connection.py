@@ -10,6 +10,7 @@ from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.auth.passwords import WRONG_PASSWORD
 from balsadb.server.clients.commands.client import SETNAME_REFUSAL, is_name
+from balsadb.server.clients.commands.listening import NO_TRACKING
 from balsadb.server.clients.commands.topology import head, sees_sentinel
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -61,9 +62,12 @@ def select(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) != 2:
         return wrong_arity(b"select")
     try:
-        client.database = database_number(argv[1])
+        database = database_number(argv[1])
     except CommandFailed as refused:
         return refused.refusal
+    if client.tracking is not None and client.tag and view.shards.ownership.slots[database] is not None:
+        return NO_TRACKING
+    client.database = database
     return OK
 
 
