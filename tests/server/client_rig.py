@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
+from balsadb.kv.state.ownership import UNSPLIT
 from balsadb.raft.types import Configuration
 from balsadb.replica.requests.request import Request
 from balsadb.server.clients.context.settings import Settings
@@ -86,6 +87,7 @@ class Rig:
         self.events = 0
         self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
+        self.shards = SimpleNamespace(ownership=UNSPLIT)
         self.may_batch = lambda argv: False
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
         self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)

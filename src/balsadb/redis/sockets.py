@@ -53,6 +53,10 @@ _unmanaged: ContextVar[object] = ContextVar("unmanaged", default=None)
 class Driver(Base):
     """Mixin for a redis-py connection class that does the I/O of a `ClerkCore`."""
 
+    host: str
+    port: int
+    """The address of the latest connection attempt."""
+
     if TYPE_CHECKING:
         # Socket I/O, which the synchronous and asyncio subclasses implement.
         socket_timeout: Any

@@ -9,9 +9,9 @@ from balsadb.client.core.clerk_core import ClerkCore
 from balsadb.client.core.topology import Topology
 from balsadb.client.protocol import operations
 
-HOME = [b"home@0", list(range(16)), b"a:1"]
-CACHE = [b"cache@10", [1, 2], b"b:1,[fd00::2]:1"]
-YOUNG = [b"young@20", [2], b"c:1"]
+HOME = [b"home@0", list(range(16)), b"a:1", 0, 0]
+CACHE = [b"cache@10", [1, 2], b"b:1,[fd00::2]:1", 0, 0]
+YOUNG = [b"young@20", [2], b"c:1", 0, 0]
 
 
 def hello(root, *rows, family=b"one", own=b"home@0"):
@@ -35,7 +35,7 @@ def test_a_cluster_that_was_restored_has_no_shards():
 
 
 @pytest.mark.parametrize(
-    "row", [[b"x", [1], b"b:1"], [b"x@-1", [1], b""], [b"x@" + b"9" * 5000, [1], b""], 7, [1, 2, 3]]
+    "row", [*[[key, [1], b"b:1", 0, 0] for key in (b"x", b"x@-1", b"x@" + b"9" * 5000)], 7, [1, 2, 3, 4, 5]]
 )
 def test_a_malformed_row_is_ignored(row):
     root = Topology()

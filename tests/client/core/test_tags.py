@@ -101,7 +101,7 @@ def test_a_refusal_after_a_lost_attempt_is_final_once_its_number_is_used_up(repl
     play.lost()
     play.sends()
     play.reply(b"-tag ERR unknown command 'EVAL'\r\n")
-    assert (call.done, play.sends()) == (False, ["ONCE id 1 1 EXISTS "])
+    assert (call.done, play.sends()) == (False, ["ONCE id 1 1 OBJECT HELP"])
     play.reply(reply + b"\r\n")
     assert type(call.error) is error
 

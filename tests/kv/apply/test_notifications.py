@@ -21,6 +21,7 @@ from balsadb.sim.commands.generator import CALLABLE, CommandGenerator
 SILENT = {
     *(b"FLUSHALL", b"FLUSHDB", b"SWAPDB", b"XACK", b"PUBLISH", b"SPUBLISH", b"EVAL", b"EVALSHA", b"SCRIPT"),
     *(b"ONCE", b"SESSION", b"RAFT.DIGEST", b"CONFIG.EVENTS", b"FCALL", b"FUNCTION", b"XCFGSET"),
+    b"SLOTS.WRITE",
 }
 """Commands without an event of their own."""
 

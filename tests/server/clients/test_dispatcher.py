@@ -9,6 +9,7 @@ import pytest
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Status
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
+from balsadb.kv.state.ownership import UNSPLIT
 from balsadb.replica.requests.request import ConnectionOrder, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
@@ -39,6 +40,7 @@ VIEW = SimpleNamespace(
     events=0,
     cluster_settings=DEFAULT_SETTINGS,
     level=3,
+    shards=SimpleNamespace(ownership=UNSPLIT),
     may_batch=lambda argv: b"slow" not in argv,
     status=lambda: SimpleNamespace(
         client_address="127.0.0.1:7001", unix_socket=("", 0), cluster_enabled=True

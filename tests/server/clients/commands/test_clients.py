@@ -15,6 +15,7 @@ import termios
 import threading
 import time
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -24,6 +25,7 @@ from redis.retry import Retry
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
+from balsadb.kv.state.ownership import UNSPLIT
 from balsadb.raft.types import Configuration, Member
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
@@ -50,6 +52,7 @@ class Server:
         self.events = 0
         self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
+        self.shards = SimpleNamespace(ownership=UNSPLIT)
         self.waiting = 0
         self.waited_keys = 0, 0
 
