@@ -172,14 +172,14 @@ class Tables:
     def _measure_idle(self, shards: Sequence[Shard]) -> None:
         for row, busy in ("an idle leader, µs a second", 0), ("the same beside a busy shard", 1):
             if idle := shards[busy:]:
-                indexes = [raft_fact(shard.address, "commit_index") for shard in idle]
+                indexes = [raft_fact(shard.address, "raft_commit_index") for shard in idle]
                 before, began = used(idle)[0], time.monotonic()
                 drive(shards[:1], "SET", 2, PIPELINE, self.seconds / 2, 0) if busy else time.sleep(
                     self.seconds / 2
                 )
                 spent = (used(idle)[0] - before) / (time.monotonic() - began) / len(idle)
                 self.add("cpu", row, len(shards), 1e6 * spent)
-                if indexes != [raft_fact(shard.address, "commit_index") for shard in idle]:
+                if indexes != [raft_fact(shard.address, "raft_commit_index") for shard in idle]:
                     raise BenchError("an idle shard has logged an entry")
 
     def find_excess(self) -> list[str]:
@@ -265,7 +265,8 @@ def main() -> int:
     measure_simulated(tables, options.simulated)
     for name, runs in tables.runs.items():
         text = table("shards", runs)
-        page = written(page, f"shards-{name}", text.replace(" ±0 %", "") if name == "simulated" else text)
+        text = text.replace(" ±0 %", "") if name == "simulated" else text
+        page = written(page, f"shards-{name}", text)
         print(text, end="\n\n")
     PAGE.write_text(page)
     for excess in (too_much := tables.find_excess()):
