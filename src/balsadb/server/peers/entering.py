@@ -18,8 +18,13 @@ async def find_cluster(config: ServeConfig, ports: ClientPorts) -> joining.Found
     """Ask for the cluster's members, which a new data directory does not know."""
     if config.join is None and config.name is None and config.shard is None:
         raise UsageError("this node does not know where its cluster is; start it with --join once more")
-    server = None if config.shard else config.join
-    return await joining.find(server or (await make_discovery(config, ports).find()).server, config.id, ports)
+    if config.join is not None and config.shard is None:
+        return await joining.find(config.join, config.id, ports)
+    view = await make_discovery(config, ports).find()
+    if config.shard is not None and view.members.get(config.peer_address) != config.id:
+        # It was referred to another shard after it had got its id, which means nothing there.
+        raise joining.RemovedError(f"node {config.id} is no member of the shard that it must join")
+    return await joining.find(view.server, config.id, ports)
 
 
 def ask_in(
