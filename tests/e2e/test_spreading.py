@@ -1,6 +1,7 @@
 """One database over several shards of real processes (rules D8 to D10)."""
 
 import asyncio
+import json
 import re
 import socket
 import subprocess
@@ -334,6 +335,23 @@ def test_backup_export_and_import_give_equal_data(spread, tmp_path):
         flags = ["--data-dir", node.data_dir, "--id", "1", "--cluster", f"1={node.peer_address}"]
         subprocess.run([sys.executable, "-m", "balsadb", "restore", tmp_path / "backup", *flags], check=True)
         assert content(stack.enter_context(restored)) == before
+
+
+@pytest.mark.extra
+def test_a_node_that_is_referred_while_it_starts_joins_the_other_shard():
+    with LocalCluster(nodes=1) as cluster, plain(cluster.servers[0], 0) as home:
+        _, second = spread_over(cluster, 1, 2)
+        new = cluster.start_shard("third", 3)
+
+        def shard_map(client):
+            return json.loads(client.execute_command("RAFT", "SHARDS"))["map"]
+
+        while not shard_map(home)["newcomers"]:
+            pass
+        with plain(second.servers[0], 0) as parent:
+            home.execute_command("RAFT", "SHARD", "REFER", "third", shard_map(parent)["own"])
+            eventually(lambda: len(shard_map(parent)["newcomers"]) == 3)
+        new.wait_ready()
 
 
 @pytest.mark.extra

@@ -120,7 +120,7 @@ class Node:
         turn_on_peer_tls(self.credentials.trust, data.directory, data.files)
         found, members, ports = None, data.find_members(), self.credentials.client_ports
         if members is None:
-            found = await entering.find_cluster(config, ports)
+            found = await data.await_or_close(entering.find_cluster(config, ports))
             members = found.configuration, found.ever
         self.replica = data.make_replica(*members, self._clock.wall_ms())
         beginning = f"{config.cluster_text}\0{data.directory.meta.restored.hex()}"

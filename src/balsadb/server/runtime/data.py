@@ -6,6 +6,8 @@ import contextlib
 import os
 import random
 import secrets
+from collections.abc import Awaitable
+from typing import TypeVar
 
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
@@ -33,6 +35,8 @@ from balsadb.wire.transfer import Offer
 
 FILL_REST_SECONDS = 0.01
 """Pause between two steps of preallocating the next WAL segment."""
+
+_T = TypeVar("_T")
 
 
 class NodeData:
@@ -75,6 +79,14 @@ class NodeData:
             self.store.close()
             raise
         stack.callback(self.wal.close)
+
+    async def await_or_close(self, step: Awaitable[_T]) -> _T:
+        """Await a step of the start. If it fails, close the store, so that this process can start again."""
+        try:
+            return await step
+        except BaseException:
+            self.store.close()
+            raise
 
     def count_sharers(self, shards: ShardMap) -> int:
         """Return the number of nodes that divide the free space. A cluster without shards takes no part."""
