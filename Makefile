@@ -161,9 +161,11 @@ docs: $(TEST)
 
 # Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy,
 # LEASES=1 turns read leases on in every run, SPLITS=1 splits a database off, and SPREADS=1 spreads one.
+# SEARCHES=1 searches a database while it is split off.
 sim: $(READY)
 	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy) \
-		$(if $(LEASES),--leases) $(if $(SPLITS),--splits) $(if $(SPREADS),--spreads)
+		$(if $(LEASES),--leases) $(if $(SPLITS),--splits) $(if $(SPREADS),--spreads) \
+		$(if $(SEARCHES),--searches)
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)

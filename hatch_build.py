@@ -110,7 +110,8 @@ COLD = {
     "client/core": "topology",
     "kv/apply": "notifications",
     "kv/commands": "acl changes cluster config connection copy data_types databases define describe dump "
-    "functions lcs memory raft sentinel server slots stream_info subcommands transactions value_copies wait",
+    "functions json_edits json_keys json_reads json_writes lcs memory raft search sentinel server slots "
+    "stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes setting_types",
     "kv/state": "libraries",
     "kv/store": "memory_backend merge",

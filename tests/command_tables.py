@@ -20,7 +20,7 @@ TABLE = re.compile(r"(<!-- (commands|syntax): ([\w -]+) -->\n).*?(<!-- end -->)"
 
 def commands_of(groups: str) -> list:
     """Return the commands of some groups, without the internal ones."""
-    return [one for one in COMMANDS.values() if b"." not in one.name and one.group.decode() in groups.split()]
+    return [one for one in COMMANDS.values() if not one.is_internal and one.group.decode() in groups.split()]
 
 
 def usages(command) -> list[tuple[str, str]]:
@@ -84,7 +84,7 @@ def row(command) -> str:
 
 def for_clients(text: str) -> str:
     """Return the clients' module with its rows made anew."""
-    commands = [one for name, one in sorted(COMMANDS.items()) if one.handler and b"." not in name]
+    commands = [one for _, one in sorted(COMMANDS.items()) if one.handler and not one.is_internal]
     rows = "".join(f"{row(one)}\n" for one in commands)
     return re.sub(r'(?s)(_TABLE: Final = b"""\n).*?(""")', lambda found: found[1] + rows + found[2], text)
 

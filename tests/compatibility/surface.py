@@ -203,7 +203,7 @@ def commands() -> Iterator[str]:
         return f"redis {b' '.join(words).decode()}{_words(arguments, [])}"
 
     for name, command in COMMANDS.items():
-        if b"." not in name:  # those are between servers
+        if b"." not in name or name.startswith((b"JSON.", b"FT.")):  # those are between servers
             yield line([name], command.arity)
             yield from (line([name, below.name], below.arity) for below in command.subcommands)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from balsadb.kv.apply.acl import Users
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.version import __version__
 from compatibility import releases
@@ -43,6 +44,18 @@ def test_our_own_commands_name_the_first_release_that_had_them():
     assert "HEARTBEAT" in said
     for name, since in said.items():
         assert since == next((one for one in lists if f"redis {name}(" in lists[one]), __version__), name
+
+
+def test_a_command_that_level_4_lacks_is_unknown_there():
+    """Scripts and ACL rules can tell, so members of two releases would diverge."""
+    listed = (HERE / "surfaces" / "0.4.0.txt").read_text()
+    added = [
+        name
+        for name, one in COMMANDS.items()
+        if not one.is_internal and f"redis {name.decode()}(" not in listed
+    ]
+    assert b"MODULE" in added
+    assert [name for name in added if Users().may(None, [name, b"HELP"], 4) is not None] == []
 
 
 @pytest.mark.parametrize(("version", "level"), [("0.4.0", 4)])

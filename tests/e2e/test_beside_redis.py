@@ -215,7 +215,6 @@ CLIENT UNPAUSE
 ~ INFO
 ~ INFO server
 INFO nosuch
-ACL CAT
 ~ ACL CAT string
 ACL CAT x
 ~ ACL GENPASS

@@ -7,11 +7,13 @@ from fuzz import (
     client_connections,
     command_batches,
     identity_files,
+    json_texts,
     log_entries,
     log_segments,
     peer_frames,
     resp_replies,
     resp_requests,
+    search_queries,
     state_transfers,
     state_values,
     value_payloads,
@@ -34,5 +36,8 @@ TARGETS: dict[str, Target] = {
         identity_files.TARGET,
         backup_files.TARGET,
         value_payloads.TARGET,
+        json_texts.TEXTS,
+        json_texts.PATHS,
+        search_queries.TARGET,
     )
 }

@@ -12,7 +12,16 @@ from balsadb.kv.commands.raft import RAISE_LEVEL, raise_level
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.features import NEWEST, ROBUST
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
+from balsadb.kv.protocol.reply import (
+    ByProtocol,
+    ErrorReply,
+    MapReply,
+    NullArray,
+    Reply,
+    SetReply,
+    Status,
+    Verbatim,
+)
 from balsadb.kv.types.btree import Tree
 
 
@@ -25,6 +34,8 @@ def plain(reply: Reply) -> Any:
             return "-" + reply.text.decode()
         case NullArray():
             return "null array"
+        case ByProtocol():
+            return plain(reply.resp2)
         case Verbatim():
             return reply.text
         case SetReply():

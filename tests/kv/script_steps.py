@@ -49,6 +49,14 @@ def _data() -> Iterable[list[bytes]]:
         yield (b"XREADGROUP GROUP g ann COUNT %d STREAMS stream%b >" % (min(size // 2, 1_000), end)).split()
 
 
+def _documents() -> Iterable[list[bytes]]:
+    yield b"FT.CREATE index ON JSON PREFIX 1 doc SCHEMA $.n AS n NUMERIC $.s AS s TAG".split()
+    yield b"FT.ALIASADD alias index".split()
+    for number in range(300):
+        yield [b"JSON.SET", b"doc%d" % number, b"$", b'{"n":%d,"s":"a","b":true,"a":[1,2,3]}' % number]
+    yield [b"JSON.SET", b"json+", b"$", str(list(range(9_000))).encode()]
+
+
 class Meter:
     """A state machine at a feature level, with keys of all types."""
 
@@ -77,7 +85,9 @@ class Meter:
 
 def measure_again(level: int, lines: Iterable[str]) -> list[str]:
     """Return the lines of a golden file with the numbers of this program."""
-    meter = Meter(level)
+    meter, lines = Meter(level), list(lines)
+    if any(" JSON." in line for line in lines):
+        meter.run(*_documents())
     return [meter.measure(line.split(maxsplit=3)[3]) for line in lines]
 
 

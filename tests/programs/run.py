@@ -27,6 +27,8 @@ FOLDER = Path(__file__).parent
 PROGRAMS = sorted(path.stem.removeprefix("use_") for path in FOLDER.glob("use_*.py"))
 OF_INDEPENDENT_KEYS = ["caches", "django", "django_redis", "flask_caching", "flask_limiter", "flask_session"]
 """The programs that run in a spread database."""
+OF_MODULES = {"checkpoint_conformance", "json", "langgraph"}
+"""The programs that a Redis without modules can't run."""
 SECONDS_MAX = 90
 START = """
 import asyncio, inspect, programs.use_{name} as program
@@ -84,8 +86,10 @@ def run_on_both(names: list[str]) -> int:
         ThreadPoolExecutor() as pool,
     ):
         cluster.wait_ready()
-        places = {"BalsaDB": cluster.servers[0], "Redis": f"127.0.0.1:{port}"}
-        running = [pool.submit(run_all, where, f"redis://{at}", names) for where, at in places.items()]
+        running = [
+            pool.submit(run_all, "BalsaDB", f"redis://{cluster.servers[0]}", names),
+            pool.submit(run_all, "Redis", f"redis://127.0.0.1:{port}", sorted(set(names) - OF_MODULES)),
+        ]
         return sum(done.result() for done in running)
 
 
@@ -127,7 +131,7 @@ def main() -> None:
         failed = (
             run_through_proxy(names, options.shard, options.spread) if options.proxy else run_on_both(names)
         )
-    runs = len(names) * (1 if options.url or options.proxy else 2)
+    runs = len(names) + (0 if options.url or options.proxy else len(set(names) - OF_MODULES))
     print(f"{runs - failed} passed, {failed} failed")
     sys.exit(failed and 1)
 

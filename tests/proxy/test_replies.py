@@ -168,7 +168,7 @@ def test_commands_wait_while_their_client_does_not_read(proxy):
 def test_the_routes_agree_with_the_commands_of_a_node():
     for name, command in COMMANDS.items():
         route = routes.route_of([name])
-        if route in (routes.QUICK_READ, routes.QUICK_WRITE, routes.WRITE) and b"." not in name:
+        if route in (routes.QUICK_READ, routes.QUICK_WRITE, routes.WRITE) and not command.is_internal:
             assert name in INSIDE, name
             assert not command.waits, name
         if route in (routes.QUICK_READ, routes.READ, routes.QUICK_ASK, routes.ASK):

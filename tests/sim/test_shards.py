@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsadb.sim.faults import draw_for_shards, draw_for_spreads
+from balsadb.sim.faults import draw_for_searches, draw_for_shards, draw_for_spreads
 from balsadb.sim.runs import Kind, describe, run_seed
 from tiers import few
 
@@ -24,6 +24,12 @@ def test_a_retried_function_load_whose_session_has_expired_is_not_forwarded():
 def test_a_seed_decides_the_run():
     first, second = (run_seed(2, draw_for_shards(2))[1] for _ in range(2))
     assert [group.trace_hash for group in first.groups()] == [group.trace_hash for group in second.groups()]
+
+
+def test_searches_equal_the_documents_across_a_split():
+    outcome, world = run_seed(203, draw_for_searches(203))
+    assert outcome.kind is Kind.PASSED, describe(outcome)
+    assert world.movers[-1].checked > 0
 
 
 @pytest.mark.parametrize("seed", few([26, 39, *range(100, 118)], 2))

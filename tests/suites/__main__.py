@@ -99,9 +99,9 @@ def passing_on_redis(suite: Suite, folder: Path, version: str) -> list[str]:
 
 
 def run_on_node(
-    suite: Suite, folder: Path, tests: list[str], again: bool, proxied: bool = False
+    suite: Suite, folder: Path, tests: list[str] | None, again: bool, proxied: bool = False
 ) -> dict[str, Result]:
-    """Return how tests go on a node."""
+    """Return how some tests, or all, go on a node."""
     name = "proxy" if proxied else "balsadb"
     kept, log, node_log = folder / f"{name}.json", folder / f"{name}.log", folder / f"{name}-node.log"
     log.write_text("")
@@ -109,7 +109,8 @@ def run_on_node(
     run = partial(run_tests, suite, folder, partial(node, node_log, proxied, suite.spread), log)
     known = known_differences(suite.name, proxied)
     results = {test: result for test, result in load(kept).items() if again and result.outcome == "passed"}
-    results |= run([test for test in tests if test not in results])
+    results |= run(None if tests is None else [test for test in tests if test not in results])
+    tests = tests or list(results)
     for _ in range(RETRIES):
         failed = [test for test in tests if results[test].outcome == "failed"]
         unknown = [test for test in failed if reason_for(test, results[test], known) is None]
@@ -157,17 +158,15 @@ def main() -> None:
         print(f"{name} {suite.version}; logs are in {folder}", flush=True)
         install(suite, folder)
         try:
-            results = run_on_node(
-                suite, folder, passing_on_redis(suite, folder, version), options.again, options.proxy
-            )
+            tests = None if suite.of_modules else passing_on_redis(suite, folder, version)
+            results = run_on_node(suite, folder, tests, options.again, options.proxy)
         except BrokenSuite as error:
             sys.exit(str(error))
         unknown += report(results, known_differences(name, options.proxy))
         passed = sum(result.outcome == "passed" for result in results.values())
         reference = f"{version} or need a newer one" if suite.newer else version
-        print(
-            f"{name}: {len(results)} tests pass on Redis {reference}, {passed} of them on BalsaDB", flush=True
-        )
+        counted = "need modules" if suite.of_modules else f"pass on Redis {reference}"
+        print(f"{name}: {len(results)} tests {counted}, {passed} of them on BalsaDB", flush=True)
     print(f"{unknown} unknown differences")
     sys.exit(unknown and 1)
 

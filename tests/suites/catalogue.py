@@ -24,6 +24,8 @@ class Suite:
     """Whether the tests that Redis skips for its old version must pass on a node too."""
     spread: bool = field(default=False, repr=False)
     """Whether it runs on a Redis Cluster and on a spread database 0."""
+    of_modules: bool = field(default=False, repr=False)
+    """Whether it needs JSON and search, which that Redis lacks. Then all its tests count."""
 
 
 REDIS_PY = "redis==8.2.1"
@@ -46,6 +48,9 @@ OF_REDIS_8 = (
     "xackdel xdelex xreadgroup_with_claim xadd_with_options xtrim_with_options xadd_idmp xcfgset"
 )
 """Parts of the names of redis-py's tests of the commands that a node has from Redis 8."""
+
+WITHOUT_TEXT = "test_casesensitive test_geo_params test_json_with_multipath test_numeric_params"
+"""redis-py's search tests that need no TEXT, VECTOR or GEOSHAPE field, and no FT.AGGREGATE."""
 
 DOCKET_WITHOUT_DOCKER = """
 del pytest_runtestloop
@@ -111,6 +116,27 @@ SUITES = (
         ),
         conftest=AS_REDIS_8_8,
         newer=True,
+    ),
+    Suite(
+        "redis-py-modules",
+        "redis",
+        "8.2.1",
+        "pytest-asyncio packaging pybreaker numpy xxhash ujson",
+        (
+            *(
+                f"tests/{folder}test_{name}.py"
+                for folder in ("", "test_asyncio/")
+                for name in ("json", "search")
+            ),
+            "--redis-url=redis://localhost:{port}/0",
+            "--redis-mod-url=redis://localhost:{port}/0",
+            "-m",
+            "redismod and not onlycluster",
+            "-k",
+            " or ".join(["test_json.py", *WITHOUT_TEXT.split()]),
+        ),
+        conftest=NOT_SHARDED,
+        of_modules=True,
     ),
     Suite(
         "redis-py-cluster",

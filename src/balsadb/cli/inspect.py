@@ -71,6 +71,7 @@ _READS: Final = {
     b"set": (b"SMEMBERS",),
     b"zset": (b"ZRANGE", b"0", b"-1", b"WITHSCORES"),
     b"stream": (b"XRANGE", b"-", b"+"),
+    b"ReJSON-RL": (b"JSON.GET",),
 }
 """For each type, the command that reads a whole value, and its arguments after the key."""
 

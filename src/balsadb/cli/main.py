@@ -523,6 +523,10 @@ def sim(
     spreads: Annotated[
         bool, typer.Option("--spreads", envvar="BALSADB_SPREADS", help="Spread a database in every run.")
     ] = False,
+    searches: Annotated[
+        bool,
+        typer.Option("--searches", envvar="BALSADB_SEARCHES", help="Search a database while it is split."),
+    ] = False,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -538,4 +542,4 @@ def sim(
     """
     from balsadb.cli import sim as simulator
 
-    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads)
+    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads, searches)

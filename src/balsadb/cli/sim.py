@@ -11,7 +11,13 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from balsadb.errors import UsageError
-from balsadb.sim.faults import draw_for_leases, draw_for_proxy, draw_for_shards, draw_for_spreads
+from balsadb.sim.faults import (
+    draw_for_leases,
+    draw_for_proxy,
+    draw_for_searches,
+    draw_for_shards,
+    draw_for_spreads,
+)
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Draw, Kind, Outcome, describe, run_many, run_seed
 
@@ -23,6 +29,7 @@ _DRAWS: dict[str, Draw] = {
     "--leases": draw_for_leases,
     "--splits": draw_for_shards,
     "--spreads": draw_for_spreads,
+    "--searches": draw_for_searches,
 }
 
 REPORTED_MAX = 5
@@ -39,11 +46,12 @@ def sim(
     leases: bool = False,
     splits: bool = False,
     spreads: bool = False,
+    searches: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    kinds = {"--proxy": proxy, "--leases": leases, "--splits": splits, "--spreads": spreads}
+    kinds = dict(zip(_DRAWS, (proxy, leases, splits, spreads, searches), strict=True))
     if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
         raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
     draw = _DRAWS[given[0]] if given else None

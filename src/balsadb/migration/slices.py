@@ -6,10 +6,12 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, NamedTuple, TypeAlias
 
+import msgspec
+
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
-from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
-from balsadb.kv.store.pages import LIST, SET
+from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, JsonText, Scores
+from balsadb.kv.store.pages import JSON, LIST, SET, TYPE_NAMES
 from balsadb.kv.types.streams import show_id
 from balsadb.migration import stream_groups
 from balsadb.migration.batches import Command, batches, size_of
@@ -24,9 +26,12 @@ TOO_LONG: Final = "ERR reply would exceed "
 _FIRST_SLICE: Final = 8
 """Number of items in the first request for a value, when the size of its items is still unknown."""
 
+DOCUMENT: Final = TYPE_NAMES[JSON]
+_OF_ONE_ITEM: Final = {"string": "GET", DOCUMENT: "JSON.GET"}
+
 Item: TypeAlias = tuple[bytes, ...]
-"""One item of a value: (value,) for a string, (element,) for a list or set, (score, member) for a sorted set,
-(field, value, expiry time or b"") for a hash, and (id, *fields) for a stream."""
+"""One item of a value: (value,) for a string or document, (element,) for a list or set, (score, member) for a
+sorted set, (field, value, expiry time or b"") for a hash, and (id, *fields) for a stream."""
 
 
 class Value(NamedTuple):
@@ -46,12 +51,21 @@ def fetch(kind: str, ask: Ask, key: bytes) -> Value:
     """Return a value whose items are read lazily from a server. Raises CommandError."""
     if kind == "string":
         _check_string(ask("STRLEN", key))
-        value = ask("GET", key)
+    if kind in _OF_ONE_ITEM:
+        value = ask(_OF_ONE_ITEM[kind], key)
         return Value(kind, [] if value is None else [(value,)])
     if kind not in _READERS:
         raise CommandError(f"BalsaDB has no type {kind}")
     stream = stream_groups.read(ask, key) if kind == "stream" else None
     return Value(kind, _items(_READERS[kind], ask, key), stream)
+
+
+def compact(text: bytes) -> bytes:
+    """Return a JSON text as a node stores it. Servers differ in how they write numbers and strings."""
+    try:
+        return msgspec.json.encode(msgspec.json.decode(text))
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return text
 
 
 def _check_string(size: int) -> None:
@@ -144,6 +158,8 @@ def read(kind: str, ask: Ask, key: bytes) -> Content:
     if value.stream is not None:
         value.stream.entries = [(stream_groups.parse_id(item[0]), list(item[1:])) for item in items]
         return value.stream
+    if kind == DOCUMENT:
+        return JsonText(items[0][0] if items else b"")
     if kind == "zset":
         return Scores(list({member: float(score) for score, member in items}.items()))
     if kind == "hash":
@@ -165,6 +181,8 @@ def of_content(content: Content) -> Value:
             return Value("hash", ((*pair, times.get(pair[0], b"")) for pair in content.pairs))
         case Entries():
             return Value("stream", ((show_id(id), *fields) for id, fields in content.entries), content)
+        case JsonText():
+            return Value(DOCUMENT, [(content.text,)])
         case _:
             _check_string(len(content))
             return Value("string", [(content,)])
@@ -182,6 +200,8 @@ def commands(key: bytes, value: Value) -> Iterator[Command]:
         if value.kind == "hash":
             yield "HSET", key, *chain.from_iterable(item[:2] for item in items)
             yield from (("HPEXPIREAT", key, time, "FIELDS", 1, field) for field, _, time in items if time)
+        elif value.kind == DOCUMENT:
+            yield "JSON.SET", key, "$", items[0][0]
         else:
             yield _WRITERS[value.kind], key, *chain.from_iterable(items)
 
@@ -205,6 +225,8 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
     value = fetch(kind, there, key)
     if kind == "string":
         return value.items == [(here("GET", key),)]
+    if kind == DOCUMENT:
+        return [compact(text) for (text,) in value.items] == [here("JSON.GET", key)]
     if there(_COUNTERS[kind], key) != here(_COUNTERS[kind], key):
         return False
     start = 0

@@ -21,7 +21,7 @@ REPLY_BYTES_MAX: Final = 4 * 1024 * 1024 * 1024
 """Maximum total size of the bulk strings in one reply."""
 REPLY_VALUES_MAX: Final = 100_000_000
 """Maximum number of elements in one reply, summed over all nested aggregates."""
-DEPTH_MAX: Final = 128
+DEPTH_MAX: Final = 160
 """Maximum nesting depth of aggregates; above the 100 levels that a script may return."""
 
 _WINDOW_BYTES: Final = 64 * 1024

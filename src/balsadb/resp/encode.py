@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from balsadb.kv.protocol.reply import (
     OK,
+    ByProtocol,
     ErrorReply,
     KeyedReply,
     MapReply,
@@ -83,6 +84,8 @@ def encode_pieces(reply: Reply, resp3: bool) -> Iterator[bytes]:
     elif isinstance(reply, (list, SetReply, Push, MultiReply, MapReply, Pairs, KeyedReply)):
         yield _header(reply, len(_items(reply)), resp3)
         yield from _item_pieces(reply, resp3)
+    elif isinstance(reply, ByProtocol):
+        yield from encode_pieces(reply.resp3 if resp3 else reply.resp2, resp3)
     else:
         yield encode_reply(reply, resp3)
 
@@ -202,6 +205,8 @@ def _encode(reply: Reply, resp3: bool, parts: list[bytes], room: int) -> int:
         case Verbatim():
             head = b"=%d\r\ntxt:" % (len(reply.text) + 4) if resp3 else b"$%d\r\n" % len(reply.text)
             parts.append(b"%b%b\r\n" % (head, reply.text))
+        case ByProtocol():
+            return _encode(reply.resp3 if resp3 else reply.resp2, resp3, parts, room)
         case NullArray():
             parts.append(b"_\r\n" if resp3 else b"*-1\r\n")
     return room

@@ -130,6 +130,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """With `shards`, how often database 1 is spread instead."""
     divides: bool = False
     """Whether the spreads let clients divide commands."""
+    searches: bool = False
+    """With `shards`, a Clerk also changes documents and indexes in database 1, and searches them."""
     small_caches: bool = False
     """Use tiny log entry caches and batches, so that entries are often read back from disk (rule B2)."""
 
@@ -246,6 +248,11 @@ def draw_for_shards(seed: int) -> FaultPlan:
         if nodes > 1
         else 0.0,  # a lone voter leads, so it can't take a newcomer's snapshot
     )
+
+
+def draw_for_searches(seed: int) -> FaultPlan:
+    """Return the plan of a seed in which a database is searched while it is split off."""
+    return msgspec.structs.replace(draw_for_shards(seed), searches=True)
 
 
 def draw_for_spreads(seed: int) -> FaultPlan:

@@ -145,7 +145,8 @@ def describe(outcome: Outcome) -> str:
     plan = msgspec.structs.asdict(outcome.plan)
     again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * outcome.plan.proxy_only
     if outcome.plan.shards:
-        again = f"balsadb sim --seed {outcome.seed} --{'spreads' if outcome.plan.spreads else 'splits'}"
+        kind = "spreads" if outcome.plan.spreads else "searches" if outcome.plan.searches else "splits"
+        again = f"balsadb sim --seed {outcome.seed} --{kind}"
     elif outcome.plan == draw_for_leases(outcome.seed):
         again += " --leases"
     after = f"after {outcome.simulated_us / 1e6:.3f} simulated s"

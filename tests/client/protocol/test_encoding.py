@@ -78,7 +78,7 @@ def test_no_read_of_ours_is_a_write_of_the_servers():
 
 def test_every_command_that_no_session_can_hold_is_known():
     for name, command in COMMANDS.items():
-        if b"." in name:
+        if COMMANDS[name].is_internal:
             continue  # not for clients
         if command.kind.name in ("LOCAL", "TRANSACTION"):
             assert name in READS | NODE_COMMANDS | CONNECTION_STATE, name

@@ -192,12 +192,24 @@ def test_keys_that_a_command_we_lack_has_changed_are_named(cluster, new, tmp_pat
         "DEL gone",
         "ARSET overwritten 0 x",
         "SET overwritten 1",
-        "JSON.SET document $ 1",
+        "BF.ADD document 1",
     )
     assert not import_bytes(cluster, tmp_path, base + aof(*commands))
     assert new.keys() == [b"a", b"overwritten"]
     named = [line.split(": ")[1] for line in capsys.readouterr().err.splitlines() if ": " in line]
-    assert named == ["what JSON.SET has changed", "derived", "difference", "document", "renamed"]
+    assert named == ["what BF.ADD has changed", "derived", "difference", "document", "renamed"]
+
+
+def test_documents_are_replayed_and_indexes_skipped(cluster, new, tmp_path):
+    commands = (
+        "FT.CREATE i ON JSON SCHEMA $.a TEXT",
+        "JSON.SET j $ [1]",
+        "JSON.ARRAPPEND j $ 2",
+        "FT.DROPINDEX i",
+    )
+    assert import_bytes(cluster, tmp_path, aof(*commands))
+    assert new.json().get("j") == [1, 2]
+    assert not import_bytes(cluster, tmp_path, aof("SELECT 1", commands[0], "FT.DROPINDEX i DD"))
 
 
 @pytest.mark.long

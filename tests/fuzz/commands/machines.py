@@ -15,13 +15,14 @@ from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import LEGACY
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.key_encoding import generation_of, is_page
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import deadline_of
 from balsadb.kv.store.usage import key_bytes
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
@@ -47,6 +48,7 @@ READ_ALL = {
     b"set": b"SMEMBERS %b",
     b"zset": b"ZRANGE %b 0 -1",
     b"stream": b"XRANGE %b - +",
+    b"ReJSON-RL": b"JSON.GET %b",
 }
 
 
@@ -88,6 +90,8 @@ class Machines:
                 counted, found = self.warm.databases.usage()[:2], recount(self.warm)
                 require(counted == found, "exact sizes", counted, found)
                 require(self.warm.databases.total_size == sum(found[0]), "exact total size")
+            case Do.SEARCH:
+                self._check_search(step)
             case Do.AUDIT:
                 require(self.warm.digest() == self.cold.digest(), "equal digests")
                 for key in step.commands[0]:
@@ -182,6 +186,17 @@ class Machines:
             store.prefetched(prefetch.keys[: len(records)], records, store.cache.evictions)
             room = prefetch.room
 
+    def _check_search(self, step: Step) -> None:
+        reply = self._read(step.question.argv, step)
+        if isinstance(reply, ErrorReply):
+            return
+        documents = {}
+        for key in self._read([b"KEYS", b"*"], step):
+            fields, text = self._read([b"HGETALL", key], step), self._read([b"JSON.GET", key], step)
+            if isinstance(fields, MapReply) or isinstance(text, bytes):
+                documents[key] = dict(fields.pairs) if isinstance(fields, MapReply) else text
+        require(step.question.is_answered(reply.resp2, documents), "exact searches", reply.resp2, documents)
+
     def _check_usage(self, key: bytes, step: Step) -> None:
         usage = self._read([b"MEMORY", b"USAGE", key, b"SAMPLES", b"0"], step)
         if usage is None:
@@ -229,6 +244,8 @@ def recount(machine: StateMachine) -> tuple[tuple[int, ...], tuple[int, ...]]:
         if number is not None and not is_page(name) and databases.is_measured(name):
             sizes[number] += key_bytes(name, record[0]) * databases.counts_bytes
             volatile[number] += deadline_of(record) > 0
+        elif number is not None and isinstance(record[0], Collection) and databases.unmeasured is None:
+            sizes[number] += key_bytes(b"", record[0]) * databases.counts_bytes  # a search index
     return tuple(sizes), tuple(volatile)
 
 

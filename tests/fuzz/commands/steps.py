@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from balsadb.kv.apply.eviction import EVICT, MEASURE
@@ -12,11 +12,14 @@ from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.sim.commands import CommandGenerator
+from balsadb.sim.commands.searches import Question, draw_question, draw_write
 
 START_MS = 1_700_000_000_000
 DATABASES = (0, 1)
@@ -49,6 +52,8 @@ class Do(Enum):
     """It starts from what is written, and applies the rest of the log again."""
     RECOUNT = "recount"
     """The databases' sizes and counts of keys with a TTL are compared with their records."""
+    SEARCH = "search"
+    """The search in `question` is compared with the documents."""
     AUDIT = "audit"
     """Digests are compared, and MEMORY USAGE of the keys in the one command."""
 
@@ -65,8 +70,11 @@ class Step:
     """Whether its commands are on `LARGE_KEYS`, which the cold machine must not hold all at once."""
     lone_reads: tuple[tuple[int, list[bytes]], ...] = ()
     """Reads that only the cold machine runs, each at its position in the entry, and again after the entry."""
+    question: Question | None = field(default=None, compare=False)
 
     def __str__(self) -> str:
+        if self.question is not None:
+            return f"search in database {self.database}: {shown(self.question.argv)}"
         if self.do not in (Do.ENTRY, Do.READ):
             return self.do.value
         notes = f"at {self.time_ms - START_MS} ms, database {self.database}" + ", prefetched" * self.prefetch
@@ -98,6 +106,7 @@ class Plan:
         self._reads = CommandGenerator(self._lone_rng, DATABASES)
         self._level = TYPES if seed % 3 == 2 else NEWEST
         self._limits_memory = seed % 4 == 3
+        self._searches = seed % 2 == 1
         self._time_ms = START_MS
         self._database = rng.choice(DATABASES)
 
@@ -118,6 +127,8 @@ class Plan:
             yield from map(self._with_lone_reads, self._draw())
             if self._limits_memory and rng.random() < 0.15:
                 yield from (Step(Do.ENTRY, (self._about_memory(),), 0, self._time_ms), Step(Do.RECOUNT))
+            if self._searches and rng.random() < 0.5:
+                yield from self._about_indexes()
             if remedies := self.generator.remedies():
                 yield self._step(Do.ENTRY, *remedies)
         yield from (Step(Do.WRITE), Step(Do.RESTART), self._audit(), Step(Do.RECOUNT))
@@ -174,6 +185,15 @@ class Plan:
         prefix = rng.choice((b"", key_prefix(1)))
         names = [prefix + key for key in rng.sample(self.generator.keys, 3)]
         return [MEASURE] if dice < 0.8 else [EVICT, b"1000000", *names]
+
+    def _about_indexes(self) -> Iterator[Step]:
+        rng = self._rng
+        writes = [draw_write(rng) for _ in range(rng.choice((1, 3)))]
+        header = [EXEC, b"%d" % len(writes)]
+        yield self._step(
+            Do.ENTRY, *rng.choice((writes, [header, *writes], [[BACKFILL]], [*writes, [BACKFILL]]))
+        )
+        yield replace(self._step(Do.SEARCH), question=draw_question(rng))
 
     def _on_large_keys(self) -> Iterator[Step]:
         """Put many large values on the disk, name them all in one command, and let them go."""

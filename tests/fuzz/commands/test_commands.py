@@ -21,6 +21,7 @@ from fuzz.commands.steps import START_MS, Do, Step, is_read
 from tiers import few
 
 ALWAYS_REFUSED = {(b"SCRIPT", b"DEBUG"), (b"SCRIPT", b"KILL"), (b"FUNCTION", b"KILL")}
+OF_SPREAD_DATABASES = {(b"SLOTS.READ",), (b"SLOTS.WRITE",)}
 COVERING_SEEDS = 20
 COVERING_CALLS = 2_000
 
@@ -40,7 +41,7 @@ def test_every_command_of_the_table_is_drawn_and_succeeds():
         for one in form.command.subcommands
         if one.level == UNSHARED
     }
-    missing = {form.names for form in CALLABLE} - ALWAYS_REFUSED - of_nodes
+    missing = {form.names for form in CALLABLE} - ALWAYS_REFUSED - OF_SPREAD_DATABASES - of_nodes
 
     for seed in range(COVERING_SEEDS):
         generator, machine = CommandGenerator(random.Random(seed), (0, 1)), StateMachine([1])

@@ -12,7 +12,7 @@ from time import time_ns
 import hiredis
 import pytest
 
-from balsadb.kv.commands.spec import CATEGORIES
+from balsadb.kv.commands.spec import CATEGORIES, MODULE_CATEGORIES
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import Caller
@@ -25,6 +25,7 @@ from kv.commands.test_against_redis import DRAWN, SHARED, Draw, Redis, Upgraded,
 __all__ = ["redis"]
 pytestmark = pytest.mark.slow
 
+OF_REDIS = [one for one in CATEGORIES if one not in MODULE_CATEGORIES]
 KNOWN = [name for name in SHARED if COMMANDS[name].level != UNSHARED]
 """Rights to the others are refused, since older members do not know them."""
 PATTERNS = [b"~*", b"~a", b"~[a-c]", b"~{tag}*", b"~k*", b"%R~*", b"%R~a", b"%W~n", b"%RW~m", b"~?"]
@@ -49,7 +50,7 @@ def modifiers(draw: random.Random) -> list[bytes]:
         named = draw.choice(
             [b"config", b"config|get", b"client|id", *map(bytes.lower, draw.choices(KNOWN, k=3))]
         )
-        words.append(sign + draw.choice([b"@all", b"@" + draw.choice(CATEGORIES), named, named]))
+        words.append(sign + draw.choice([b"@all", b"@" + draw.choice(OF_REDIS), named, named]))
     words += draw.sample(PATTERNS[1:], draw.randrange(4)) or [b"allkeys"]
     return words
 

@@ -21,7 +21,15 @@ from balsadb.sim.commands.generator import CALLABLE, CommandGenerator
 SILENT = {
     *(b"FLUSHALL", b"FLUSHDB", b"SWAPDB", b"XACK", b"PUBLISH", b"SPUBLISH", b"EVAL", b"EVALSHA", b"SCRIPT"),
     *(b"ONCE", b"SESSION", b"RAFT.DIGEST", b"CONFIG.EVENTS", b"FCALL", b"FUNCTION", b"XCFGSET"),
-    b"SLOTS.WRITE",
+    *(
+        b"SLOTS.WRITE",
+        b"FT.CREATE",
+        b"FT.ALTER",
+        b"FT.DROPINDEX",
+        b"FT.ALIASADD",
+        b"FT.ALIASUPDATE",
+        b"FT.ALIASDEL",
+    ),
 }
 """Commands without an event of their own."""
 
@@ -288,7 +296,9 @@ def test_every_write_publishes_events_and_names_the_keys_that_it_creates_or_dele
             if events:
                 quiet.discard(call[0])
             after = set(machine.statistics.keys())
-            gone = {key for key, event in events if event in (b"del", b"rename_from", b"move_from")}
+            gone = {
+                key for key, event in events if event in (b"del", b"json.del", b"rename_from", b"move_from")
+            }
             assert after - before <= {key for key, event in events if event == b"new"}, call
             assert before - after <= gone, call
         if not quiet:

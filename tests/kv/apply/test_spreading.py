@@ -74,7 +74,7 @@ def test_the_slot_of_a_command(command, slot):
 
 def test_clients_and_nodes_find_the_same_keys():
     for name, command in COMMANDS.items():
-        if (command.handler and b"." not in name) or name == b"WATCH":
+        if (command.handler and not command.is_internal) or name == b"WATCH":
             for argv in [name, *[b"2"] * 9], [name, *[b"STREAMS", b"STORE", b"STOREDIST"] * 4]:
                 ours, theirs = (
                     [list(spec.places(argv)) for spec in specs]

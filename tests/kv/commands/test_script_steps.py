@@ -12,13 +12,22 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.commands.scripting import DIRECT
-from balsadb.kv.protocol.features import AGREED, ROBUST, TYPES
+from balsadb.kv.protocol.features import AGREED, ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.types import btree
 from kv.script_steps import Meter, measure_again
 
 
 def golden(level: int) -> list[str]:
     return (Path(__file__).parents[1] / "steps" / f"level_{min(level, ROBUST)}.txt").read_text().splitlines()
+
+
+ADDED = (Path(__file__).parents[1] / "steps" / "level_5.txt").read_text().splitlines()
+"""The commands that level 5 has added."""
+
+
+@pytest.mark.slow
+def test_documents_and_searches_take_their_steps():
+    assert measure_again(TRANSPARENT, ADDED) == ADDED
 
 
 @pytest.mark.slow
@@ -31,7 +40,7 @@ def test_scripts_take_the_steps_of_their_feature_level(level):
 
 @pytest.mark.parametrize("level", AGREED)
 def test_every_command_of_scripts_has_a_pinned_price(level):
-    pinned = {line.split()[3].encode() for line in golden(level)}
+    pinned = {line.split()[3].encode() for line in golden(level) + ADDED}
     assert {command.name for command in DIRECT.values() if command.level <= level} <= pinned
 
 

@@ -90,7 +90,7 @@ def test_the_clients_table_is_made_from_this_one():
     "command", [one for one in COMMANDS.values() if one.handler], ids=lambda one: one.name
 )
 def test_a_client_finds_the_same_keys_and_knows_what_blocks(command):
-    if b"." not in command.name:
+    if not command.is_internal:
         argv = [command.name, *b"2 2 a b STORE c STREAMS d e f g".split()]
         assert places_of_keys(argv) == key_places(command.specs, argv)
         assert (command.name in {*TIMEOUT_AT, *TIMEOUT_AFTER_BLOCK}) == command.waits
@@ -102,6 +102,6 @@ def test_the_documentation_lists_every_command_with_its_help():
     missing = [
         command.name.decode()
         for command in COMMANDS.values()
-        if b"." not in command.name and not re.search(rf"^[|*] `{command.name.decode()}[ `]", text, re.M)
+        if not command.is_internal and not re.search(rf"^[|*] `{command.name.decode()}[ `]", text, re.M)
     ]
     assert not missing, "docs/commands.md has no table for their groups"

@@ -10,6 +10,7 @@ from balsadb.kv.protocol.features import AGREED, ROBUST
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import (
     Blocked,
+    ByProtocol,
     ErrorReply,
     KeyedReply,
     MapReply,
@@ -51,6 +52,7 @@ SIZES: list[tuple[Reply, int, int, int]] = [
     (MapReply([(b"k", LONG)]), 1_001, 1_049, 1_049),
     (Pairs([(LONG, 1.0)]), 1_000, 1_048, 1_048),
     (KeyedReply([(b"k", [LONG])]), 1_001, 1_065, 1_065),
+    (ByProtocol(LONG, [LONG]), 1_000, 1_032, 1_032),
 ]
 """A reply with the bytes of its values, what it counts for in a session, and what it keeps in memory."""
 

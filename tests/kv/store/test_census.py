@@ -22,6 +22,7 @@ PEXPIRE key 1|0
 XADD key * field value
 COPY key key [DB 1] [REPLACE]
 MOVE key 1
+JSON.SET key $ 1
 SWAPDB 0 1
 SORT key ALPHA STORE key
 FLUSHDB|DBSIZE|DBSIZE|DBSIZE

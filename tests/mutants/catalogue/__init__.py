@@ -15,6 +15,7 @@ from mutants.catalogue.proxy import PROXY_BUGS
 from mutants.catalogue.reads import READS
 from mutants.catalogue.replica import REPLICA
 from mutants.catalogue.replication import REPLICATION
+from mutants.catalogue.search import SEARCH_BUGS
 from mutants.catalogue.sessions import SESSIONS
 from mutants.catalogue.shards import SHARD_BUGS
 from mutants.catalogue.snapshots import SNAPSHOTS
@@ -47,4 +48,5 @@ MUTANTS = (
     *FEED_BUGS,
     *VERDICTS,
     *SHARD_BUGS,
+    *SEARCH_BUGS,
 )

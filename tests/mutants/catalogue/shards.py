@@ -258,7 +258,7 @@ SHARD_BUGS = (
         "a scan ends at the first shard",
         "D9",
         20,
-        ("kv.commands.key_scans:scan", "first_cursor(slots.end % SLOTS)", "0"),
+        ("kv.commands.key_scans:_scan", "(last_cursor if", "(0 if"),
         focus=SPREADS,
     ),
     mutant(
@@ -268,11 +268,10 @@ SHARD_BUGS = (
         ("kv.state.key_ranges:slice_keys", "if shards.spread and", "if False and"),
         focus=SPREADS | {"scaled_limits": True},
     ),
-    mutant(
+    scripted(
         "a sweep ends after its first batch",
         "D10",
-        20,
+        "kv/apply/test_spreading.py::test_foreign_keys_are_hidden_at_once_and_deleted_in_batches",
         ("kv.apply.sweeping:sweep", "rest = () if then is None else", "rest = () if True else"),
-        focus=SPREADS | {"scaled_limits": True},
     ),
 )

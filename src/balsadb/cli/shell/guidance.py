@@ -61,7 +61,7 @@ def candidates(text: str, find_keys: Keys) -> Iterator[tuple[str, int, str]]:
 
 def visible_commands() -> list[Command]:
     """Return all commands except the internal ones, whose names contain a dot."""
-    return [command for command in COMMANDS.values() if b"." not in command.name]
+    return [command for command in COMMANDS.values() if not command.is_internal]
 
 
 def describe(text: str) -> str:
@@ -70,7 +70,7 @@ def describe(text: str) -> str:
     if not words:
         return ""
     command = lookup(words[0].encode(errors="replace"))
-    if command is None or b"." in command.name:
+    if command is None or command.is_internal:
         return OWN.get(words[0].lower(), "")
     sub = None
     if len(words) > 1 and command.subcommands:

@@ -217,6 +217,8 @@ class _Prompt:
         kind = plain(look([b"TYPE", key])).decode()
         if kind == "string":
             return shown([b"GET"], look([b"GETRANGE", key, b"0", b"40"]))
+        if kind == "ReJSON-RL":
+            return f"JSON {plain(look([b'JSON.TYPE', key])).decode()}"
         count = {"list": b"LLEN", "set": b"SCARD", "hash": b"HLEN", "zset": b"ZCARD", "stream": b"XLEN"}
         return f"{kind} of {plain(look([count[kind], key])).decode()}" if kind in count else f"({kind})"
 

@@ -20,7 +20,7 @@ class Change(NamedTuple, Generic[Text]):
     key: Text | None
     """The key. None means that a whole database was flushed or swapped, so all keys must be read again."""
     type: str
-    """The key's type: string, hash, list, set, zset or stream, or none if it was deleted."""
+    """The key's type: string, hash, list, set, zset, stream or ReJSON-RL, or none if it was deleted."""
     value: Text | None
     """The new value of a string. None for collections, which must be read separately."""
 

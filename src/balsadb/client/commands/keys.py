@@ -78,7 +78,7 @@ class Keys(Generic[Text]):
 
     @Method
     def type(self, name: Word) -> Operation[Text]:
-        """Return the type of key `name`: string, hash, list, set, zset, stream, or none."""
+        """Return the type of key `name`: string, hash, list, set, zset, stream, ReJSON-RL, or none."""
         return ask(as_it_is, b"TYPE", name)
 
     @Method

@@ -56,6 +56,15 @@ FCALL -3 write once script | 2#
 FCALL_RO -3 read once script | 2#
 FLUSHALL -1 write once
 FLUSHDB -1 write once
+FT.ALIASADD 3 write once
+FT.ALIASDEL 2 write once
+FT.ALIASUPDATE 3 write once
+FT.ALTER -6 write once
+FT.CREATE -5 write once
+FT.DROPINDEX -2 write once
+FT.INFO 2 read once
+FT.SEARCH -3 read once
+FT._LIST 1 read once
 FUNCTION -2 write once script
 GEOADD -5 write once | 1
 GEODIST -4 read once | 1
@@ -104,6 +113,30 @@ HVALS 2 read once | 1
 INCR 2 write once | 1
 INCRBY 3 write once | 1
 INCRBYFLOAT 3 write once | 1
+JSON.ARRAPPEND -4 write once | 1
+JSON.ARRINDEX -4 read once | 1
+JSON.ARRINSERT -5 write once | 1
+JSON.ARRLEN -2 read once | 1
+JSON.ARRPOP -2 write once | 1
+JSON.ARRTRIM 5 write once | 1
+JSON.CLEAR -2 write once | 1
+JSON.DEBUG -2 read once | 2
+JSON.DEL -2 write once | 1
+JSON.FORGET -2 write once | 1
+JSON.GET -2 read once | 1
+JSON.MERGE 4 write once | 1
+JSON.MGET -3 read once | 1..-2
+JSON.MSET -4 write once | 1..-1/3
+JSON.NUMINCRBY 4 write once | 1
+JSON.NUMMULTBY 4 write once | 1
+JSON.OBJKEYS -2 read once | 1
+JSON.OBJLEN -2 read once | 1
+JSON.RESP -2 read once | 1
+JSON.SET -4 write once | 1
+JSON.STRAPPEND -3 write once | 1
+JSON.STRLEN -2 read once | 1
+JSON.TOGGLE -2 write once | 1
+JSON.TYPE -2 read once | 1
 KEYS 2 read
 LCS -3 read once | 1..1
 LINDEX 3 read once | 1

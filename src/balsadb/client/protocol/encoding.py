@@ -56,6 +56,7 @@ NODE_READS = {
     b"CONFIG": frozenset(b"GET HELP".split()),
     b"LATENCY": frozenset(b"DOCTOR HELP HISTOGRAM HISTORY LATEST".split()),
     b"MEMORY": frozenset(b"DOCTOR HELP STATS USAGE".split()),
+    b"MODULE": frozenset(b"HELP LIST".split()),
     b"RAFT": frozenset(b"DIGEST HELP MEMBERS STATUS".split()),
     b"SLOWLOG": frozenset(b"GET HELP LEN".split()),
 }

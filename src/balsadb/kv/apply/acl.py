@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.apply.permissions import Permissions, goes_with, is_known, split_pattern
+from balsadb.kv.apply.permissions import READ, WRITE, Permissions, goes_with, is_known, split_pattern
 from balsadb.kv.commands.table import is_too_new, lookup, wrong_arity
 from balsadb.kv.protocol.errors import (
     BAD_USER_NAME,
@@ -70,6 +70,14 @@ class Account:
         """Tell whether the user may read every key."""
         return self.permissions.reads_all_keys
 
+    def reads_prefix(self, prefix: bytes) -> bool:
+        """Tell whether the user may read every key with a prefix."""
+        return self.permissions.reads_prefix(prefix)
+
+    def may_use(self, key: bytes, writes: bool) -> bool:
+        """Tell whether the user's key patterns allow reading a key, or with `writes` changing it."""
+        return self.permissions.may_use(key, WRITE if writes else READ)
+
     def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
         """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
         return self.permissions.refuse(argv, level) if self.user.on else USER_GONE
@@ -119,8 +127,11 @@ class Users:
 
     def may(self, caller: AccountView | None, argv: list[bytes], level: int = NEWEST) -> bool | None:
         """Tell whether `caller` has the ACL permissions for a command; None if the command is unknown."""
-        if lookup(argv[0]) is None or is_too_new(argv[0], level):
+        command = lookup(argv[0])
+        if command is None or is_too_new(argv[0], level):
             return None
+        if command.name == b"CLERK" and not features_at(level).free_sessions:
+            return None  # a node answers it at any level, but older members don't know it
         return caller is None or caller.refuse(argv, level) is None
 
     def dry_run(self, name: bytes, argv: list[bytes], level: int) -> Reply:

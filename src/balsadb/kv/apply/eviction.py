@@ -12,6 +12,7 @@ from balsadb.kv.commands.raft import raise_level
 from balsadb.kv.protocol.event_classes import EVICTED
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.kv.search.upkeep import measure_indexes, update_indexes
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.observations import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key, keys_of
@@ -27,6 +28,8 @@ def measure(space: Keyspace, argv: list[bytes]) -> Reply:
     unmeasured = space.databases.unmeasured
     if space.features.key_sizes and unmeasured is not None:
         space.databases.unmeasured = _count_from(space, unmeasured)
+        if space.databases.unmeasured is None and space.databases.counts_bytes:
+            measure_indexes(space)
         space.select(space.database)  # whether SET must read the old record may have changed
         space.check_memory()
     return OK
@@ -104,6 +107,8 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
             if space.database != number:
                 space.select(number)
             space.remove(name, cell.stored())
+            if databases.stale is not None:
+                update_indexes(space)
             count += 1
             if space.state.events and not space.state.shards.hides(number, space.key(name)):
                 space.notify(EVICTED, b"evicted", space.key(name))

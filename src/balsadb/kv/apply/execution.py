@@ -40,6 +40,7 @@ from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once
+from balsadb.kv.search.upkeep import update_indexes
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.session_record import CommandRecord, checksum_of
@@ -218,14 +219,14 @@ class Execution:
             if type(reply) is not _STATUS:
                 reply = self._charge(reply, min(position, len(commands)))
             replies.append(reply)
+            if databases.stale is not None:
+                update_indexes(space)
             if work_max:  # the limits are then those of the newest level, which no command changes
                 space.spent_max = space.spent + change_bytes
                 if space.spent > entry_bytes or space.looked > work_max:
                     self.stop = min(position, len(commands))
                 if pending or databases.resizes != resizes:
-                    space.check_memory()
-                    if space.state.settings.memory.outruns_eviction(self._sizes, databases):
-                        self.stop = min(position, len(commands))  # the origin holds the rest back
+                    self._check_memory(min(position, len(commands)))
             meter.commands += 1  # `WorkMeter.add_command` and `Stopwatch.lap`, inlined for SET
             meter.left -= _COMMAND_UNITS + (space.spent - spent) // _UNIT_BYTES
             if meter.left < 0:
@@ -237,6 +238,12 @@ class Execution:
                 if stopwatch.last - before >= stopwatch.limit_ns:
                     stopwatch.note(argv, stopwatch.last - before)
         return position
+
+    def _check_memory(self, following: int) -> None:
+        space = self._space
+        space.check_memory()
+        if space.state.settings.memory.outruns_eviction(self._sizes, space.databases):
+            self.stop = following  # the origin holds the rest back
 
     def _run_uncommon(self, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
         """Run or refuse any command or transaction; return the reply, and the last position that it takes."""

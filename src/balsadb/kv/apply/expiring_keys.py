@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
 from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
+from balsadb.kv.search.upkeep import update_indexes
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
@@ -40,6 +41,7 @@ class ExpiringKeys:
             for name in names:
                 self._look(name, deadline, now_ms)
             store.set_expiry_entry(entry, False)
+        update_indexes(self._space)
         return len(due)
 
     def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:

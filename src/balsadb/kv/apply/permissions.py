@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.commands.conditions import CONDITIONS
-from balsadb.kv.commands.spec import CATEGORIES, Command
+from balsadb.kv.commands.spec import CATEGORIES, MODULE_CATEGORIES, Command
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE
 from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
@@ -79,7 +79,7 @@ versions don't know uses the permission of an equally powerful command in the sa
 def _categories() -> dict[bytes, frozenset[bytes]]:
     found = {BACKUP: frozenset({b"admin", b"slow", b"dangerous"})}
     for command in COMMANDS.values():
-        if b"." not in command.name and command.level != UNSHARED:
+        if not command.is_internal and command.level != UNSHARED:
             found[command.name] = frozenset(command.categories)
             for subcommand in command.subcommands:
                 if subcommand.level != UNSHARED:
@@ -114,8 +114,8 @@ SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
 def is_known(rule: bytes, level: int) -> bool:
     """Tell whether all members at a feature level know the command or category that an ACL rule names."""
     if rule[:1] == b"@":
-        return rule[1:] in CATEGORIES
-    if is_too_new(rule, level):
+        return rule[1:] in CATEGORIES and (rule[1:] not in MODULE_CATEGORIES or features_at(level).documents)
+    if is_too_new(rule.partition(b"|")[0], level):
         return False
     names = commands_of(rule)
     return bool(names) if features_at(level).databases_and_types else not BEFORE_TYPES.isdisjoint(names)
@@ -217,6 +217,11 @@ class Permissions:
         """Tell whether the user may read every key."""
         return any(uses & READ and pattern == b"*" for uses, pattern in self._split)
 
+    def reads_prefix(self, prefix: bytes) -> bool:
+        """Tell whether one pattern such as `~app:*` lets the user read every key with a prefix."""
+        starts = [pattern[:-1] for uses, pattern in self._split if uses & READ and pattern.endswith(b"*")]
+        return any(prefix.startswith(start) and set(start).isdisjoint(b"*?[\\") for start in starts)
+
     def find_closed_key(self, command: Command, argv: Sequence[bytes], level: int = NEWEST) -> bytes | None:
         """Return a command's first key that the user's key patterns forbid; None if all are allowed."""
         reading = _READING_OPTIONS if features_at(level).reading_options else _LEGACY_READING_OPTIONS
@@ -233,7 +238,7 @@ class Permissions:
             elif command.name == b"BITFIELD" and all(word.upper() == b"GET" for word in argv[2::3]):
                 uses = READ
             for place in spec.places(argv):
-                if place < len(argv) and not self._may_use(argv[place], uses):
+                if place < len(argv) and not self.may_use(argv[place], uses):
                     return argv[place]
         return None
 
@@ -250,7 +255,8 @@ class Permissions:
             return name
         return None
 
-    def _may_use(self, key: bytes, uses: int) -> bool:
+    def may_use(self, key: bytes, uses: int) -> bool:
+        """Tell whether one key pattern allows all `uses` of a key."""
         return any(may & uses == uses and pattern.matches(key) for may, pattern in self._patterns)
 
 

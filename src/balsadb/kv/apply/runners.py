@@ -38,6 +38,7 @@ from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
+from balsadb.kv.search.upkeep import BACKFILL, run_backfill
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.parts import ABANDON, PART
 
@@ -112,6 +113,7 @@ LOGGED[ABANDON] = _of_nodes(abandon_parts), 3, 3
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
 LOGGED[SAY_FULL] = _of_nodes(say_full), 2, 2
 LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1
+LOGGED[BACKFILL] = _of_nodes(run_backfill), 1, 1
 LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
 READS[BARRIER] = _of_nodes(lambda space, argv: OK), 1, 1
 LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT

@@ -55,6 +55,7 @@ from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.session_record import CommandRecord, checksum_of
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.pages import SEARCH_INDEX
 from balsadb.lua import Kept
 from balsadb.util.messagepack import Decoder
 
@@ -168,7 +169,10 @@ def _spread(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     name, database = _text(words[0], is_shard_name), database_number(words[1])
     slots = shards.slots_of(shards.itself, database)
     fence = Fence(space.index, name, (database,), (), (), slots.start + len(slots) // 2, words[2] == b"1")
-    return _begin(space, shards, fence, "this shard has too few slots of that database" * (len(slots) < 2))
+    problem = "this shard has too few slots of that database" * (len(slots) < 2)
+    if space.databases.count_of(database, SEARCH_INDEX):
+        problem = "a database with a search index can't be spread; split it off, or drop its indexes"
+    return _begin(space, shards, fence, problem)
 
 
 def _begin(space: Keyspace, shards: ShardMap, new: Fence, problem: str) -> Reply:
@@ -222,7 +226,8 @@ def _take(space: Keyspace, shards: ShardMap) -> None:
     space.check_memory()
     for number in range(DATABASES):
         # Unlike FLUSHDB, this tells no change feed or client-side cache that its keys may have changed.
-        if lost >> number & 1 and space.databases.size(number, len(space.records)):
+        is_used = space.databases.size(number, len(space.records)) or space.databases.pages[number]
+        if lost >> number & 1 and is_used:
             space.writable.drop(*space.databases.drop(number, len(space.records)))
     space.select(space.database)
     space.check_memory()

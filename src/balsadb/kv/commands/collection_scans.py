@@ -65,7 +65,7 @@ class ScanOptions:
             if option == b"MATCH":
                 pattern = given[0]
             elif option == b"TYPE":
-                self.type_name = given[0][:8].lower()
+                self.type_name = given[0][:16].lower()
             elif option == bare:
                 self.no_values = True
             else:

@@ -10,9 +10,21 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
+from balsadb.kv.commands.json_keys import write_text
+from balsadb.kv.documents.document import text_of
+from balsadb.kv.rdb.content import (
+    UNTOLD,
+    Consumer,
+    Content,
+    Elements,
+    Entries,
+    Fields,
+    JsonText,
+    ReadingGroup,
+    Scores,
+)
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, STREAM, Collection
+from balsadb.kv.store.pages import HASH, JSON, LIST, SET, SORTED_SET, STREAM, Collection
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
@@ -170,6 +182,22 @@ class _Stream(DataType):
                 release(meter, consumer.pending)
 
 
+class _Json(DataType):
+    def content(self, space: Keyspace, collection: Collection) -> Content:
+        return JsonText(text_of(collection))
+
+    def size(self, meter: WorkMeter, content: Content) -> int:
+        assert isinstance(content, JsonText)
+        return len(content.text)
+
+    def store(self, space: Keyspace, key: bytes, content: Content) -> None:
+        assert isinstance(content, JsonText)
+        write_text(space, key, content.text, 0)
+
+    def release(self, meter: WorkMeter, content: Content) -> None:
+        pass
+
+
 DATA_TYPES: Final[dict[int, DataType]] = {
     one.kind: one
     for one in (
@@ -178,19 +206,20 @@ DATA_TYPES: Final[dict[int, DataType]] = {
         _ListOrSet(SET, b"set", (b"listpack", b"hashtable")),
         _SortedSet(SORTED_SET, b"sorted-set", (b"listpack", b"skiplist"), pops=True),
         _Stream(STREAM, b"stream", (b"stream", b"stream")),
+        _Json(JSON, b"json", (b"raw", b"raw")),
     )
 }
 """The types by `Collection.kind`."""
 
 
-def type_of(content: Elements | Scores | Fields | Entries) -> DataType:
+def type_of(content: Elements | Scores | Fields | Entries | JsonText) -> DataType:
     """Return the type of a deserialized collection."""
     if isinstance(content, Elements):
         return DATA_TYPES[content.kind]
     return DATA_TYPES[_KINDS[type(content)]]
 
 
-_KINDS: Final[dict[type, int]] = {Scores: SORTED_SET, Fields: HASH, Entries: STREAM}
+_KINDS: Final[dict[type, int]] = {Scores: SORTED_SET, Fields: HASH, Entries: STREAM, JsonText: JSON}
 
 
 def _empty(meter: WorkMeter, items: dict[bytes, Any]) -> None:

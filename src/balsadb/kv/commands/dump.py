@@ -8,11 +8,12 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.data_types import DATA_TYPES, type_of
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
+from balsadb.kv.documents.document import Document
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, invalid_expire_time
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.rdb.content import Content
+from balsadb.kv.rdb.content import Content, JsonText
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_payload
 from balsadb.kv.rdb.reader import BadPayloadError
@@ -70,6 +71,11 @@ def restore(space: Keyspace, argv: list[bytes]) -> Reply:
         content = load_payload(payload, space.features.level, space.limits, space.meter)
     except BadPayloadError:
         return _BAD_FORMAT
+    if isinstance(content, JsonText):
+        space.check_room(key, 0)
+        document = Document(space, b"null")
+        document.put(document.root, document.parse(content.text))
+        content = JsonText(document.encoded())
     deadline = 0
     if ttl:
         deadline = max(1, ttl + (space.state.ahead_ms if b"ABSTTL" in options else space.log_time_ms))

@@ -19,6 +19,7 @@ from balsadb.kv.types import long_lists
 from balsadb.kv.types.geohash import (
     LATITUDE_MAX,
     LONGITUDE_MAX,
+    METERS,
     Area,
     Place,
     name_of,
@@ -52,7 +53,6 @@ _OPTIONS: Final = {
     b"COUNT": 1,
 }
 _WHERE_OPTIONS: Final = {b"FROMMEMBER": 1, b"FROMLONLAT": 2, b"BYRADIUS": 2, b"BYBOX": 3}
-_METERS: Final = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
 
 
 def _take_place(longitude: bytes, latitude: bytes) -> Place:
@@ -64,7 +64,7 @@ def _take_place(longitude: bytes, latitude: bytes) -> Place:
 
 def _take_unit(word: bytes) -> float:
     """Parse a distance unit (M, KM, FT or MI); return its length in meters."""
-    meters = _METERS.get(word[:3].upper())
+    meters = METERS.get(word[:3].upper())
     if meters is None:
         raise CommandFailed(_BAD_UNIT)
     return meters

@@ -102,7 +102,7 @@ def _scan(space: Keyspace, cursor: int, options: ScanOptions, last_cursor: int) 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
     # Read the store directly, so that this lookup is not counted as a keyspace hit.
     cell = space.records.peek(space.name(key))
-    return cell is not None and type_of(cell.value).text == kind
+    return cell is not None and type_of(cell.value).text.lower() == kind
 
 
 @_generic.command(

@@ -29,6 +29,7 @@ from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import (
     OK,
     Blocked,
+    ByProtocol,
     ErrorReply,
     KeyedReply,
     MapReply,
@@ -154,6 +155,8 @@ class _Commands(Host):
             raise _Exhausted
         if isinstance(reply, Blocked):
             return reply.otherwise
+        if isinstance(reply, ByProtocol):
+            return reply.resp2
         if isinstance(reply, KeyedReply):
             return [[key, value] for key, value in reply.pairs]
         return 0 if isinstance(reply, PublishCount) else reply

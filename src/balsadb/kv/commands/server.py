@@ -118,6 +118,18 @@ _server.command(
     subcommands=LATENCY,
 )
 _server.command(
+    "MODULE",
+    -2,
+    "4.0.0",
+    "",
+    summary="List the built-in features that Redis has in modules",
+    level=TRANSPARENT,
+    subcommands=(
+        sub("HELP", 2, _HELP, "Print the subcommands", level=TRANSPARENT),
+        sub("LIST", 2, "admin noscript", "Return ReJSON and search", _DANGEROUS, level=TRANSPARENT),
+    ),
+)
+_server.command(
     "MONITOR",
     1,
     "1.0.0",

@@ -16,11 +16,14 @@ from balsadb.kv.state.keyspace import Keyspace
 Handler: TypeAlias = Callable[[Keyspace, list[bytes]], Reply]
 """A function that runs one command whose arity has been checked. It makes all its changes or none (rule S4).
 It fails by returning an error reply or raising `CommandFailed`, and raises nothing else."""
-CATEGORIES: Final = tuple(
-    b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast "
-    b"slow blocking dangerous connection transaction scripting".split()
+MODULE_CATEGORIES: Final = b"json", b"search"
+"""The groups and ACL categories of the commands that Redis has in modules."""
+CATEGORIES: Final = (
+    *b"keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin".split(),
+    *b"fast slow blocking dangerous connection transaction scripting".split(),
+    *MODULE_CATEGORIES,
 )
-"""The ACL categories of Redis 7, in Redis' order, so that ACL rules from Redis can be imported."""
+"""The ACL categories of Redis, in Redis' order, so that ACL rules from Redis can be imported."""
 
 
 class Kind(IntEnum):
@@ -58,7 +61,7 @@ class Command:
     """An entry of the command table: a command's COMMAND INFO metadata and its handler."""
 
     name: bytes
-    """The command's name in upper case. Names with a dot are internal: COMMAND does not list them."""
+    """The command's name in upper case."""
     arity: int
     """The number of arguments, including the name; -n means at least n."""
     flags: tuple[bytes, ...]
@@ -96,6 +99,11 @@ class Command:
     """Which records to load into the cache before the command runs."""
     is_for_all_slots: bool = False
     """True if clients for Redis Cluster send the command to each shard."""
+
+    @property
+    def is_internal(self) -> bool:
+        """Tell whether only nodes and our clients send the command, so that COMMAND does not list it."""
+        return b"." in self.name and self.group not in MODULE_CATEGORIES
 
     def check_arity(self, argc: int) -> bool:
         """Tell whether an argument vector of length `argc` has a valid arity."""

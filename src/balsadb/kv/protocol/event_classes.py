@@ -18,8 +18,9 @@ EXPIRED: Final = 1 << 8
 EVICTED: Final = 1 << 9
 STREAM: Final = 1 << 10
 FOLLOWED: Final = 1 << 11
-"""Not a class of keyspace events: this bit enables the change feed (`kv.state.change_feed`). Its letter is
-`d`, which Redis uses for module events."""
+"""Enables the change feed (`kv.state.change_feed`). Its letter is `d`."""
+MODULE: Final = FOLLOWED
+"""The class of the JSON commands' events, which Redis publishes as those of a module."""
 NEW: Final = 1 << 12
 MISS: Final = 1 << 13
 """The `keymiss` event. Only the node that serves the read publishes it, to that node's subscribers."""

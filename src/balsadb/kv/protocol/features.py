@@ -26,8 +26,8 @@ ROBUST: Final = 4
 """Feature level 4: everything that a command or script can observe, including a script's step count, depends
 only on the log."""
 TRANSPARENT: Final = 5
-"""Feature level 5: a proxy needs no permissions beyond those of its clients, memory has more limits, and a
-cluster can have shards."""
+"""Feature level 5: a proxy needs no permissions beyond those of its clients, memory has more limits, a
+cluster can have shards, and there are JSON documents and search indexes."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT)
 """The feature levels that a leader raises its cluster to once all members support them, ascending."""
 NEWEST: Final = TRANSPARENT
@@ -128,6 +128,9 @@ class Features:
         """A backup has the cluster's settings. An older release would restore another state from it."""
         self.template_payloads = level >= TRANSPARENT
         """RESTORE accepts the RDB versions of Redis 8.10 and Valkey 9.2, and hash templates."""
+
+        self.documents = level >= TRANSPARENT
+        """RESTORE accepts JSON documents, and ACL rules may name the categories `json` and `search`."""
 
         self.shards = level >= TRANSPARENT
         """A database can move to a shard of its own."""

@@ -115,6 +115,13 @@ class KeyedReply(msgspec.Struct, frozen=True):
     pairs: list[tuple[Reply, Reply]]
 
 
+class ByProtocol(msgspec.Struct, frozen=True):
+    """A reply whose shapes in RESP2 and RESP3 have no other relation. A script gets that of RESP2."""
+
+    resp2: Reply
+    resp3: Reply
+
+
 class Verbatim(msgspec.Struct, frozen=True, gc=False):
     """Human-readable text: a verbatim string in RESP3, so that tools print it unescaped."""
 
@@ -152,6 +159,7 @@ Reply: TypeAlias = (
     | SetReply
     | Pairs
     | KeyedReply
+    | ByProtocol
     | Verbatim
     | Streamed
     | NullArray
@@ -166,7 +174,7 @@ QUEUED: Final = Status(b"QUEUED")
 
 # -------------------------------------------------------------- replies that are kept
 
-_LIST, _STATUS, _REFUSAL, _NULL_ARRAY, _MAPPING, _DISTINCT, _PAIRS, _KEYED = range(8)
+_LIST, _STATUS, _REFUSAL, _NULL_ARRAY, _MAPPING, _DISTINCT, _PAIRS, _KEYED, _BY_PROTOCOL = range(9)
 
 
 def encode_reply(reply: Reply) -> Any:
@@ -196,6 +204,8 @@ def encode_reply(reply: Reply) -> Any:
             return [_KEYED, *(encode_reply(item) for pair in reply.pairs for item in pair)]
         case Pairs():
             return [_PAIRS, *(encode_reply(item) for pair in reply.pairs for item in pair)]
+        case ByProtocol():
+            return [_BY_PROTOCOL, encode_reply(reply.resp2), encode_reply(reply.resp3)]
         case _:
             return reply
 
@@ -223,4 +233,6 @@ def decode_reply(data: Any) -> Reply:
             return Pairs(pairs) if data[0] == _PAIRS else KeyedReply(pairs)
         case 5:
             return SetReply([decode_reply(item) for item in data[1:]])
+        case 8:
+            return ByProtocol(decode_reply(data[1]), decode_reply(data[2]))
     raise ValueError(f"{data[0]!r} is no kind of reply")

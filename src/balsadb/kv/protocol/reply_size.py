@@ -7,6 +7,7 @@ from typing import Any, Final, assert_never
 
 from balsadb.kv.protocol.reply import (
     Blocked,
+    ByProtocol,
     ErrorReply,
     KeyedReply,
     MapReply,
@@ -98,6 +99,8 @@ def _walk(reply: Reply, item_bytes: int, seen: set[int] | None, pause: Callable[
             size += _walk(key, item_bytes, seen, pause) + _walk(value, item_bytes, seen, pause)
     elif isinstance(reply, (SetReply, Push)):
         return _walk(reply.items, item_bytes, seen, pause)
+    elif isinstance(reply, ByProtocol):
+        return _walk(reply.resp3, item_bytes, seen, pause)  # both shapes share their strings
     elif isinstance(reply, MultiReply):
         return _walk(reply.replies, item_bytes, seen, pause)
     elif isinstance(reply, PublishCount):

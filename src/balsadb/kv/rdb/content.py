@@ -90,4 +90,13 @@ class Entries:
         self.groups: list[ReadingGroup] = []
 
 
-Content: TypeAlias = bytes | Elements | Scores | Fields | Entries
+class JsonText:
+    """The text of a JSON document."""
+
+    __slots__ = ("text",)
+
+    def __init__(self, text: bytes) -> None:
+        self.text = text
+
+
+Content: TypeAlias = bytes | Elements | Scores | Fields | Entries | JsonText

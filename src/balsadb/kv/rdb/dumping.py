@@ -7,8 +7,9 @@ from io import BytesIO
 from typing import Final
 
 from balsadb.kv.rdb.checksum import checksum
-from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, ReadingGroup, Scores
+from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, JsonText, ReadingGroup, Scores
 from balsadb.kv.rdb.loading import VALKEY_HASH
+from balsadb.kv.rdb.modules import JSON_HEAD, JSON_TAIL, MODULE
 from balsadb.kv.rdb.packed import write_listpack
 from balsadb.kv.rdb.payload import VALKEY_VERSION, write_length, write_string
 from balsadb.kv.store.pages import LIST
@@ -86,6 +87,10 @@ def _value(out: _Output, content: Content, version: int, is_tight: bool) -> None
             out.add(_DOUBLE.pack(score))
     elif isinstance(content, Entries):
         _stream(out, content, version >= VERSION, is_tight)
+    elif isinstance(content, JsonText):
+        out.add(bytes([MODULE]), JSON_HEAD)
+        out.string(content.text)
+        out.add(JSON_TAIL)
     elif version == VALKEY_VERSION:
         _valkey_fields(out, content)
     else:

@@ -10,8 +10,18 @@ from balsadb.kv.protocol.errors import CommandFailed, too_many_items
 from balsadb.kv.protocol.limits import CURRENT, VALUE_BYTES_MAX, Limits
 from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.rdb import templates
-from balsadb.kv.rdb.content import UNTOLD, Consumer, Content, Elements, Entries, Fields, ReadingGroup, Scores
-from balsadb.kv.rdb.modules import KEY_METADATA, skip_key_metadata
+from balsadb.kv.rdb.content import (
+    UNTOLD,
+    Consumer,
+    Content,
+    Elements,
+    Entries,
+    Fields,
+    JsonText,
+    ReadingGroup,
+    Scores,
+)
+from balsadb.kv.rdb.modules import KEY_METADATA, MODULE, read_json, skip_key_metadata
 from balsadb.kv.rdb.packed import read_intset, read_listpack, read_ziplist, read_zipmap
 from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal, version_of
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
@@ -405,6 +415,7 @@ _LOADERS: Final[dict[int, Callable[[Reader], Content]]] = {
     3: lambda reader: _sorted_set(reader, Reader.old_double),
     4: _hash,
     5: lambda reader: _sorted_set(reader, Reader.double),
+    MODULE: lambda reader: JsonText(read_json(reader)),
     9: lambda reader: _packed_fields(reader, read_zipmap(reader)),
     10: lambda reader: _elements(reader, LIST, read_ziplist(reader)),
     11: lambda reader: _elements(reader, SET, read_intset(reader)),

@@ -369,7 +369,7 @@ class Keyspace(RecordSpace):
         deadline_ms: int,
         is_seen: bool = True,
     ) -> None:
-        """Update all that depends on a key: counts, sizes, eviction, blocked clients, tracking, change feed.
+        """Update all that depends on a key: counts, sizes, indexes, blocked clients, tracking, change feed.
 
         None stands for a key that does not exist. If `old` is `new`, the command is about to change that
         collection in place. Only the blind write in `write` bypasses this, where nothing needs the old value.
@@ -377,13 +377,10 @@ class Keyspace(RecordSpace):
         databases = self.databases
         if databases.counts_bytes:
             self.sizes.change(self.database, name, old, new, deadline_ms)
-        if old is not new:
-            if old is None or new is None:
-                databases.count_keys(self.database, -1 if new is None else 1)
-            if isinstance(old, Collection):
-                self.count_kind(old.kind, -1)
-            if isinstance(new, Collection):
-                self.count_kind(new.kind, 1)
+        if (old is None) != (new is None):
+            databases.count_keys(self.database, -1 if new is None else 1)
+        if isinstance(old, Collection) or isinstance(new, Collection):
+            self.count_collections(name, old, new)
         if had_ttl != (deadline_ms != 0):
             self.count_volatile(name, -1 if had_ttl else 1)
         if is_seen:

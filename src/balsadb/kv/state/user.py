@@ -51,6 +51,14 @@ class AccountView(Protocol):
         """Tell whether the user may read every key."""
         ...
 
+    def reads_prefix(self, prefix: bytes) -> bool:
+        """Tell whether the user may read every key with a prefix."""
+        ...
+
+    def may_use(self, key: bytes, writes: bool) -> bool:
+        """Tell whether the user's key patterns allow reading a key, or with `writes` changing it."""
+        ...
+
     def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
         """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
         ...

@@ -40,7 +40,8 @@ def count_types(records: Iterable[tuple[bytes, Record]], databases: Databases) -
             continue  # the record's database was flushed, but the record is still on disk
         size = len(value if isinstance(value, bytes) else value.encode())
         if name >= NAMED and not name.startswith(key_prefix(generation)):
-            owners[collection_id_of(name)].bytes += size
+            if (owner := owners.get(collection_id_of(name))) is not None:  # a search index has no key
+                owner.bytes += size
             continue
         key = name.removeprefix(key_prefix(generation)) if generation else unquoted(name)
         type = TYPE_NAMES[value.kind if isinstance(value, Collection) else 0]

@@ -16,7 +16,7 @@ from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import key_prefix, quoted, unquoted
-from balsadb.kv.store.pages import Page, Value
+from balsadb.kv.store.pages import Collection, Page, Value
 from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.store.work_meter import WorkMeter
 
@@ -177,6 +177,11 @@ class RecordSpace:
         self.log_time_ms = self.now_ms = log_time_ms
         self._overdue = overdue
 
+    @property
+    def has_overdue(self) -> bool:
+        """Tell whether there may be expired keys that are not deleted yet."""
+        return self._overdue
+
     def is_due(self, deadline_ms: int) -> bool:
         """Tell whether an expiry time has passed by log time; 0 means no expiry."""
         return 0 < deadline_ms <= self.log_time_ms
@@ -246,6 +251,15 @@ class RecordSpace:
         """Return what a storage key counts towards a memory limit; 0 if it does not exist."""
         cell = self.records.peek(name)
         return 0 if cell is None else key_bytes(name, cell.value)
+
+    def count_collections(self, name: bytes, old: Value | None, new: Value | None) -> None:
+        """Count a key whose old or new value is a collection, and tell the search indexes."""
+        self.databases.note_stale(self.database, name)
+        if old is not new:
+            if isinstance(old, Collection):
+                self.count_kind(old.kind, -1)
+            if isinstance(new, Collection):
+                self.count_kind(new.kind, 1)
 
     def count_kind(self, kind: int, count: int) -> None:
         """Add `count`, which may be negative, to the database's count of collections of one type."""

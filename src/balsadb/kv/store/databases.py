@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from balsadb.kv.store.key_encoding import Range, names_of
-from balsadb.kv.store.pages import TYPE_NAMES
+from balsadb.kv.store.pages import SEARCH_INDEX, TYPE_NAMES, UNFINISHED_INDEX
 from balsadb.kv.store.usage import PlainUsage
 
 DATABASES: Final = 16
@@ -16,6 +16,12 @@ Plain: TypeAlias = tuple[tuple[int, int, int], ...]
 Kinds: TypeAlias = tuple[tuple[int, ...], ...]
 """For each database, its number of collections of each type; an empty tuple if it has no collections."""
 
+Stale: TypeAlias = tuple[bytes, Any] | None
+"""A linked list, newest first, so that a transaction shares it without a copy."""
+
+_SEARCH_INDEX: Final = SEARCH_INDEX  # a module-level alias: mypyc looks up an imported name on every use
+_KINDS_MIN: Final = 6
+"""A row of `Kinds` grows beyond this only with a type that older releases don't have."""
 _T = TypeVar("_T")
 
 
@@ -51,6 +57,7 @@ class Databases:
         "pages",
         "resizes",
         "sizes",
+        "stale",
         "total_size",
         "unmeasured",
         "volatile",
@@ -65,7 +72,10 @@ class Databases:
         self.pages: list[int] = [0] * DATABASES
         """Number of collection pages in each database."""
         self.kinds: list[tuple[int, ...]] = [()] * DATABASES
-        """Collection counts by database and type, for statistics only."""
+        """Collection counts by database and type. Those of keys are for statistics only."""
+        self.stale: Stale = None
+        """The storage keys of the collections that have changed in databases with a search index, since the
+        indexes were updated. It is empty between commands."""
         self.last_id: int = DATABASES
         """The last id allocated to a generation or to a collection with pages."""
         self.unmeasured: bytes | None = b""
@@ -91,7 +101,7 @@ class Databases:
         self.pages, self.kinds, self.last_id = other.pages, other.kinds, other.last_id
         self.unmeasured, self.volatile = other.unmeasured, other.volatile
         self.limited, self.counts_bytes, self.sizes = other.limited, other.counts_bytes, other.sizes
-        self.total_size, self.resizes = other.total_size, other.resizes
+        self.total_size, self.resizes, self.stale = other.total_size, other.resizes, other.stale
 
     def _added(self, row: list[int], database: int, count: int) -> list[int]:
         if self.is_shared:
@@ -110,9 +120,33 @@ class Databases:
 
     def count_kind(self, database: int, kind: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's count of collections of one type."""
-        counts = list(self.kinds[database]) or [0] * len(TYPE_NAMES)
+        counts = list(self.kinds[database]) or [0] * _KINDS_MIN
+        counts += [0] * (kind + 1 - len(counts))
         counts[kind] = max(0, counts[kind] + count)
         self.kinds = _with(self.kinds, database, tuple(counts) if any(counts) else ())
+
+    def count_of(self, database: int, kind: int) -> int:
+        """Return a database's count of collections of one type."""
+        row = self.kinds[database]
+        return row[kind] if kind < len(row) else 0
+
+    @property
+    def has_unfinished_index(self) -> bool:
+        """Tell whether any search index has yet to see some keys."""
+        return any(len(row) > UNFINISHED_INDEX and row[UNFINISHED_INDEX] > 0 for row in self.kinds)
+
+    def note_stale(self, database: int, name: bytes) -> None:
+        """Note that a collection changes, if its database has a search index."""
+        if len(self.kinds[database]) > _SEARCH_INDEX and self.count_of(database, _SEARCH_INDEX):
+            self.stale = name, self.stale
+
+    def take_stale(self) -> list[bytes]:
+        """Empty `stale`, and return each of its storage keys once, in the order of their first changes."""
+        names: list[bytes] = []
+        while self.stale is not None:
+            names.append(self.stale[0])
+            self.stale = self.stale[1]
+        return list(dict.fromkeys(reversed(names)))
 
     def count_volatile(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's count of keys with a TTL."""
@@ -148,7 +182,7 @@ class Databases:
 
     def by_type(self, records: int) -> dict[str, int]:
         """Return the number of keys of each type in all databases; `records` is the number of all records."""
-        counts = [sum(row[kind] for row in self.kinds if row) for kind in range(len(TYPE_NAMES))]
+        counts = [sum(row[kind] for row in self.kinds if kind < len(row)) for kind in range(len(TYPE_NAMES))]
         counts[0] = records - sum(self.pages) - sum(counts)
         return dict(zip(TYPE_NAMES, counts, strict=True))
 

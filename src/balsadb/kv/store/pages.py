@@ -41,8 +41,13 @@ LIST: Final = 2
 SET: Final = 3
 SORTED_SET: Final = 4
 STREAM: Final = 5
-TYPE_NAMES: Final = ("string", "hash", "list", "set", "zset", "stream")
-"""The reply of TYPE for each `Collection.kind`; index 0 is for strings."""
+JSON: Final = 6
+TYPE_NAMES: Final = ("string", "hash", "list", "set", "zset", "stream", "ReJSON-RL")
+"""The reply of TYPE for each `Collection.kind` of a key; index 0 is for strings."""
+SEARCH_INDEX: Final = 7
+"""The kind of a collection that belongs to no key (`kv.search`)."""
+UNFINISHED_INDEX: Final = 8
+"""Counted beside `SEARCH_INDEX` in `Databases.kinds` until an index has seen all keys."""
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
 _NOTHING: Final[list[Any]] = []
@@ -325,7 +330,7 @@ Node: TypeAlias = Leaf | Branch
 
 @mypyc_attr(acyclic=True)
 class Collection(Page):
-    """The value of a key that is a hash, a list, a set, a sorted set or a stream."""
+    """The value of a key that is not a string, or a search index."""
 
     __slots__ = ("collection_id", "extra", "item_bytes", "kind", "next_number", "pages", "roots")
 
@@ -345,7 +350,7 @@ class Collection(Page):
         has had pages since before feature level `features.ROBUST`, or has dropped pages without reading
         them."""
         self.extra = _NOTHING
-        """Type-specific metadata. Only streams have any."""
+        """Type-specific metadata. Only streams and search indexes have any."""
         self.size = size
         self.patchable = False
         if not size:

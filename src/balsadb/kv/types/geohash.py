@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 LONGITUDE_MAX: Final = 180.0
 LATITUDE_MAX: Final = 85.05112878
 """The greatest latitude that can be stored: the limit of the Web Mercator projection."""
+METERS: Final = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
+"""The units of distance."""
 _STEPS: Final = 26
 _MERCATOR_MAX: Final = 20037726.37
 _ROUNDING_FACTOR: Final = 1.001

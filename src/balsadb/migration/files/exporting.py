@@ -13,7 +13,7 @@ from balsadb.errors import CommandError, ProtocolError, StorageError, UsageError
 from balsadb.kv.commands.key_scans import SCAN_KEYS_MAX
 from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.rdb import dumping
-from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
+from balsadb.kv.rdb.content import Content, Elements, Fields, JsonText, Scores
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.payload import VALKEY_VERSION, unseal
 from balsadb.kv.store.databases import DATABASES
@@ -60,6 +60,8 @@ def export(path: str, contact: Contact, seconds: float, server: str | None = Non
         f"{path} has {work.count:,} keys. {server or _LOADED_BY[writer.version]} loads it as its dump.rdb.\n"
         "Start that server with `appendonly no`: with `appendonly yes` it ignores the file and starts empty."
     )
+    if work.documents:
+        say(f"{work.documents:,} keys are JSON documents, so that server also needs the JSON module.")
     for loss in work.losses:
         say(printable(f"not exported: {loss}"), error=True)
     if work.lost:
@@ -73,7 +75,7 @@ class _Export:
         self._cluster = cluster
         self._destination = destination
         self._writer = writer
-        self.count = self.lost = 0
+        self.count = self.documents = self.lost = 0
         self.losses: list[str] = []
 
     def run(self) -> None:
@@ -155,6 +157,7 @@ class _Export:
             content = load_whole(payload) if isinstance(payload, bytes) else self._read_slices(database, key)
             if content is None:
                 return
+            self.documents += isinstance(content, JsonText)
             encoded = self._destination.encode(_display_name(database, key), content)
         if encoded.loss:
             self._record_loss(_display_name(database, key), encoded.loss)
@@ -167,7 +170,9 @@ class _Export:
         kind = ask("TYPE", key).decode()
         content = None if kind == "none" else slices.read(kind, ask, key)
         match content:
-            case Elements(elements=items) | Scores(pairs=items) | Fields(pairs=items) if not items:
+            case (
+                Elements(elements=items) | Scores(pairs=items) | Fields(pairs=items) | JsonText(text=items)
+            ) if not items:
                 return None
         return content
 

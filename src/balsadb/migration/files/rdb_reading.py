@@ -213,7 +213,8 @@ class RdbFile:
     def _read_key(self, kind: int, database: int, date_ms: int) -> Stored | Unsupported:
         source = self._source
         key = source.string()
-        if kind in (_MODULE, _ARRAY) or (kind == _PATH_HASH and self._is_valkey):
+        is_json = kind == _MODULE and source.peek(len(modules.JSON_HEAD)) == modules.JSON_HEAD
+        if (kind in (_MODULE, _ARRAY) and not is_json) or (kind == _PATH_HASH and self._is_valkey):
             return Unsupported(database, key, date_ms, self._skip_value(kind))
         if kind in hash_templates.TYPES:
             return Stored(database, key, date_ms, dumping.dump(self._templates.read_hash(kind)))

@@ -132,6 +132,8 @@ class Replay:
             scratch.use_real_time()
         if name in TRANSLATIONS:
             TRANSLATIONS[name](scratch, argv)
+        elif name.startswith(b"FT.") and not _deletes_documents(argv):
+            pass  # an import has no search indexes, so a command that deletes their documents fails
         elif name == b"SELECT":
             self._select(int(argv[1]))
         elif name in (b"SWAPDB", b"MOVE", b"COPY"):
@@ -234,6 +236,11 @@ def _keys(argv: list[bytes], without: bytes) -> list[bytes]:
         return argv[2:3]
     specs = [spec for spec in command.specs if without not in spec.access]
     return [argv[at] for spec in specs for at in spec.places(argv) if at < len(argv)]
+
+
+def _deletes_documents(argv: list[bytes]) -> bool:
+    options = [word[:8].upper() for word in argv[2:]]
+    return b"DROP" in argv[0] and (b"DD" in options if b"INDEX" in argv[0] else b"KEEPDOCS" not in options)
 
 
 def _with_checksum(payload: bytes) -> bytes:

@@ -22,17 +22,18 @@ from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.runners import run_inside
 from balsadb.kv.commands.data_types import stream_content
 from balsadb.kv.commands.dump import store
+from balsadb.kv.documents.document import text_of
 from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, CommandFailed
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.kv.rdb.content import Content, Elements, Fields, Scores
+from balsadb.kv.rdb.content import Content, Elements, Fields, JsonText, Scores
 from balsadb.kv.state.key_ranges import slice_keys
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.metadata import StateMetadata, version_of
-from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection, Value
+from balsadb.kv.store.pages import HASH, JSON, LIST, SET, SORTED_SET, Collection, Value
 from balsadb.kv.store.records import VALUE, deadline_of
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import field_deadline, field_value
@@ -170,6 +171,8 @@ class Scratch:
         if isinstance(value, bytes):
             return value
         assert isinstance(value, Collection)
+        if value.kind == JSON:
+            return JsonText(text_of(value))
         tree = Tree(self.space, value)
         if value.kind in (LIST, SET):
             return Elements(value.kind, [item[value.kind == LIST] for item in all_items(tree)])

@@ -13,7 +13,7 @@ from typing import Any, Final
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
-from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, Scores
+from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, JsonText, Scores
 from balsadb.kv.rdb.loading import load
 from balsadb.kv.rdb.modules import KEY_METADATA
 from balsadb.kv.rdb.payload import relabel, unseal
@@ -224,5 +224,7 @@ def _comparable(content: Content) -> Any:
             return dict(content.pairs), content.deadlines
         case Entries():
             return content.entries, stream_groups.comparable(content)
+        case JsonText():
+            return JsonText, slices.compact(content.text)
         case _:
             return content

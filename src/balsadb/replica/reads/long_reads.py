@@ -33,7 +33,7 @@ SLICE_UNITS: Final = 256
 """Units of work that a long read or digest does per turn, about a millisecond. Kept small because a client's
 write takes several turns on the leader and on a follower, and each turn may include one such slice."""
 _DATA_GROUPS: Final = frozenset(
-    [*b"bitmap generic geo hyperloglog string".split(), *(one.group for one in DATA_TYPES.values())]
+    [*b"bitmap generic geo hyperloglog search string".split(), *(one.group for one in DATA_TYPES.values())]
 )
 """The Redis command groups (as in COMMAND DOCS) whose reads need only records, and so can use a read view."""
 

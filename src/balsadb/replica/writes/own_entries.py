@@ -10,6 +10,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
 from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.kv.state.cluster_settings import FLAGS_APPLIED, SETTING_LEVELS
 from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record
@@ -102,7 +103,7 @@ class OwnEntries:
                 self.write([RAISE_LEVEL, b"%d" % common])
 
     def _configure(self) -> None:
-        """Apply the cluster-wide settings in this node's flags, and count the keys that are not counted yet.
+        """Apply the cluster-wide settings in this node's flags, and go on measuring or indexing keys.
 
         Flags that were applied before are not applied again, so a later CONFIG SET survives a restart. A
         flag waits for the feature level of its setting.
@@ -116,6 +117,8 @@ class OwnEntries:
             self.write([CONFIG_SET, FLAGS_APPLIED, checksum, *words])
         elif machine.databases.unmeasured is not None:
             self.write([MEASURE])
+        elif machine.databases.has_unfinished_index:
+            self.write([BACKFILL])
 
     def _abandon_parts(self) -> None:
         """Delete the parts of a large request whose origin has died or is cut off (rule P8)."""

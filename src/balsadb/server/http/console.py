@@ -344,5 +344,5 @@ def _describe_commands() -> list[tuple[str, str, str, list[tuple[str, str]]]]:
             [(sub.name.decode(), sub.summary.decode()) for sub in command.subcommands],
         )
         for command in COMMANDS.values()
-        if b"." not in command.name
+        if not command.is_internal
     ]

@@ -46,7 +46,7 @@ CALLABLE: Final = tuple(form for command in COMMANDS.values() if command.handler
 _TYPED: Final = tuple(
     sorted(
         {form.command.group for form in CALLABLE if b"denyoom" in form.command.flags}
-        - {b"generic", b"scripting"}
+        - {b"generic", b"scripting", b"search"}
     )
 )
 """The command groups that belong to a data type, such as `list`. Each has its own keys."""
@@ -301,6 +301,8 @@ class CommandGenerator:
             self._remedies.append([b"XGROUP", b"CREATE", keys[0], b"g", b"0", b"MKSTREAM"])
         elif self._confined:
             return
+        elif text.endswith(b"no such index"):
+            self._remedies.append(b"FT.CREATE first SCHEMA m0 TAG INDEXMISSING m1 NUMERIC m2 GEO".split())
         elif b"no digest" in text:
             self._remedies.append([b"RAFT.DIGEST"])
         elif text.startswith(b"NOSCRIPT"):

@@ -9,6 +9,7 @@ import random
 from collections import deque
 from typing import Final
 
+from balsadb.sim.commands.documents import draw_json, draw_path
 from balsadb.sim.commands.encoded import corrupt, corrupt_payload, draw_hyperloglog, first_payloads
 
 EDGES: Final = (
@@ -51,10 +52,20 @@ _FITTING: Final = {
         "consumer producer nonce channel shardchannel": b"a b c",
         "cursor revision": b"0 0 0 1 $",
         "pattern prefix": b"* m* m1? *[0-5] [^a]* *m*m*m*x \\ # nosort *string* *hash1->m1",
-        "type": b"string hash list set zset stream",
+        "type": b"string hash list set zset stream ReJSON-RL",
+        "indent newline space": b"> \t ..",
         "classes": b"KEA KEAnm Ex Kl$ d g",
     }.items()
     for name in names.split()
+}
+_OF_INDEXES: Final = {
+    "index": b"first first second",
+    "alias": b"one other first",
+    "count": b"1 1 1 1 2",
+    "prefix": b"hash json h",
+    "field": b"m0 m1 m2 m3 $.a $..b $.*",
+    "name": b"m0 m1 m4",
+    "query": b"* * @m0:{m1|1} -@m1:[0,5] @m0:{*1}|@m1>1 @m2:[13,52,100,km] (@m0:{$m0}) ismissing(@m0)",
 }
 _STREAM_IDS: Final = frozenset(["id", "start", "end", "last-id", "lastid", "max-deleted-id"])
 _ELEMENTS: Final = ("value", "element", "member", "member1", "member2", "field", "pivot", "message", "arg")
@@ -99,6 +110,10 @@ class Values:
         rng = self._rng
         if group == b"stream" and name in _STREAM_IDS:
             return self._stream_id(name, keywords)
+        if group == b"json" and name in ("path", "json", "json-string", "number"):
+            return draw_path(rng) if name == "path" else draw_json(rng, name, self.element(width))
+        if group == b"search" and name in _OF_INDEXES:
+            return rng.choice(_OF_INDEXES[name].split())
         if name in ("min", "max"):
             return self._bound(name, keywords)
         if name in ("start", "stop") and (b"LEX" in keywords or b"BYSCORE" in keywords):

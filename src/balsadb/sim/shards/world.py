@@ -30,7 +30,9 @@ from balsadb.sim.history import Action, Operation
 from balsadb.sim.server import Server
 from balsadb.sim.shards.census import Census
 from balsadb.sim.shards.group import Group
+from balsadb.sim.shards.mover import Mover
 from balsadb.sim.shards.operator import Librarian, Revoker, Splitter
+from balsadb.sim.shards.searcher import Searcher
 from balsadb.sim.shards.server import ShardServer
 from balsadb.sim.trace import Event
 from balsadb.sim.watched import Reference, WatchedMachine
@@ -124,7 +126,7 @@ class SplitWorld(Group):
             self.clients.append(
                 Client(self, len(self.clients) + 1, self._fork(rng), self._keys, self._rewrites)
             )
-        self.movers: list[ClerkClient | ProxyProcess | Census] = [
+        self.movers: list[ClerkClient | ProxyProcess | Mover] = [
             ClerkClient(outside, number, self._fork(rng), self._keys, self._rewrites) for number in (51, 52)
         ]
         """The clients of database 1."""
@@ -139,6 +141,8 @@ class SplitWorld(Group):
         if plan.spreads:
             self.movers.append(Census(outside, self._fork(rng)))
             return
+        if plan.searches:
+            self.movers.append(Searcher(outside, self._fork(rng)))
         if rng.random() < 0.6:
             self._beginnings.append(Revoker(self, self._fork(rng)).begin)
         if rng.random() < 0.3:

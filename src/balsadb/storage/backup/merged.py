@@ -14,7 +14,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator
 from functools import reduce
-from itertools import chain
+from itertools import chain, zip_longest
 from operator import itemgetter, or_
 
 from msgspec.structs import replace
@@ -74,7 +74,7 @@ class MergedState:
         is_free = bool(shares) and shares[0].generation not in self._shares
         generation = shares[0].generation if is_free else databases.allocate_id()
         self._shares[generation], databases.generations[number] = shares, generation
-        kinds = tuple(map(sum, zip(*[share.kinds for share in shares], strict=True)))
+        kinds = tuple(map(sum, zip_longest(*[share.kinds for share in shares], fillvalue=0)))
         keys, pages = sum(share.keys for share in shares), sum(share.pages for share in shares)
         databases.kinds[number] = kinds if any(kinds) else ()
         databases.count_keys(number, keys)

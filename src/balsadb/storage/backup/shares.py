@@ -14,7 +14,7 @@ from balsadb.kv.store.key_encoding import (
     page_number_of,
     pages_of,
 )
-from balsadb.kv.store.pages import TYPE_NAMES, Collection
+from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, decode_record, encode_record, holds_page
 from balsadb.storage.backup.log_times import TimeShift
 from balsadb.storage.backup.parts import Part
@@ -35,7 +35,7 @@ class Share:
         self.generation = part.databases.generations[database]
         self.keys = part.databases.size(database, part.metadata.keys)
         self.pages = part.databases.pages[database]
-        self.kinds = list(part.databases.kinds[database]) or [0] * len(TYPE_NAMES)
+        self.kinds = list(part.databases.kinds[database])
         self._shift = TimeShift(part.store, -part.metadata.ahead_ms)
         if not self._is_swept:
             self._leave_out_hidden()
@@ -47,7 +47,8 @@ class Share:
                 if holds_page(data) and isinstance(value := decode_record(data)[VALUE], Collection):
                     self._hidden_ids.add(value.collection_id)
                     self.pages -= value.pages
-                    self.kinds[value.kind] = max(0, self.kinds[value.kind] - 1)
+                    if value.kind < len(self.kinds):
+                        self.kinds[value.kind] = max(0, self.kinds[value.kind] - 1)
 
     def key_records(self, generation: int) -> Iterator[tuple[bytes, bytes]]:
         """Yield the records of the keys in order, with their storage keys in another generation."""

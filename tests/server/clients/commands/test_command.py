@@ -31,7 +31,7 @@ def test_the_table_and_the_handlers_agree(ask):
 
 
 def test_internal_commands_are_hidden(ask):
-    assert not any(b"." in name for name in ask("COMMAND", "LIST"))
+    assert {name.partition(b".")[0] for name in ask("COMMAND", "LIST") if b"." in name} == {b"json", b"ft"}
     assert ask("COMMAND", "INFO", "raft.digest") == [None]
 
 

@@ -16,7 +16,7 @@ def test_all_sections_are_there(ask):
     titles = [line[2:] for line in ask("INFO").decode().splitlines() if line.startswith("# ")]
     assert titles == [
         *("Server", "Clients", "Memory", "Persistence", "Stats"),
-        *("Replication", "CPU", "Errorstats", "Cluster", "Keyspace", "Raft"),
+        *("Replication", "CPU", "Modules", "Errorstats", "Cluster", "Keyspace", "Raft"),
     ]
     assert ask("INFO", "everything").count(b"# ") == len([*titles, "Commandstats"])
 

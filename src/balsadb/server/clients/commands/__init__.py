@@ -27,6 +27,7 @@ from balsadb.server.clients.commands.command import COMMAND
 from balsadb.server.clients.commands.config import CONFIG
 from balsadb.server.clients.commands.info import info, role
 from balsadb.server.clients.commands.memory import MEMORY
+from balsadb.server.clients.commands.modules import MODULE
 from balsadb.server.clients.commands.pubsub import PUBSUB, SUBSCRIBING
 from balsadb.server.clients.commands.raft import RAFT
 from balsadb.server.clients.commands.sentinel import SENTINEL
@@ -60,6 +61,7 @@ HANDLERS: Final[Mapping[bytes, Handler]] = {
     b"LASTSAVE": saving.last_save,
     b"LATENCY": LATENCY.run,
     b"MEMORY": MEMORY.run,
+    b"MODULE": MODULE.run,
     b"MONITOR": monitor,
     b"SLOWLOG": SLOWLOG.run,
     b"BGREWRITEAOF": saving.rewrite_log,

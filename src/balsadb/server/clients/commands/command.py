@@ -18,7 +18,7 @@ from balsadb.server.clients.context.replies import WORD_BYTES_MAX, word
 NAMES_MAX: Final = 1024
 """Limit on the command names in one COMMAND INFO or DOCS, since the reply is far longer than the request."""
 
-_LISTED: Final = [command for name, command in sorted(COMMANDS.items()) if b"." not in name]
+_LISTED: Final = [command for _, command in sorted(COMMANDS.items()) if not command.is_internal]
 """The commands that clients may see, sorted by name. Internal commands have a dot in their name."""
 
 _TOO_MANY: Final = ErrorReply(b"ERR too many command names, at most %d" % NAMES_MAX)
@@ -43,7 +43,7 @@ def _find(name: bytes) -> tuple[Command, Subcommand | None] | None:
         return None
     outer, bar, inner = name.upper().partition(b"|")
     command = lookup(outer)
-    if command is None or b"." in outer:
+    if command is None or command.is_internal:
         return None
     if not bar:
         return command, None

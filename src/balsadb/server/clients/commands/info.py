@@ -16,6 +16,7 @@ from balsadb.kv.state.memory_limits import POLICY
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands import sentinel, statistics
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
+from balsadb.server.clients.commands.modules import MODULES
 from balsadb.server.clients.commands.statistics import Fields
 from balsadb.server.clients.commands.topology import Site, head, sees_sentinel, sites, split_address
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
@@ -355,6 +356,7 @@ _SECTIONS: Final[Mapping[str, Callable[[NodeStatus, NodeView], Fields]]] = {
     "Replication": _replication,
     "CPU": _cpu,
     "Commandstats": lambda status, view: statistics.commands(view),
+    "Modules": lambda status, view: [("module", f"name={name},ver={version}") for name, version in MODULES],
     "Errorstats": lambda status, view: statistics.errors(view),
     "Cluster": _cluster,
     "Keyspace": _keyspace,

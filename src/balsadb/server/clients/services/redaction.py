@@ -27,9 +27,9 @@ def disclose(argv: list[bytes]) -> list[bytes] | None:
     name = words[0]
     if name in (EXEC, ONCE_EXEC):
         return [b"EXEC"]
-    if b"." in name:  # an internal command such as ACL.SETUSER: show only the public name, ACL
-        return [ASKED_AS.get(name, name.partition(b".")[0])]
     command = lookup(name)
+    if b"." in name and (command is None or command.is_internal):
+        return [ASKED_AS.get(name, name.partition(b".")[0])]  # of ACL.SETUSER only the public name, ACL
     if command is None or not command.check_arity(len(words)):
         return None
     first = first_secret(command, words)

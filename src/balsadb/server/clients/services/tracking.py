@@ -220,6 +220,6 @@ def keys_read(request: Request) -> Iterator[bytes]:
         command = lookup(words[0])
         if command is None or command.kind is not Kind.READ or command.group == b"scripting":
             continue  # a script's declared keys are skipped: it may not have read them
-        if b"." not in command.name:
+        if not command.is_internal:
             yield from [words[place] for place in key_places(command.specs, words)]
     yield from request.seen_keys

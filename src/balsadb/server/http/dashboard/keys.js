@@ -9,8 +9,8 @@ import {closeValue, openValue} from "./value.js";
 const DESCRIBED_AT_ONCE = 300, INDENT_REM = 0.9, PATTERN = /[*?[]/;
 /** A request has at most 2 MiB. It names each key three times, and a byte may take six in JSON. */
 const DESCRIBED_BYTES_MAX = 100000;
-const TYPES = ["string", "hash", "list", "set", "zset", "stream"];
-export const NAMES = {zset: "sorted set"};
+const TYPES = ["string", "hash", "list", "set", "zset", "stream", "ReJSON-RL"];
+export const NAMES = {zset: "sorted set", "ReJSON-RL": "JSON document"};
 
 /** The top of the tree, and the type, TTL and size of the keys that it shows. */
 let root = null, facts = new Map();

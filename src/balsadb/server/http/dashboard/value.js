@@ -12,6 +12,8 @@ const PAGE = 100, STRING_PAGE = 32 * 1024, CELL_MAX = 300, LINE_MAX = 60, HEX_LI
 const AT_PLACE = "if redis.call('LINDEX', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end ";
 const SET_PLACE = AT_PLACE + "redis.call('LSET', KEYS[1], ARGV[1], ARGV[3]) return 1";
 const REMOVE_PLACE = AT_PLACE + "redis.call('LSET', KEYS[1], ARGV[1], ARGV[3]) redis.call('LREM', KEYS[1], 1, ARGV[3]) return 1";
+const DOCUMENT = "ReJSON-RL";
+const SET_DOCUMENT = "if redis.call('JSON.GET', KEYS[1]) ~= ARGV[1] then return 0 end redis.call('JSON.SET', KEYS[1], '$', ARGV[2]) return 1";
 
 const pairs = (flat) => Array.from({length: flat.length / 2}, (_, place) => [flat[2 * place], flat[2 * place + 1]]);
 
@@ -154,8 +156,8 @@ export async function openValue(key, mayEdit) {
     const facts = make("p", "quiet", `${NAMES[type] || type}, ${typeof size === "number" ? `takes ${bytes(size)}` : "–"}, ` + (ttl >= 0 ? `expires in ${span(ttl)} (${when(Date.now() + ttl)})` : "does not expire"));
     const body = make("div");
     box.replaceChildren(back, title, facts, ...(editable ? [tools(key, ttl, problem)] : []), problem, body);
-    await (type === "string" ? showString(key, body, problem) : type in COLLECTIONS ? showCollection(key, type, body, problem)
-      : body.replaceChildren("This page does not show this type."));
+    await (type === "string" ? showString(key, body, problem) : type === DOCUMENT ? showDocument(key, body, problem)
+      : type in COLLECTIONS ? showCollection(key, type, body, problem) : body.replaceChildren("This page does not show this type."));
   });
   if (turn !== opened) return;
   if (!box.contains(problem)) box.replaceChildren(back, title, problem);
@@ -186,13 +188,14 @@ function tools(key, ttl, problem) {
 function beginnings(key) {
   const box = make("div"), problem = alert();
   const begin = (type) => () => {
-    const form = type === "string"
-      ? adder(["Value"], problem, async ([value]) => { if (await ask("SET", key, value, "NX") === null) throw new Refused("The key is there by now."); await again(key); })
+    const create = type === DOCUMENT ? ["JSON.SET", key, "$"] : ["SET", key];
+    const form = !(type in COLLECTIONS)
+      ? adder(["Value"], problem, async ([value]) => { if (await ask(...create, value, "NX") === null) throw new Refused("The key is there by now."); await again(key); })
       : adder(COLLECTIONS[type].adds, problem, async (values) => { await ask(...COLLECTIONS[type].add(key, values)); await again(key); });
     box.replaceChildren(form, problem);
     form.querySelector("input").focus();
   };
-  return make("div", "", make("div", "tools", "Make it a", ...["string", ...Object.keys(COLLECTIONS)].map((type) => button(NAMES[type] || type, begin(type)))), box);
+  return make("div", "", make("div", "tools", "Make it a", ...["string", ...Object.keys(COLLECTIONS), DOCUMENT].map((type) => button(NAMES[type] || type, begin(type)))), box);
 }
 
 function adder(labels, problem, add) {
@@ -220,12 +223,30 @@ async function showString(key, body, problem) {
   const editor = field(laidOut === null ? value || "" : binary(laidOut), "Value", Math.min(24, Math.max(3, lines + 1)));
   editor.area.readOnly = !editable;
   body.replaceChildren(make("p", "quiet", `${count(length)} ${length === 1 ? "byte" : "bytes"}` + (laidOut !== null ? ", JSON, laid out here" : plain === null ? ", no text: as hexadecimal digits" : "")), editor.area);
+  offerSave(key, editor, body, problem, async () => {
+    let fresh = editor.read();
+    if (laidOut !== null && packJson(plain) === plain) fresh = binary(packJson(editor.area.value) ?? editor.area.value);
+    return await ask("SET", key, fresh, "IFEQ", value, "KEEPTTL") !== null;
+  });
+}
+
+async function showDocument(key, body, problem) {
+  const length = await ask("JSON.DEBUG", "MEMORY", key);
+  const size = make("p", "quiet", `${count(length)} ${length === 1 ? "byte" : "bytes"} of JSON`);
+  if (length > STRING_PAGE) return body.replaceChildren(size, "It is too long to be shown here. Read its parts with JSON.GET in the console.");
+  const value = await ask("JSON.GET", key) ?? "", laidOut = layOut(text(value)) ?? text(value);
+  const editor = field(binary(laidOut), "Value", Math.min(24, Math.max(3, laidOut.split("\n").length + 1)));
+  editor.area.readOnly = !editable;
+  body.replaceChildren(size, editor.area);
+  offerSave(key, editor, body, problem, async () => await ask("EVAL", SET_DOCUMENT, 1, key, value, editor.read()) === 1);
+}
+
+/** Add a button that calls `store`, which returns false if the key has changed meanwhile. */
+function offerSave(key, editor, body, problem, store) {
   if (!editable) return;
   const before = editor.area.value;
   const save = button("Save", () => attempt(problem, async () => {
-    let fresh = editor.read();
-    if (laidOut !== null && packJson(plain) === plain) fresh = binary(packJson(editor.area.value) ?? editor.area.value);
-    if (await ask("SET", key, fresh, "IFEQ", value, "KEEPTTL") === null) throw new Refused("Not saved: the value has changed since it was read here. Reload to see it.");
+    if (!await store()) throw new Refused("Not saved: the value has changed since it was read here. Reload to see it.");
     await again(key);
   }));
   save.disabled = true;

@@ -1,0 +1,208 @@
+"""The FT commands: secondary indexes on hashes and JSON documents (`kv.search`)."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import chain
+from typing import Final
+
+from msgspec.structs import replace
+
+from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.spec import Handler
+from balsadb.kv.protocol import event_classes as events
+from balsadb.kv.protocol.errors import NO_KEY_PERMISSION, SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.features import TRANSPARENT
+from balsadb.kv.protocol.reply import OK, ByProtocol, ErrorReply, MapReply, Reply, SetReply
+from balsadb.kv.search import catalog
+from balsadb.kv.search.catalog import Definition
+from balsadb.kv.search.index import Index, create_index
+from balsadb.kv.search.results import Search, named_fields
+from balsadb.kv.search.schema import TAG, Field, parse_schema, with_fields
+from balsadb.kv.search.upkeep import backfill, keys_from, stored_document, update_indexes
+from balsadb.kv.search.words import Words, refusal
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import HASH
+
+_search = Family("search", level=TRANSPARENT)
+
+_EXISTS: Final = ErrorReply(b"Index already exists")
+_ALIAS_EXISTS: Final = ErrorReply(b"Alias already exists")
+_NO_ALIAS: Final = ErrorReply(b"Alias does not exist")
+_IS_SPREAD: Final = ErrorReply(b"ERR a database that is spread over shards can't have a search index")
+_FIELDS: Final = "field [AS name] TAG | NUMERIC | GEO"
+
+
+def _declare(name: str, arity: int, flags: str, syntax: str, handler: Handler, categories: str = "") -> None:
+    summary = handler.__doc__ or ""
+    run = partial(_run, handler)
+    _search.command(name, arity, "1.0.0", flags, "", syntax, summary, handler=run, categories=categories)
+
+
+def _run(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
+    if space.databases.stale is not None and not space.is_reader:
+        update_indexes(space)  # for the earlier commands of a transaction or script
+    return handler(space, argv)
+
+
+def _change(space: Keyspace, old: Definition | None, new: Definition | None) -> None:
+    """Add, replace or remove a definition. An index with another schema is built anew."""
+    indexes = list(catalog.definitions(space))
+    at = len(indexes) if old is None else indexes.index(old)
+    indexes[at : at + 1] = [] if new is None else [new]
+    if new is not None and (old is None or old.schema != new.schema):
+        # The counts of FT.INFO would tell what hidden keys hold.
+        if space.caller is not None and not all(map(space.caller.reads_prefix, new.schema.prefixes)):
+            raise CommandFailed(NO_KEY_PERMISSION)
+        if old is None:
+            catalog.check_overlap(space, new.schema)
+    catalog.check_room(space, indexes)
+    if old is None or new is None or old.schema != new.schema:
+        if old is not None:
+            Index(space, old.id).drop()
+        if new is not None:
+            indexes[at] = replace(new, id=create_index(space))
+            backfill(space, indexes[at])
+    catalog.store(space, indexes)
+
+
+def _create(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Create an index on the hashes or JSON documents whose keys have some prefixes."""
+    schema = parse_schema(Words(argv[2:]))
+    if space.state.shards.slots[space.database] is not None:
+        return _IS_SPREAD
+    if catalog.find(space, argv[1]) is not None:
+        return _EXISTS
+    _change(space, None, Definition(argv[1], 0, schema))
+    return OK
+
+
+def _alter(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Add fields to an index, which is then built anew."""
+    definition, words = catalog.named(space, argv[1]), Words(argv[2:])
+    if not (words.take(b"SCHEMA") and words.take(b"ADD")):
+        return SYNTAX_ERROR
+    _change(space, definition, replace(definition, schema=with_fields(definition.schema, words)))
+    return OK
+
+
+def _drop(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Delete an index, and with DD its documents."""
+    definition, words = catalog.named(space, argv[1]), Words(argv[2:])
+    deletes = words.take(b"DD", b"") == b"DD"
+    if words:
+        return SYNTAX_ERROR
+    keys = _documents(space, definition) if deletes else []
+    size = 0
+    for key in keys:
+        space.meter.add(1)
+        size += len(key)
+        if space.caller is not None and not space.caller.may_use(key, True):
+            return NO_KEY_PERMISSION
+    space.spend(size)
+    _change(space, definition, None)
+    for key in keys:
+        if space.drop(key):
+            space.notify(events.GENERIC, b"del", key)
+    return OK
+
+
+def _documents(space: Keyspace, definition: Definition) -> list[bytes]:
+    index, schema = Index(space, definition.id), definition.schema
+    rest = () if index.unindexed is None else keys_from(space, schema, index.unindexed)
+    keys: list[bytes] = []
+    for key in chain(index.keys(), (key for key in rest if stored_document(space, key, schema))):
+        keys.append(key)
+        space.check_items(len(keys), b"FT.DROPINDEX DD", b"UNLINK")
+    return keys
+
+
+def _add_alias(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Give an index another name."""
+    return _ALIAS_EXISTS if catalog.find(space, argv[1]) is not None else _update_alias(space, argv)
+
+
+def _update_alias(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Give an index another name, which any other index loses."""
+    alias, target = argv[1], catalog.named(space, argv[2])
+    indexes = list(catalog.definitions(space))
+    for at, one in enumerate(indexes):
+        if one.name == alias:
+            raise refusal(b"the alias '%b' is the name of an index", alias)
+        others = tuple(other for other in one.aliases if other != alias)
+        indexes[at] = replace(one, aliases=others + (alias,) * (one.id == target.id))
+    catalog.check_room(space, indexes)
+    catalog.store(space, indexes)
+    return OK
+
+
+def _delete_alias(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Remove an alias."""
+    holder = catalog.find(space, argv[1])
+    if holder is None or argv[1] not in holder.aliases:
+        return _NO_ALIAS
+    _change(space, holder, replace(holder, aliases=tuple(one for one in holder.aliases if one != argv[1])))
+    return OK
+
+
+def _list(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return the names of the database's indexes."""
+    return SetReply([one.name for one in catalog.definitions(space)])
+
+
+def _find(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return how many documents match a query, and a page of them."""
+    return Search(space, catalog.named(space, argv[1]), Words(argv[2:])).run()
+
+
+def _describe(field: Field) -> tuple[Reply, Reply]:
+    """Return a field as FT.INFO shows it in RESP3, and in RESP2."""
+    separator = {"SEPARATOR": field.separator} if field.type == TAG else {}
+    facts = named_fields(identifier=field.identifier, attribute=field.name, type=field.type, **separator)
+    flat = [word for pair in facts.pairs for word in pair]
+    return MapReply([*facts.pairs, (b"flags", [*field.flags])]), [*flat, *field.flags]
+
+
+def _info(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return an index's definition, size and progress."""
+    definition = catalog.named(space, argv[1])
+    index, schema = Index(space, definition.id), definition.schema
+    (documents, failures, entries), is_done = index.counts, index.unindexed is None
+    source = b"HASH" if schema.kind == HASH else b"JSON"
+
+    def describe(fields: list[Reply]) -> Reply:
+        return named_fields(
+            index_name=definition.name,
+            index_options=[],
+            index_definition=named_fields(key_type=source, prefixes=[*schema.prefixes], default_score=1.0),
+            attributes=fields,
+            num_docs=documents,
+            num_records=entries,
+            total_index_memory_sz_mb=index.size / 2**20,
+            hash_indexing_failures=failures,
+            indexing=int(not is_done),
+            percent_indexed=1.0 if is_done else (documents + failures) / (len(space) + 1),
+        )
+
+    described = [_describe(field) for field in schema.fields]
+    return ByProtocol(describe([flat for _, flat in described]), describe([facts for facts, _ in described]))
+
+
+_CREATE: Final = (
+    f"index [ON HASH | ON JSON] [PREFIX count prefix [prefix ...]] SCHEMA {_FIELDS} [{_FIELDS} ...]"
+)
+_SEARCH: Final = (
+    "index query [NOCONTENT] [RETURN count field [field ...]] [SORTBY field [ASC | DESC]] "
+    "[LIMIT offset count] [PARAMS count name value [name value ...]]"
+)
+_declare("FT.CREATE", -5, "write denyoom", _CREATE, _create)
+_declare("FT.ALTER", -6, "write denyoom", f"index SCHEMA ADD {_FIELDS} [{_FIELDS} ...]", _alter)
+_declare("FT.DROPINDEX", -2, "write", "index [DD]", _drop, "dangerous")
+_declare("FT.ALIASADD", 3, "write denyoom", "alias index", _add_alias)
+_declare("FT.ALIASUPDATE", 3, "write denyoom", "alias index", _update_alias)
+_declare("FT.ALIASDEL", 2, "write", "alias", _delete_alias)
+_declare("FT._LIST", 1, "readonly", "", _list)
+_declare("FT.INFO", 2, "readonly", "index", _info)
+_declare("FT.SEARCH", -3, "readonly", _SEARCH, _find)
+
+COMMANDS: Final = _search.commands

@@ -1,0 +1,1 @@
+"""JSON documents: their text, paths into them, and how a key stores one."""

@@ -1,0 +1,157 @@
+"""Converts between JSON text and Python values, with the same result on every node.
+
+msgspec does the work, but can't be suspended. So a long text is decoded and encoded in pieces (rule B4).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import accumulate, islice
+from typing import Any, Final
+
+import msgspec
+
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.store.work_meter import WorkMeter
+
+DEPTH_MAX: Final = 128
+"""How deep arrays and objects may be nested."""
+WINDOW_BYTES: Final = 128 * 1024
+"""About how much of a long text is scanned or decoded at a time."""
+_SLICE_ITEMS: Final = 64
+_UNIT_BYTES: Final = 256
+"""Decoding or encoding this much text is a unit of work."""
+
+# msgspec's own messages differ between its versions, and a session stores the reply.
+INVALID: Final = ErrorReply(b"ERR invalid JSON: expected one value in UTF-8, with finite numbers")
+_HAS_BOM: Final = ErrorReply(b"ERR invalid JSON: it begins with a byte order mark; send UTF-8 without one")
+_TOO_DEEP: Final = ErrorReply(b"ERR JSON may be nested %d levels deep" % DEPTH_MAX)
+_BOMS: Final = b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"
+
+_BRACKET: Final = re.compile(rb"[][{}]")
+_OTHERS: Final = bytes(set(range(256)) - set(b"[]{}"))
+_STEPS: Final = bytes.maketrans(b"[]{}", b"\x01\xff\x01\xff")
+_decode: Final = msgspec.json.Decoder().decode
+_validate: Final = msgspec.json.Decoder(msgspec.Raw).decode
+encode: Final = msgspec.json.Encoder().encode
+"""Returns the compact text of a value that is known to be small."""
+
+
+class Codec:
+    """Decodes and encodes the values of one command."""
+
+    def __init__(self, meter: WorkMeter) -> None:
+        self.meter = meter
+        self.large: set[int] = set()
+        """The `id` of each array and object that is encoded in pieces. No result depends on it."""
+
+    def parse(self, text: bytes) -> Any:
+        """Decode a client's text. Raises CommandFailed."""
+        self.check_depth(text)
+        try:
+            if len(text) > WINDOW_BYTES:
+                _validate(text)
+            return self.decode(text)
+        except (msgspec.MsgspecError, ValueError):
+            raise CommandFailed(_HAS_BOM if text.startswith(_BOMS) else INVALID) from None
+
+    def check_depth(self, text: bytes) -> None:
+        """Raise CommandFailed if a text is nested too deep. Python's own limit differs between nodes."""
+        if len(text) <= WINDOW_BYTES and text.count(b"[") + text.count(b"{") <= DEPTH_MAX:
+            return
+        depth = 0
+        for _, window in self._windows(text):
+            depths = list(accumulate(memoryview(window.translate(_STEPS, _OTHERS)).cast("b"), initial=depth))
+            if max(depths) > DEPTH_MAX:
+                raise CommandFailed(_TOO_DEEP)
+            depth = depths[-1]
+
+    def _windows(self, text: bytes) -> Iterator[tuple[int, bytes]]:
+        """Yield the parts of a text with their offsets, and with zeros for the content of its strings."""
+        at = inside = 0
+        while at < len(text):
+            self.meter.add(min(len(text) - at, WINDOW_BYTES) // _UNIT_BYTES)
+            window = text[at : at + WINDOW_BYTES].replace(b"\\\\", b"__")
+            if window.endswith(b"\\"):
+                window += text[at + WINDOW_BYTES : at + WINDOW_BYTES + 1]
+            parts = window.replace(b'\\"', b"__").split(b'"')
+            parts[1 - inside :: 2] = map(bytes, map(len, parts[1 - inside :: 2]))
+            inside ^= (len(parts) - 1) & 1
+            yield at, b'"'.join(parts)
+            at += len(window)
+
+    def decode(self, text: bytes) -> Any:
+        """Decode a text whose structure is known to be valid."""
+        if len(text) <= WINDOW_BYTES:
+            self.meter.add(len(text) // _UNIT_BYTES)
+            return _decode(text)
+        top: list[Any] = []
+        opened: list[Any] = [top]
+        start = 0
+        for cut in self._cuts(text):
+            run, mark, start = text[start:cut].strip(b" \t\r\n,"), text[cut : cut + 1], cut + 1
+            self.meter.add(len(run) // _UNIT_BYTES)
+            child: Any = [] if mark == b"[" else {} if mark == b"{" else None
+            _extend(opened[-1], run, child)
+            if child is not None:
+                opened.append(child)
+                self.large.add(id(child))
+            elif mark != b",":
+                opened.pop()
+        return top[0] if top else _decode(text)
+
+    def _cuts(self, text: bytes) -> Iterator[int]:
+        """Yield the offsets of each window's first comma, and of the brackets around those commas."""
+        opened: list[int] = []
+        cut = 0  # how many of `opened` were yielded
+        for at, window in self._windows(text):
+            comma = window.find(b",")
+            places = [found.start() for found in _BRACKET.finditer(window)]
+            for place in places if comma < 0 else sorted([*places, comma]):
+                if place == comma:
+                    yield from (*opened[cut:], at + place)
+                    cut = len(opened)
+                elif window[place] in b"[{":
+                    opened.append(at + place)
+                else:
+                    opened.pop()
+                    if cut > len(opened):
+                        cut -= 1
+                        yield at + place
+
+    def encode(self, value: Any) -> bytes:
+        """Return the compact text of a value."""
+        if id(value) not in self.large or type(value) not in (list, dict):
+            text = encode(value)
+            self.meter.add(len(text) // _UNIT_BYTES)
+            return text
+        is_array, parts = type(value) is list, []
+        items = iter(value if is_array else value.items())
+        while some := list(islice(items, _SLICE_ITEMS)):
+            self.meter.add(1)
+            if self.large.isdisjoint(map(id, some if is_array else [pair[1] for pair in some])):
+                parts.append(encode(some if is_array else dict(some))[1:-1])
+                self.meter.add(len(parts[-1]) // _UNIT_BYTES)
+            elif is_array:
+                parts += map(self.encode, some)
+            else:
+                parts += [b"%b:%b" % (encode(name), self.encode(child)) for name, child in some]
+        return (b"[%b]" if is_array else b"{%b}") % b",".join(parts)
+
+
+def _extend(container: Any, run: bytes, child: Any) -> None:
+    """Add a run of items to an array or object. With a `child`, the run ends where that begins."""
+    if type(container) is list:
+        container += _decode(b"[%b]" % run)
+        container += [] if child is None else [child]
+    elif child is None:
+        container.update(_decode(b"{%b}" % run))
+    else:
+        container.update(_decode(b"{%b0}" % run))
+        end = run.rindex(b'"')
+        start = run.rindex(b'"', 0, end)
+        while run[start - 1 : start] == b"\\":
+            start = run.rindex(b'"', 0, start)
+        container[_decode(run[start : end + 1])] = child

@@ -1,0 +1,88 @@
+"""A database's indexes and aliases. They are one page of its generation, so FLUSHDB and a split take them."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Final
+
+import msgspec
+
+from balsadb.kv.search.schema import Schema
+from balsadb.kv.search.words import refusal
+from balsadb.kv.state.keyspace import Keyspace, noted
+from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.key_encoding import page_name
+from balsadb.kv.store.pages import SEARCH_INDEX, Leaf, make_leaf
+
+CATALOG_BYTES_MAX: Final = 1024 * 1024
+"""The limit on the encoded definitions and aliases of one database."""
+INDEXES_MAX: Final = 1_024
+OVERLAPPING_MAX: Final = 32
+"""The most indexes of one database, and of one key. All of a key's are updated in its command."""
+
+
+class Definition(msgspec.Struct, frozen=True, array_like=True):
+    """One index."""
+
+    name: bytes
+    id: int
+    """The id of its collection (`kv.search.index`)."""
+    schema: Schema
+    aliases: tuple[bytes, ...] = ()
+
+
+_decode: Final = lru_cache(64)(msgspec.msgpack.Decoder(tuple[Definition, ...]).decode)
+
+
+def _page(space: RecordSpace) -> bytes:
+    return page_name(space.generation, 0, 0)  # no collection has the id 0
+
+
+def definitions(space: RecordSpace) -> tuple[Definition, ...]:
+    """Return the indexes of the selected database, in the order of their creation."""
+    page = space.page(_page(space)) if space.databases.count_of(space.database, SEARCH_INDEX) else None
+    return _decode(page.values[0]) if isinstance(page, Leaf) else ()
+
+
+def find(space: RecordSpace, name: bytes) -> Definition | None:
+    """Return the index with a name or alias."""
+    return next((one for one in definitions(space) if name == one.name or name in one.aliases), None)
+
+
+def named(space: RecordSpace, name: bytes) -> Definition:
+    """Like `find`, but raise CommandFailed. Clients recognize each of the two wordings."""
+    if (definition := find(space, name)) is None:
+        raise refusal(b"Unknown index name '%b': no such index", name)
+    return definition
+
+
+def check_overlap(space: Keyspace, schema: Schema) -> None:
+    """Raise CommandFailed unless the database can have one more index, with these prefixes."""
+    others, count = definitions(space), 0
+    for other in others:
+        space.meter.add(len(schema.prefixes))
+        pairs = (schema.prefixes, other.schema.prefixes), (other.schema.prefixes, schema.prefixes)
+        shares_keys = any(prefix.startswith(starts) for prefixes, starts in pairs for prefix in prefixes)
+        count += shares_keys and other.schema.kind == schema.kind
+    if len(others) >= INDEXES_MAX or count >= OVERLAPPING_MAX:
+        text = b"a database may have %d indexes, and an index may share its keys with %d others"
+        raise refusal(text % (INDEXES_MAX, OVERLAPPING_MAX - 1))
+
+
+def check_room(space: Keyspace, indexes: list[Definition]) -> None:
+    """Raise CommandFailed unless a catalog can be stored."""
+    size = len(msgspec.msgpack.encode(indexes))
+    if size > CATALOG_BYTES_MAX:
+        raise refusal(b"the definitions of a database's indexes may have %d bytes" % CATALOG_BYTES_MAX)
+    space.spend(size)
+
+
+def store(space: Keyspace, indexes: list[Definition]) -> None:
+    """Replace the catalog."""
+    data, name = msgspec.msgpack.encode(indexes), _page(space)
+    if space.page(name) is None:
+        space.count_pages(1)
+    space.write_page(name, make_leaf([], [data]))
+    if not indexes:
+        space.remove_page(name)
+    space.checksum_input.append((space.database, noted(data)))

@@ -1,0 +1,123 @@
+"""Keeps indexes equal to their documents (rule X1), and indexes the keys that are older than an index."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.kv.search.catalog import Definition, definitions
+from balsadb.kv.search.index import Index, Row
+from balsadb.kv.search.schema import Schema
+from balsadb.kv.search.terms import terms_of
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.key_encoding import generation_of, keys_of
+from balsadb.kv.store.pages import UNFINISHED_INDEX, Collection
+
+BACKFILL: Final = b"RAFT.INDEX"
+_BACKFILL_BYTES_MAX: Final = 1024 * 1024
+"""One step of a backfill ends after documents of this total size."""
+_SLICE_KEYS: Final = 256
+
+
+def stored_document(space: RecordSpace, key: bytes, schema: Schema) -> Collection | None:
+    """Return a key's value if it has the type that an index is on, even if it has expired."""
+    name = space.name(key)
+    cell = space.records.peek(name)
+    if cell is None or not isinstance(cell.value, Collection) or cell.value.kind != schema.kind:
+        return None
+    value = space.records.value(name)
+    assert isinstance(value, Collection)
+    return value
+
+
+def row_of(space: RecordSpace, key: bytes, schema: Schema, value: Collection) -> Row | None:
+    """Return a document's row; None if it can't be indexed."""
+    terms = terms_of(space, schema, value)
+    return None if terms is None else Row(key, terms)
+
+
+def update_indexes(space: Keyspace) -> None:
+    """Index the keys that have changed. This can't fail, so its writes are charged without a check."""
+    selected = space.database
+    for name in space.databases.take_stale():
+        database = space.databases.find(generation_of(name))
+        if database is None:
+            continue
+        space.select(database)
+        key = space.key(name)
+        for definition in definitions(space):
+            space.meter.add(1)
+            if key.startswith(definition.schema.prefixes):
+                index = Index(space, definition.id)
+                if index.unindexed is None or key < index.unindexed:
+                    _index_key(space, index, definition.schema, key)
+    space.select(selected)
+
+
+def _index_key(space: Keyspace, index: Index, schema: Schema, key: bytes) -> int:
+    """Bring a key's row up to date, and return the size of the document."""
+    space.meter.add(8)
+    value = stored_document(space, key, schema)
+    row = None if value is None else row_of(space, key, schema, value)
+    index.update(key, row, value is not None)
+    space.spent += 0 if row is None else 2 * (len(key) + sum(map(len, row.terms)))
+    return 0 if value is None else len(value)
+
+
+def keys_from(space: RecordSpace, schema: Schema, first: bytes) -> Iterator[bytes]:
+    """Yield the stored keys with any of an index's prefixes in order, from `first` on."""
+    end, last = keys_of(space.generation)[1], None
+    for prefix in sorted(schema.prefixes):
+        if last is not None and prefix.startswith(last):
+            continue
+        last = prefix
+        start: bytes | None = space.name(max(first, prefix))
+        while start is not None:
+            # Where a slice ends differs between replicas, so only the keys themselves may decide anything.
+            found, start = space.records.slice(start, _SLICE_KEYS)
+            space.meter.add(1)
+            for name, _ in found:
+                if name >= end or not (key := space.key(name)).startswith(prefix):
+                    start = None
+                    break
+                space.look(1)
+                yield key
+
+
+def backfill(space: Keyspace, definition: Definition) -> None:
+    """Index the next keys that an index has not seen."""
+    index, keys, room = Index(space, definition.id), space.limits.measured_keys, _BACKFILL_BYTES_MAX
+    looked_max = space.looked + space.limits.entry_work
+    for key in keys_from(space, definition.schema, index.unindexed or b""):
+        if not keys or room <= 0 or space.looked > looked_max:
+            index.advance(key)
+            return
+        keys, room = keys - 1, room - _index_key(space, index, definition.schema, key)
+    index.advance(None)
+
+
+def run_backfill(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run RAFT.INDEX, which the leader proposes while any index is unfinished."""
+    selected = space.database
+    for database in range(DATABASES):
+        if space.databases.count_of(database, UNFINISHED_INDEX):
+            space.select(database)
+            backfill(
+                space, next(one for one in definitions(space) if Index(space, one.id).unindexed is not None)
+            )
+            break
+    space.select(selected)
+    return OK
+
+
+def measure_indexes(space: Keyspace) -> None:
+    """Add all indexes to the sizes of their databases, once the keys are measured."""
+    selected = space.database
+    for database in range(DATABASES):
+        space.select(database)
+        for definition in definitions(space):
+            space.databases.count_bytes(database, Index(space, definition.id).size)
+    space.select(selected)
