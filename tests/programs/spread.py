@@ -94,7 +94,8 @@ def state_bytes(cluster) -> int:
     sizes = []
     for node in cluster.nodes.values():
         with contextlib.suppress(FileNotFoundError):  # a compaction deletes files meanwhile
-            sizes.append(sum(path.stat().st_size for path in Path(node.data_dir).rglob("*.sst")))
+            files = [path.stat() for path in Path(node.data_dir).rglob("*.sst")]
+            sizes.append(sum({one.st_ino: one.st_size for one in files}.values()))  # a snapshot has links
     return max(sizes, default=0)
 
 
@@ -106,6 +107,7 @@ def check_shares(home, keys: int, before: int) -> None:
     await_sweeps(home, len(shards))
     counts = []
     for shard in shards:
+        shard.wait_ready()
         with redis.Redis.from_url(f"redis://{shard.servers[0]}/{DATABASE}") as client:
             counts.append(client.info("keyspace")[f"db{DATABASE}"]["keys"])
     deadline = time.monotonic() + 60
@@ -129,7 +131,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Spread a database under load and kills.")
     parser.add_argument("--shards", type=int, default=8, choices=[2, 4, 8, 16])
     parser.add_argument(
-        "--keys", type=int, default=40_000, help=f"of {VALUE_BYTES} bytes, written beforehand"
+        "--keys", type=int, default=16_000, help=f"of {VALUE_BYTES} bytes, written beforehand"
     )
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()

@@ -141,9 +141,12 @@ class DiskGuard:
         records = keys + PAGE_WEIGHT * counts.page_count + PART_WEIGHT * parts
         self._keys_peak, self._records_peak = max(self._keys_peak, keys), max(self._records_peak, records)
         dropped = self._replica.view.shards.dropped
-        is_wanted = self.budget.is_low or dropped not in (None, self._dropped)
-        self._dropped = dropped or self._dropped
-        if is_wanted and (keys < kept * self._keys_peak or records < kept * self._records_peak):
+        has_dropped, self._dropped = dropped not in (None, self._dropped), dropped or self._dropped
+        if has_dropped:
+            self._release_snapshot()  # it holds the files with the other shards' keys
+        if (self.budget.is_low or has_dropped) and (
+            keys < kept * self._keys_peak or records < kept * self._records_peak
+        ):
             self._keys_peak, self._records_peak, self._sweep_end = keys, records, monotonic() + SWEEP_SECONDS
             self._is_for_shards = not self.budget.is_low
         return (self.budget.is_low or self._is_for_shards) and monotonic() < self._sweep_end
