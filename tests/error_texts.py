@@ -74,7 +74,7 @@ def _texts_in(nodes: list[ast.AST], marked: bool) -> list[str]:
             isinstance(node, ast.Call) and any(word.arg == "by_node" for word in node.keywords)
         ):
             continue
-        if isinstance(node, ast.Call) and _name(node.func) == "ErrorReply":
+        if isinstance(node, ast.Call) and _name(node.func) in ("ErrorReply", "search_error"):
             (argument, *_) = [*node.args, *(word.value for word in node.keywords)]
             texts.append(_text(argument, assigned))
         elif isinstance(node, ast.Constant) and isinstance(node.value, bytes):

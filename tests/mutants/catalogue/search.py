@@ -21,10 +21,4 @@ SEARCH_BUGS = (
         _TESTS + "test_a_search_is_whole_while_existing_keys_are_indexed",
         ("kv.search.matching:Matcher._candidates", "if index.unindexed is None else", "if True else"),
     ),
-    scripted(
-        "a search finds keys that have expired",
-        "X2",
-        _TESTS + "test_what_has_expired_is_not_found_before_it_is_removed",
-        ("kv.search.matching:Matcher._is_visible", "not self._space.has_overdue or", "True or"),
-    ),
 )

@@ -20,15 +20,15 @@ from balsadb.kv.search.index import Index, create_index
 from balsadb.kv.search.results import Search, named_fields
 from balsadb.kv.search.schema import TAG, Field, parse_schema, with_fields
 from balsadb.kv.search.upkeep import backfill, keys_from, stored_document, update_indexes
-from balsadb.kv.search.words import Words, refusal
+from balsadb.kv.search.words import Words, search_error
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
 
 _search = Family("search", level=TRANSPARENT)
 
-_EXISTS: Final = ErrorReply(b"Index already exists")
-_ALIAS_EXISTS: Final = ErrorReply(b"Alias already exists")
-_NO_ALIAS: Final = ErrorReply(b"Alias does not exist")
+_EXISTS: Final = ErrorReply(b"ERR Index already exists")
+_ALIAS_EXISTS: Final = ErrorReply(b"ERR Alias already exists")
+_NO_ALIAS: Final = ErrorReply(b"ERR Alias does not exist")
 _IS_SPREAD: Final = ErrorReply(b"ERR a database that is spread over shards can't have a search index")
 _FIELDS: Final = "field [AS name] TAG | NUMERIC | GEO"
 
@@ -128,7 +128,7 @@ def _update_alias(space: Keyspace, argv: list[bytes]) -> Reply:
     indexes = list(catalog.definitions(space))
     for at, one in enumerate(indexes):
         if one.name == alias:
-            raise refusal(b"the alias '%b' is the name of an index", alias)
+            raise search_error(b"ERR the alias '%b' is the name of an index", alias)
         others = tuple(other for other in one.aliases if other != alias)
         indexes[at] = replace(one, aliases=others + (alias,) * (one.id == target.id))
     catalog.check_room(space, indexes)

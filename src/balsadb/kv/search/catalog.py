@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from balsadb.kv.search.schema import Schema
-from balsadb.kv.search.words import refusal
+from balsadb.kv.search.words import search_error
 from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import page_name
@@ -52,7 +52,7 @@ def find(space: RecordSpace, name: bytes) -> Definition | None:
 def named(space: RecordSpace, name: bytes) -> Definition:
     """Like `find`, but raise CommandFailed. Clients recognize each of the two wordings."""
     if (definition := find(space, name)) is None:
-        raise refusal(b"Unknown index name '%b': no such index", name)
+        raise search_error(b"ERR Unknown index name '%b': no such index", name)
     return definition
 
 
@@ -65,15 +65,17 @@ def check_overlap(space: Keyspace, schema: Schema) -> None:
         shares_keys = any(prefix.startswith(starts) for prefixes, starts in pairs for prefix in prefixes)
         count += shares_keys and other.schema.kind == schema.kind
     if len(others) >= INDEXES_MAX or count >= OVERLAPPING_MAX:
-        text = b"a database may have %d indexes, and an index may share its keys with %d others"
-        raise refusal(text % (INDEXES_MAX, OVERLAPPING_MAX - 1))
+        text = b"ERR a database may have %d indexes, and an index may share its keys with %d others"
+        raise search_error(text % (INDEXES_MAX, OVERLAPPING_MAX - 1))
 
 
 def check_room(space: Keyspace, indexes: list[Definition]) -> None:
     """Raise CommandFailed unless a catalog can be stored."""
     size = len(msgspec.msgpack.encode(indexes))
     if size > CATALOG_BYTES_MAX:
-        raise refusal(b"the definitions of a database's indexes may have %d bytes" % CATALOG_BYTES_MAX)
+        raise search_error(
+            b"ERR the definitions of a database's indexes may have %d bytes" % CATALOG_BYTES_MAX
+        )
     space.spend(size)
 
 

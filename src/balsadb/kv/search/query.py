@@ -18,7 +18,7 @@ from balsadb.kv.protocol.scores import parse_score, score_prefix
 from balsadb.kv.search.conditions import EVERYTHING, AllOf, AnyOf, Condition, Not, Terms
 from balsadb.kv.search.schema import GEO, INDEX_EMPTY, INDEX_MISSING, NO_INDEX, NUMERIC, TAG, Schema
 from balsadb.kv.search.terms import FIELD_BYTES, TAG_END, missing, normal_tag, parse_place, values_of
-from balsadb.kv.search.words import refusal
+from balsadb.kv.search.words import search_error
 from balsadb.kv.store.key_encoding import Range, end_of
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.geohash import METERS, Area, place_of
@@ -54,7 +54,7 @@ def number_range(schema: Schema, name: bytes, least: bytes, most: bytes) -> Cond
     terms = []
     for bound in least, most:
         if (number := parse_score(bound.removeprefix(b"("))) is None:
-            raise refusal(b"Bad range specifier: %b", bound)
+            raise search_error(b"ERR Bad range specifier: %b", bound)
         terms.append(prefix + score_prefix(number))
     first = end_of(terms[0]) if least.startswith(b"(") else terms[0]
     return Terms([(first, terms[1] if most.startswith(b"(") else end_of(terms[1]))])
@@ -65,7 +65,9 @@ def circle(schema: Schema, name: bytes, words: list[bytes]) -> Condition:
     prefix = values_of(_field_number(schema, name, GEO))
     place, radius, meters = parse_place(*words[:2]), parse_score(words[2]), METERS.get(words[3][:3].upper())
     if place is None or radius is None or meters is None or radius < 0 or not isfinite(radius * meters):
-        raise refusal(b"a GEO filter needs a longitude, a latitude, a radius and one of m, km, ft and mi")
+        raise search_error(
+            b"ERR a GEO filter needs a longitude, a latitude, a radius and one of m, km, ft and mi"
+        )
     area = Area(place, radius * meters)
     return Terms(
         [(prefix + first.to_bytes(8), prefix + end.to_bytes(8)) for first, end in area.ranges()],
@@ -76,11 +78,11 @@ def circle(schema: Schema, name: bytes, words: list[bytes]) -> Condition:
 def _field_number(schema: Schema, name: bytes, type: bytes = b"") -> int:
     number = schema.find(name)
     if number is None:
-        raise refusal(b"Unknown field '%b'", name)
+        raise search_error(b"ERR Unknown field '%b'", name)
     if type and schema.fields[number].type != type:
-        raise refusal(b"the field '%b' is not of the type %b", name, type)
+        raise search_error(b"ERR the field '%b' is not of the type %b", name, type)
     if NO_INDEX in schema.fields[number].flags:
-        raise refusal(b"the field '%b' is NOINDEX, and can only be sorted by", name)
+        raise search_error(b"ERR the field '%b' is NOINDEX, and can only be sorted by", name)
     return number
 
 
@@ -108,14 +110,14 @@ class _Parser:
     def _count(self, text: bytes) -> bytes:
         self._size += len(text)
         if self._size > QUERY_BYTES_MAX:
-            raise refusal(b"a query may have %d bytes, with its parameters" % QUERY_BYTES_MAX)
+            raise search_error(b"ERR a query may have %d bytes, with its parameters" % QUERY_BYTES_MAX)
         return text
 
     def _fail(self, problem: bytes = b"") -> NoReturn:
         if self._text.startswith(b"=>", self._at):
             problem = b"vector queries and query attributes are not supported here"
-        start = b"Syntax error at offset %d near '%%b'" % self._at
-        raise refusal(start + b": " * bool(problem) + problem, self._text[self._at : self._at + 16])
+        words = b"%d" % self._at, self._text[self._at : self._at + 16], problem or b"unexpected text"
+        raise search_error(b"ERR Syntax error at offset %b near '%b': %b", *words)
 
     def _match(self, pattern: re.Pattern[bytes]) -> bytes:
         """Skip white space, and take what matches a pattern."""
@@ -136,7 +138,7 @@ class _Parser:
 
     def _parameter(self, word: bytes) -> bytes:
         if (value := self._parameters.get(word[1:])) is None:
-            raise refusal(b"No such parameter `%b`", word[1:])
+            raise search_error(b"ERR No such parameter `%b`", word[1:])
         return self._count(value)
 
     # ------------------------------------------------------------------ combinations
@@ -187,7 +189,7 @@ class _Parser:
         number = _field_number(self._schema, name := self._name())
         self._expect(b")")
         if INDEX_MISSING not in self._schema.fields[number].flags:
-            raise refusal(b"'ismissing' requires field '%b' to be defined with 'INDEXMISSING'", name)
+            raise search_error(b"ERR 'ismissing' requires field '%b' to be defined with 'INDEXMISSING'", name)
         return Terms([_with_prefix(missing(number))])
 
     def _of_field(self, name: bytes) -> Condition:
@@ -249,5 +251,7 @@ class _Parser:
                 return Terms(whole, lambda term: tag in term[FIELD_BYTES : -len(TAG_END)])
             return Terms(whole, lambda term: term[FIELD_BYTES:].endswith(tag + TAG_END))
         if not (tag or is_prefix or INDEX_EMPTY in field.flags):
-            raise refusal(b"Use `INDEXEMPTY` in field creation in order to index and query for empty strings")
+            raise search_error(
+                b"ERR Use `INDEXEMPTY` in field creation in order to index and query for empty strings"
+            )
         return Terms([_with_prefix(prefix + tag + TAG_END * (not is_prefix))])

@@ -13,7 +13,7 @@ from balsadb.kv.search.catalog import Definition
 from balsadb.kv.search.conditions import AllOf, Condition
 from balsadb.kv.search.matching import Matcher, Page
 from balsadb.kv.search.query import circle, number_range, parse_query
-from balsadb.kv.search.words import Words, refusal, unsupported
+from balsadb.kv.search.words import Words, search_error, unsupported
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, Collection
 from balsadb.kv.types.hashes import Hash
@@ -53,16 +53,16 @@ class Search:
         elif option == b"LIMIT":
             self._page = self._page._replace(offset=words.count(), length=words.count())
             if self._page.offset + self._page.length > RESULTS_MAX:
-                raise refusal(b"LIMIT's offset and count may add up to %d" % RESULTS_MAX)
+                raise search_error(b"ERR LIMIT's offset and count may add up to %d" % RESULTS_MAX)
         elif option == b"SORTBY":
             if (field := schema.find(name := words.word().removeprefix(b"@"))) is None:
-                raise refusal(b"Property `%b` not loaded nor in schema", name)
+                raise search_error(b"ERR Property `%b` not loaded nor in schema", name)
             self._page = self._page._replace(
                 sort_field=field, descends=words.take(b"ASC", b"DESC") == b"DESC"
             )
         elif option == b"PARAMS":
             if len(pairs := words.counted()) % 2:
-                raise refusal(b"PARAMS needs a value for each name")
+                raise search_error(b"ERR PARAMS needs a value for each name")
             self._parameters.update(zip(pairs[::2], pairs[1::2], strict=True))
         elif option == b"FILTER":
             self._filters.append(number_range(schema, words.word(), words.word(), words.word()))
@@ -74,7 +74,7 @@ class Search:
             words.count()  # an answer is never cut short
         elif option == b"DIALECT":
             if words.count() not in (1, 2):
-                raise refusal(b"only DIALECT 1 and 2 are supported")
+                raise search_error(b"ERR only DIALECT 1 and 2 are supported")
         elif option not in (*_ABOUT_TEXT, b"WITHCOUNT"):
             raise unsupported(option)
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from balsadb.kv.documents.paths import CACHED_BYTES_MAX, parse_path
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.protocol.scores import parse_score
-from balsadb.kv.search.words import Words, refusal, unsupported
+from balsadb.kv.search.words import Words, search_error, unsupported
 from balsadb.kv.store.pages import HASH, JSON
 
 TAG: Final = b"TAG"
@@ -71,7 +71,7 @@ def parse_schema(words: Words) -> Schema:
         elif option not in _ABOUT_TEXT and not (option == b"SCORE" and parse_score(words.word()) == 1):
             raise unsupported(option)
     if len(prefixes) > PREFIXES_MAX or max(map(len, prefixes)) > KEY_BYTES_MAX:
-        raise refusal(b"an index may have %d prefixes, each at most as long as a key" % PREFIXES_MAX)
+        raise search_error(b"ERR an index may have %d prefixes, each at most as long as a key" % PREFIXES_MAX)
     return with_fields(Schema(kind, tuple(prefixes)), words)
 
 
@@ -81,9 +81,9 @@ def with_fields(schema: Schema, words: Words) -> Schema:
     while words or len(fields) == len(schema.fields):
         field = _parse_field(words, schema.kind)
         if fields.setdefault(field.name, field) is not field:
-            raise refusal(b"Duplicate field in schema - %b", field.name)
+            raise search_error(b"ERR Duplicate field in schema - %b", field.name)
         if len(fields) > FIELDS_MAX:
-            raise refusal(b"an index may have %d fields" % FIELDS_MAX)
+            raise search_error(b"ERR an index may have %d fields" % FIELDS_MAX)
     return replace(schema, fields=tuple(fields.values()))
 
 
@@ -92,15 +92,15 @@ def _parse_field(words: Words, kind: int) -> Field:
     name = words.word() if words.take(b"AS") else identifier
     type, flags = words.option(), set()
     if type not in (TAG, NUMERIC, GEO):
-        raise refusal(b"the field type '%b' is unknown or not supported here", type)
+        raise search_error(b"ERR the field type '%b' is unknown or not supported here", type)
     if kind == JSON:
         if len(identifier) > CACHED_BYTES_MAX:
-            raise refusal(b"the path of a field may have %d bytes" % CACHED_BYTES_MAX)
+            raise search_error(b"ERR the path of a field may have %d bytes" % CACHED_BYTES_MAX)
         parse_path(identifier)
     separator = b"," if kind == HASH and type == TAG else b""
     while option := words.take(*_OF_ALL, *((b"SEPARATOR", *_OF_TAGS) if type == TAG else ())):
         if option != b"SEPARATOR":
             flags.add(option)
         elif len(separator := words.word()) != 1:
-            raise refusal(b"Tag separator must be a single character. Got `%b`", separator)
+            raise search_error(b"ERR Tag separator must be a single character. Got `%b`", separator)
     return Field(identifier, name, type, tuple(one for one in _OF_TAGS + _OF_ALL if one in flags), separator)

@@ -13,14 +13,14 @@ WORDS_MAX: Final = 65_536
 """The most arguments of a search command. Parsing them can't be suspended."""
 
 
-def refusal(text: bytes, *words: bytes) -> CommandFailed:
+def search_error(text: bytes, *words: bytes) -> CommandFailed:
     """Return the exception for an error that quotes a client's words."""
-    return CommandFailed(ErrorReply(b"ERR " + text % tuple(map(shown, words))))
+    return CommandFailed(ErrorReply(text % tuple(map(shown, words))))
 
 
 def unsupported(word: bytes) -> CommandFailed:
     """Return the exception for an option that is unknown, or that only Redis has."""
-    return refusal(b"'%b' is unknown or not supported here", word)
+    return search_error(b"ERR '%b' is unknown or not supported here", word)
 
 
 class Words:
@@ -28,7 +28,7 @@ class Words:
 
     def __init__(self, words: list[bytes]) -> None:
         if len(words) > WORDS_MAX:
-            raise refusal(b"a search command may have %d arguments" % WORDS_MAX)
+            raise search_error(b"ERR a search command may have %d arguments" % WORDS_MAX)
         self._left = words[::-1]
         self._option = b""
 
@@ -38,7 +38,7 @@ class Words:
     def word(self) -> bytes:
         """Take the next argument."""
         if not self._left:
-            raise refusal(b"an argument is missing after '%b'", self._option)
+            raise search_error(b"ERR an argument is missing after '%b'", self._option)
         return self._left.pop()
 
     def option(self) -> bytes:
@@ -55,7 +55,7 @@ class Words:
         """Take an integer that is not negative."""
         count = integer(self.word())
         if count is None or count < 0:
-            raise refusal(b"'%b' needs an integer that is not negative", self._option)
+            raise search_error(b"ERR '%b' needs an integer that is not negative", self._option)
         return count
 
     def counted(self) -> list[bytes]:
