@@ -109,6 +109,15 @@ def test_a_member_of_an_older_release_gets_a_rate_and_keeps_its_traceback():
     asyncio.run(run())
 
 
+def test_a_member_that_has_no_cluster_id_yet_is_not_taken_for_another_server():
+    async def run():
+        async with surveyed(lambda _: report([1], cluster_id="")) as (survey, _):
+            await until(lambda: survey.facts()[2]["problem"] or survey.facts()[2]["age_ms"] is not None)
+            assert survey.facts()[2]["problem"] == ""
+
+    asyncio.run(run())
+
+
 @pytest.mark.parametrize(
     "answer", [report([1], id=3), report([1], cluster_id="cd"), b"$3\r\na:[\r\n", b"?\r\n"]
 )

@@ -204,7 +204,8 @@ class Survey:
             for turn in count():
                 report = await connection.report(whole=not turn)
                 figures, cluster = report.figures, self._parts.replica.configuration.cluster_id.hex()
-                if (figures.id, figures.cluster_id) != (member.id, cluster):
+                # A cluster gets its id after its first election, and not on all nodes at the same time.
+                if figures.id != member.id or (cluster and figures.cluster_id not in ("", cluster)):
                     raise ProtocolError("another node answers")
                 record.report, record.heard, record.problem = report, asyncio.get_running_loop().time(), ""
                 record.dashboard = dashboard_url(figures.http_address, member.client_address, port, bool(tls))
