@@ -282,6 +282,7 @@ TOGETHER = [
 ELSEWHERE = {"CLIENT|NO-TOUCH", "CLIENT|SETINFO", "OBJECT|FREQ"}
 """Commands that came with Redis 7.2, while Debian has 7.0, and one that Redis answers under few settings."""
 ELSEWHERE |= {"MONITOR", "MEMORY|DOCTOR", "MEMORY|STATS", "LATENCY|HISTOGRAM", "ACL|LOG", "LASTSAVE"}
+ELSEWHERE |= {"MODULE|LIST", "MODULE|HELP"}
 """And those whose answers are about the server itself."""
 GROUPS = {b"string", b"generic", b"server", b"connection", b"cluster", b"transactions"}
 """Whose commands are compared here."""

@@ -97,7 +97,7 @@ def test_what_is_written_shows_on_every_node(cluster):
     for node in cluster.nodes.values():
         until(lambda node=node: status(node)["keys"] == 202, "all is applied")
         assert status(node)["keys_by_database"] == [200, 0, 0, 2, *[0] * 12]
-        types = {"string": 200, "hash": 1, "list": 1, "set": 0, "zset": 0, "stream": 0}
+        types = {"string": 200, "hash": 1, "list": 1, "set": 0, "zset": 0, "stream": 0, "ReJSON-RL": 0}
         assert status(node)["keys_by_type"] == types
         # Scrapes within a tenth of a second get the same answer.
         until(lambda node=node: samples(node)["balsadb_database_keys"] == 202, "a new scrape counts them")
