@@ -21,6 +21,13 @@ def test_a_retried_function_load_whose_session_has_expired_is_not_forwarded():
 
 
 @pytest.mark.long
+def test_a_newcomer_that_incessant_fences_have_starved_catches_up_once_they_wait_for_it():
+    outcome, world = run_seed(3523, draw_for_spreads(3523))
+    assert outcome.kind is Kind.PASSED, describe(outcome)
+    assert world.children
+
+
+@pytest.mark.long
 def test_a_seed_decides_the_run():
     first, second = (run_seed(2, draw_for_shards(2))[1] for _ in range(2))
     assert [group.trace_hash for group in first.groups()] == [group.trace_hash for group in second.groups()]

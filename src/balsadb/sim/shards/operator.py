@@ -66,7 +66,11 @@ class Splitter:
         self._begin_us = inf
         self._aborts = rng.choice((0.0, 0.0, 0.1 if parent.plan.spreads else 0.5))
         self.is_hasty = rng.random() < 0.3
-        """True if a fence does not wait until the newcomers have caught up."""
+        """True if a fence does not wait until the newcomers run and are learners."""
+        self.is_patient = False
+        """True if a fence waits until the newcomers have caught up, as `balsadb shard split` does."""
+        self._target = 0
+        """The parent's applied index at the previous look."""
 
     def has_newcomers(self) -> bool:
         """Tell whether all newcomers are learners."""
@@ -98,11 +102,18 @@ class Splitter:
         for node in [node for node in self._newcomers if node not in joined]:
             self._ask(b"JOIN", b"family", self._name, b"%d" % node, b"peer:%d" % node, b"client:%d" % node)
         are_ready = all(world.servers[node].replica and node in configuration.learners for node in joined)
+        target, self._target = self._target, max(map(self._applied_index, world.servers))
+        if self.is_patient and (shards.fence or any(self._applied_index(node) < target for node in joined)):
+            return
         if world.scheduler.now_us >= self._begin_us and joined and (are_ready or self.is_hasty):
             is_deaf = shards.fence is None and not self._shards.is_over and rng.random() < self._deafness
             if is_deaf:
                 world.connections.lose_replies(DEAF_US + rng.randrange(DEAF_US))
             world.scheduler.after(DEAF_US * is_deaf, self._fence)
+
+    def _applied_index(self, node: NodeId) -> int:
+        replica = self.parent.servers[node].replica
+        return 0 if replica is None else replica.view.applied_index
 
     def _fence(self) -> None:
         world, rng = self.parent, self._rng

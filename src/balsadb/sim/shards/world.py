@@ -356,10 +356,14 @@ class SplitWorld(Group):
             if not parent.healthy:
                 parent.end_faults()
             # Newcomers wait in vain for a majority's checksum if the voters disagree.
-            if not scheduler.run(scheduler.now_us + LIVENESS_US, splitter.is_done):
-                if not parent.reference.drifted:
-                    raise LivenessViolation(f"no split is decided: {parent.reference.state.shards.map}")
+            if scheduler.run(scheduler.now_us + LIVENESS_US, splitter.is_done):
+                return
+            # A newcomer makes a copy at every fence, also an aborted one, so incessant fences can starve it.
+            splitter.is_patient = True
+            if parent.reference.drifted:
                 splitter.is_stopped = True
+            elif not scheduler.run(scheduler.now_us + LIVENESS_US, splitter.is_done):
+                raise LivenessViolation(f"no split is decided: {parent.reference.state.shards.map}")
 
     def _is_done(self) -> bool:
         return not any(mover.waiting for mover in self.movers) and self.is_settled()
