@@ -227,9 +227,11 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 	@touch $@
 
 # Measures all tables of docs/performance.md, and writes them into it. benchmarks/README.md says what it needs.
-bench: $(NATIVE_READY)
+bench: $(NATIVE_READY) $(VENV)/.with-bench
 	$(NATIVE)/bin/python benchmarks/page.py --plain $(BIN)/python
 	$(NATIVE)/bin/python benchmarks/spreading.py
+	$(NATIVE)/bin/python benchmarks/documents.py
+	$(NATIVE)/bin/python benchmarks/vectors.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
 
 # Fails if a command takes over 5 % more instructions than in the last release, or than it did since; needs valgrind.
 # UPDATE=1 records a gain.

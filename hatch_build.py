@@ -113,7 +113,7 @@ COLD = {
     "functions json_edits json_keys json_reads json_writes lcs memory raft search sentinel server slots "
     "stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes setting_types",
-    "kv/state": "libraries",
+    "kv/state": "libraries search_cache",
     "kv/store": "memory_backend merge",
     "raft": "handover invariants membership",
     "replica": "messages",

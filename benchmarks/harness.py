@@ -179,6 +179,12 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(clock.value)
 
 
+def memory_mib(pid: int) -> float:
+    """Return a process's resident memory, with its share of what it shares with others."""
+    lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
+    return sum(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
+
+
 # -- sockets ----------------------------------------------------------------------------------------------
 
 

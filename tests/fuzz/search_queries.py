@@ -1,52 +1,71 @@
-"""Queries of FT.SEARCH: each is refused with an error reply, or gives a condition that can be evaluated."""
+"""Queries and expressions: each is refused with an error reply, or answered as a scan of all rows would."""
 
 from __future__ import annotations
 
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.search.query import parse_query
-from balsadb.kv.search.schema import parse_schema
-from balsadb.kv.search.terms import values_of
-from balsadb.kv.search.words import Words
-from balsadb.kv.store.work_meter import WorkMeter
+from functools import cache
+
+from balsadb.kv.protocol.errors import READ_FAILED
+from balsadb.kv.protocol.reply import ErrorReply
 from fuzz.kit import Target
+from kv.conftest import Fed
 
-SCHEMA = parse_schema(Words(b"SCHEMA t TAG INDEXMISSING INDEXEMPTY n NUMERIC g GEO".split()))
-TERMS = [values_of(0) + b"a\0\0", values_of(1) + bytes(8), values_of(2) + bytes(8)]
+VECTOR = "VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2"
+SCHEMA = f"t TAG INDEXMISSING INDEXEMPTY n NUMERIC g GEO w TEXT INDEXEMPTY v {VECTOR}"
+PARAMETERS = b"PARAMS 2 p 1".split()
 
 
-def target(data: bytes) -> str:
-    """Parse a query, plan it and test a document."""
-    try:
-        condition = parse_query(data, SCHEMA, {b"p": b"1"}, WorkMeter())
-    except CommandFailed:
+@cache
+def machine():
+    fed = Fed()
+    fed.batch(
+        f"FT.CREATE i SCHEMA {SCHEMA}",
+        "HSET a t a,b n 1 g 13.4,52.5 w red.cats.run v 1",
+        "HSET b t c n -inf w running-red v 3",
+        "HSET c n 2.5 g -180,-85",
+    )
+    return fed.machine
+
+
+def ask(*argv: bytes):
+    reply = machine().read([*argv, *PARAMETERS])
+    if reply is READ_FAILED:
+        raise machine().observed.failed_reads.pop().error
+    return None if isinstance(reply, ErrorReply) else reply.resp2
+
+
+def search(data: bytes) -> str:
+    """Search with the most selective condition, and negated twice, which reads every row."""
+    found = ask(b"FT.SEARCH", b"i", data, b"NOCONTENT", b"WITHSCORES")
+    if found is None:
         return "refused"
-    narrowest, holds = condition.narrowest(len, WorkMeter()), condition.holds(TERMS, WorkMeter())
-    assert not holds or narrowest is None or narrowest.holds(TERMS, WorkMeter())
-    return str(holds)
+    scanned = ask(b"FT.SEARCH", b"i", b"-(-(%b\n))" % data, b"NOCONTENT")
+    assert scanned is None or sorted(found[1::2]) == sorted(scanned[1:]), (found, scanned)
+    return str(found[0])
 
 
-SEEDS = (
+def aggregate(data: bytes) -> str:
+    """Evaluate an expression, and group, reduce and sort by its values."""
+    steps = b"AS x GROUPBY 1 @x REDUCE TOLIST 1 @x REDUCE STDDEV 1 @x AS y SORTBY 3 @x DESC @y".split()
+    found = ask(b"FT.AGGREGATE", b"i", b"*", b"APPLY", data, *steps)
+    return "refused" if found is None else str(found[0])
+
+
+QUERIES = (
     b'@t:{a | b\\ c* | *a | "" | $p} -@n:[(1 +inf]',
     b"(@n>=$p | ismissing(@t)) ~@n!=2 AND *",
     b"@g:[13.4 52.5 10 km] | @n:[-$p, 3]",
     b"@g:[-180 -85 30000 km]",
+    b'run | ca* *ed %rad% -"red cats" @w|w:(the $p) @w:""',
+    b"(red run)=>{$slop: 1; $inorder: true; $weight: 0.5}",
+    b"@v:[VECTOR_RANGE 1 $p]=>{$YIELD_DISTANCE_AS: d} | @t:{c}",
+    b"(~red)=>[KNN 2 @v $p EF_RUNTIME $p AS d]",
 )
-TOKENS = (
-    b"@t:{",
-    b"@n:[",
-    b"}",
-    b"]",
-    b"(",
-    b")",
-    b"|",
-    b"-",
-    b"*",
-    b"$p",
-    b"\\",
-    b'"',
-    b"=>",
-    b"1e308",
-    b"nan",
-    b"\0",
+EXPRESSIONS = (
+    b"-@n * (2 ^ 0.5) % 3 / log(@n) >= 1e3 || !exists(@t) && @w != 'a'",
+    b'split(format("%s,%s", upper(@t), substr(@w, -3, $p)), ",.")',
+    b'timefmt(month(@n * 1e9), "%F %H") == to_str(floor(@n))',
+    b"case(startswith(@w, lower(@t)), geodistance(@g, 1, 2), contains(@__key, NULL))",
 )
-TARGET = Target("search_queries", target, SEEDS, TOKENS)
+TOKENS = (*b'@t:{ @n:[ @w: } ] ( ) | - * % ~ , ^ $p \\ " => 1e308 inf nan'.split(), b"\0")
+TARGET = Target("search_queries", search, QUERIES, TOKENS)
+EXPRESSION_TARGET = Target("search_expressions", aggregate, EXPRESSIONS, TOKENS)

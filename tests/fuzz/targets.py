@@ -39,5 +39,6 @@ TARGETS: dict[str, Target] = {
         json_texts.TEXTS,
         json_texts.PATHS,
         search_queries.TARGET,
+        search_queries.EXPRESSION_TARGET,
     )
 }

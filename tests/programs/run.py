@@ -3,7 +3,8 @@
     python tests/programs/run.py [NAME ...]
     python tests/programs/run.py --url redis://HOST:PORT [NAME ...]    on a server of yours, which is emptied
     python tests/programs/run.py --proxy [NAME ...]                    on three nodes behind `balsadb proxy`
-    python tests/programs/run.py --shard [NAME ...]                    the same, in a shard of their own
+    python tests/programs/run.py --kills [NAME ...]                    the same, while leaders are killed
+    python tests/programs/run.py --shard [NAME ...]                    behind the proxy, in a shard
     python tests/programs/run.py --spread [NAME ...]                   in a database of four shards
 
 They use the packages of the Python that runs this. `make programs` has the newest in an environment of its
@@ -13,10 +14,13 @@ own, and `make programs PACKAGES="celery==5.3.* redis==4.6.*"` has others.
 from __future__ import annotations
 
 import argparse
+import contextlib
+import itertools
 import os
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -27,7 +31,10 @@ FOLDER = Path(__file__).parent
 PROGRAMS = sorted(path.stem.removeprefix("use_") for path in FOLDER.glob("use_*.py"))
 OF_INDEPENDENT_KEYS = ["caches", "django", "django_redis", "flask_caching", "flask_limiter", "flask_session"]
 """The programs that run in a spread database."""
-OF_MODULES = {"checkpoint_conformance", "json", "langgraph"}
+OF_MODULES = {
+    *("checkpoint_conformance", "json", "langchain", "langgraph", "langgraph_store"),
+    *("redis_om", "redisvl", "search"),
+}
 """The programs that a Redis without modules can't run."""
 SECONDS_MAX = 90
 START = """
@@ -93,7 +100,29 @@ def run_on_both(names: list[str]) -> int:
         return sum(done.result() for done in running)
 
 
-def run_through_proxy(names: list[str], in_shard: bool, is_spread: bool) -> int:
+@contextlib.contextmanager
+def killing_leaders(cluster):
+    """Kill the leader and start it again, over and over meanwhile."""
+    stop = threading.Event()
+
+    def kill() -> int:
+        for kills in itertools.count():
+            if stop.wait(0.5):
+                return kills
+            cluster.kill(leader := cluster.wait_leader())
+            cluster.start(leader)
+            cluster.wait_ready()
+
+    with ThreadPoolExecutor() as pool:
+        killer = pool.submit(kill)
+        try:
+            yield
+        finally:
+            stop.set()
+        print(f"{killer.result()} leaders were killed")
+
+
+def run_through_proxy(names: list[str], in_shard: bool, is_spread: bool, has_kills: bool) -> int:
     """Run programs on a cluster through a proxy, which knows only the addresses of home."""
     from balsadb.cli.shard.split import Split
     from balsadb.client.tools.contact import Contact
@@ -109,7 +138,8 @@ def run_through_proxy(names: list[str], in_shard: bool, is_spread: bool) -> int:
             cluster.start_shard("programs")
             Split(Contact(",".join(cluster.servers)), "programs", [1], 3, 60).run(dry_run=False, force=False)
             return run_all("shard", f"redis://127.0.0.1:{proxy.port}/1", names)
-        return run_all("proxy", f"redis://127.0.0.1:{proxy.port}", names)
+        with killing_leaders(cluster) if has_kills else contextlib.nullcontext():
+            return run_all("proxy", f"redis://127.0.0.1:{proxy.port}", names)
 
 
 def main() -> None:
@@ -120,16 +150,19 @@ def main() -> None:
     parser.add_argument(
         "--shard", action="store_true", help="through the proxy, in a database that was split off"
     )
+    parser.add_argument("--kills", action="store_true", help="through the proxy, while leaders are killed")
     parser.add_argument("--spread", action="store_true", help="through the proxy, in a spread database")
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(PROGRAMS))
     options = parser.parse_args()
     names = options.names or (OF_INDEPENDENT_KEYS if options.spread else PROGRAMS)
-    options.proxy = options.proxy or options.shard or options.spread
+    options.proxy = options.proxy or options.shard or options.spread or options.kills
     if options.url:
         failed = run_all("", options.url, names)
     else:
         failed = (
-            run_through_proxy(names, options.shard, options.spread) if options.proxy else run_on_both(names)
+            run_through_proxy(names, options.shard, options.spread, options.kills)
+            if options.proxy
+            else run_on_both(names)
         )
     runs = len(names) + (0 if options.url or options.proxy else len(set(names) - OF_MODULES))
     print(f"{runs - failed} passed, {failed} failed")

@@ -69,6 +69,8 @@ class Rig:
         self.published: list[bytes] = []
         self.prefetches: list[Prefetch] = []
         """Keys that the replica wants read."""
+        self.computations: list = []
+        """What it wants computed in a worker thread."""
 
     def turn(self) -> None:
         """Run turns until there is nothing to do."""
@@ -83,6 +85,8 @@ class Rig:
                 self.writing = effects.write
                 if self.prompt:
                     self.persist()
+            if effects.computation is not None:
+                self.computations.append(effects.computation)
             if effects.prefetch is not None:
                 self.prefetches.append(effects.prefetch)
                 if self.prompt_reads:

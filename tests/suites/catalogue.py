@@ -49,9 +49,6 @@ OF_REDIS_8 = (
 )
 """Parts of the names of redis-py's tests of the commands that a node has from Redis 8."""
 
-WITHOUT_TEXT = "test_casesensitive test_geo_params test_json_with_multipath test_numeric_params"
-"""redis-py's search tests that need no TEXT, VECTOR or GEOSHAPE field, and no FT.AGGREGATE."""
-
 DOCKET_WITHOUT_DOCKER = """
 del pytest_runtestloop
 
@@ -132,8 +129,6 @@ SUITES = (
             "--redis-mod-url=redis://localhost:{port}/0",
             "-m",
             "redismod and not onlycluster",
-            "-k",
-            " or ".join(["test_json.py", *WITHOUT_TEXT.split()]),
         ),
         conftest=NOT_SHARDED,
         of_modules=True,

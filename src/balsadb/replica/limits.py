@@ -51,6 +51,8 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     `queued_bytes_max`."""
     long_read_units: int = 65_536
     """A read that takes more work than this (`WorkMeter`) runs again on a read view (rule R6)."""
+    offloaded_units: int = 512
+    """Arithmetic that takes at least this much work runs in a worker thread (rule R8)."""
     views_max: int = 64
     """Limit on the open read views. At the limit, long reads run on the live state."""
     collect_commands_min: int = 64

@@ -127,6 +127,7 @@ def run(config: ServeConfig) -> None:
     if os.name == "nt":
         raise UsageError("BalsaDB servers run on Linux and macOS; Windows has no way to sync a file range")
     descriptors.raise_limit(config.max_clients)
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # or a vector search would take the event loop's core
     if config.http_listen is not None:
         import aiohttp.web  # noqa: F401  # takes 0.3 s, which a running node would spend without heartbeats
     try:

@@ -153,6 +153,12 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         int, Setting("SIZE", "Memory for data that is also on disk.  [default: 256MiB]", parse_size)
     ] = 256 * MIB
     """The total of the record cache, the existence filter and RocksDB's block cache."""
+    vector_cache_bytes: Annotated[
+        int,
+        Setting(
+            "SIZE", "Memory for the vectors of the fields that are searched.  [default: 1GiB]", parse_size
+        ),
+    ] = 1024 * MIB
     request_timeout_ms: Annotated[
         int,
         number(

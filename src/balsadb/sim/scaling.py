@@ -22,7 +22,8 @@ def draw_limits(rng: random.Random) -> Limits:
 def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) -> ReplicaOptions:
     """Return `options` with tiny thresholds for large requests and long reads.
 
-    Even small requests are then logged in parts (rule P8), and short reads run on read views (rule R6).
+    Even small requests are then logged in parts (rule P8), short reads run on read views (rule R6), and
+    all arithmetic runs in a worker (rule R8).
     """
     large_bytes, large_commands = rng.choice((40, 600)), rng.choice((2, 4, 200))
     part_bytes = 20_000 if is_bulk else rng.choice((100, 500))
@@ -34,6 +35,7 @@ def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) ->
         # As many parts may queue up as in production. A longer queue could outlast the liveness phase.
         large_bytes_max=part_bytes * (options.large_bytes_max // options.part_bytes),
         long_read_units=rng.choice((0, 8, 40)),
+        offloaded_units=0,
         views_max=rng.choice((1, 64)),
     )
 

@@ -8,7 +8,7 @@ import pytest
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.limits import CURRENT
-from balsadb.kv.search.terms import lower_case
+from balsadb.kv.search.text import lower_case
 
 SCHEMA = "SCHEMA tags TAG INDEXMISSING INDEXEMPTY price NUMERIC place GEO"
 
@@ -63,8 +63,9 @@ def test_a_query_finds_its_documents(shop, query, options, found):
 @pytest.mark.parametrize(
     ("query", "options", "words"),
     [
-        ("hello", "", "full-text search is not supported"),
-        ("*=>[KNN 1 @v $v]", "", "vector queries"),
+        ("@tags:hello", "", "not of the type TEXT"),
+        ("@tags:{w'a*'}", "", "wildcard patterns"),
+        ("*=>[KNN 1 @price $v]", "", "not of the type VECTOR"),
         ("@none:{a}", "", "Unknown field 'none'"),
         ("@price:{a}", "", "not of the type TAG"),
         ("@tags:{$none}", "", "No such parameter"),

@@ -1,4 +1,4 @@
-"""Search indexes (rules X1 and X2)."""
+"""Search indexes (rules X1 to X3, and R8)."""
 
 from mutants.catalogue.mutant import scripted
 
@@ -19,6 +19,18 @@ SEARCH_BUGS = (
         "a search leaves out the keys that are not indexed yet",
         "X2",
         _TESTS + "test_a_search_is_whole_while_existing_keys_are_indexed",
-        ("kv.search.matching:Matcher._candidates", "if index.unindexed is None else", "if True else"),
+        ("kv.search.matching:Matcher._unstored", "if index.unindexed is None else", "if True else"),
+    ),
+    scripted(
+        "a search finds the deleted vectors of a block in memory",
+        "X3",
+        "kv/search/test_vectors.py::test_the_nearest_are_exact_while_vectors_change",
+        ("kv.search.vectors.blocks:Blocks.__init__", "if bits != block.held:", "if False:"),
+    ),
+    scripted(
+        "a connection's later reads overtake one that waits for a computation",
+        "R8",
+        "replica/test_computations.py::test_others_are_served_during_a_computation_and_the_read_sees_their_writes",
+        ("replica.reads.computations:Computations.add", "request.order.parked = []", "pass"),
     ),
 )

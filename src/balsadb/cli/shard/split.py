@@ -166,7 +166,7 @@ class Split:
         return next((found for found in shards if found is not parent and self._newcomers(found)), None)
 
     def _refer(self, shards: list[Found], parent: Found) -> bool:
-        """Send the new nodes to the parent, if any are elsewhere; tell whether that is under way."""
+        """Send the new nodes to the parent, if any are elsewhere; tell whether that is in progress."""
         stray, key = self._find_stray(shards, parent), parent.shard.key
         if self._name in dict(parent.map.referrals):
             self._change(parent, "REFER", self._name, key)

@@ -56,11 +56,13 @@ FCALL -3 write once script | 2#
 FCALL_RO -3 read once script | 2#
 FLUSHALL -1 write once
 FLUSHDB -1 write once
+FT.AGGREGATE -3 read once
 FT.ALIASADD 3 write once
 FT.ALIASDEL 2 write once
 FT.ALIASUPDATE 3 write once
 FT.ALTER -6 write once
 FT.CREATE -5 write once
+FT.CURSOR -4 read once
 FT.DROPINDEX -2 write once
 FT.INFO 2 read once
 FT.SEARCH -3 read once

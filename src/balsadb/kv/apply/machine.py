@@ -534,7 +534,7 @@ class StateMachine:
         view._space.on_view = view._reader.on_view = True
         view.restore(base, self._written, None if with_sessions else Sessions())
         view._reader.read_seed = self._reader.read_seed
-        view._reader.change_state(events=0)  # `keymiss` was published before the read moved to this read view
+        view._reader.change_state(events=0, search_cache=self.state.search_cache)  # `keymiss` was published
         return view
 
     def abort_read(self) -> None:

@@ -13,16 +13,19 @@ from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_KEY_PERMISSION, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import TRANSPARENT
-from balsadb.kv.protocol.reply import OK, ByProtocol, ErrorReply, MapReply, Reply, SetReply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, SetReply
 from balsadb.kv.search import catalog
+from balsadb.kv.search.aggregation.cursors import delete_cursor, read_cursor
+from balsadb.kv.search.aggregation.pipeline import Aggregation
+from balsadb.kv.search.arguments import Arguments, search_error
 from balsadb.kv.search.catalog import Definition
+from balsadb.kv.search.description import describe
 from balsadb.kv.search.index import Index, create_index
-from balsadb.kv.search.results import Search, named_fields
-from balsadb.kv.search.schema import TAG, Field, parse_schema, with_fields
+from balsadb.kv.search.options import check_unlogged
+from balsadb.kv.search.results import Search
+from balsadb.kv.search.schema import parse_schema, with_fields
 from balsadb.kv.search.upkeep import backfill, keys_from, stored_document, update_indexes
-from balsadb.kv.search.words import Words, search_error
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.pages import HASH
 
 _search = Family("search", level=TRANSPARENT)
 
@@ -30,7 +33,7 @@ _EXISTS: Final = ErrorReply(b"ERR Index already exists")
 _ALIAS_EXISTS: Final = ErrorReply(b"ERR Alias already exists")
 _NO_ALIAS: Final = ErrorReply(b"ERR Alias does not exist")
 _IS_SPREAD: Final = ErrorReply(b"ERR a database that is spread over shards can't have a search index")
-_FIELDS: Final = "field [AS name] TAG | NUMERIC | GEO"
+_FIELDS: Final = "field [AS name] TEXT | TAG | NUMERIC | GEO | VECTOR"
 
 
 def _declare(name: str, arity: int, flags: str, syntax: str, handler: Handler, categories: str = "") -> None:
@@ -46,7 +49,7 @@ def _run(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _change(space: Keyspace, old: Definition | None, new: Definition | None) -> None:
-    """Add, replace or remove a definition. An index with another schema is built anew."""
+    """Add, replace or remove a definition. An index with another schema is rebuilt."""
     indexes = list(catalog.definitions(space))
     at = len(indexes) if old is None else indexes.index(old)
     indexes[at : at + 1] = [] if new is None else [new]
@@ -59,16 +62,17 @@ def _change(space: Keyspace, old: Definition | None, new: Definition | None) -> 
     catalog.check_room(space, indexes)
     if old is None or new is None or old.schema != new.schema:
         if old is not None:
-            Index(space, old.id).drop()
+            Index(space, old).drop()
+            space.state.search_cache.forget_index(old.id)
         if new is not None:
-            indexes[at] = replace(new, id=create_index(space))
+            indexes[at] = replace(new, id=create_index(space, new.schema))
             backfill(space, indexes[at])
     catalog.store(space, indexes)
 
 
 def _create(space: Keyspace, argv: list[bytes]) -> Reply:
     """Create an index on the hashes or JSON documents whose keys have some prefixes."""
-    schema = parse_schema(Words(argv[2:]))
+    schema = parse_schema(Arguments(argv[2:]))
     if space.state.shards.slots[space.database] is not None:
         return _IS_SPREAD
     if catalog.find(space, argv[1]) is not None:
@@ -78,8 +82,8 @@ def _create(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _alter(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Add fields to an index, which is then built anew."""
-    definition, words = catalog.named(space, argv[1]), Words(argv[2:])
+    """Add fields to an index, which is then rebuilt."""
+    definition, words = catalog.named(space, argv[1]), Arguments(argv[2:])
     if not (words.take(b"SCHEMA") and words.take(b"ADD")):
         return SYNTAX_ERROR
     _change(space, definition, replace(definition, schema=with_fields(definition.schema, words)))
@@ -88,7 +92,7 @@ def _alter(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _drop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Delete an index, and with DD its documents."""
-    definition, words = catalog.named(space, argv[1]), Words(argv[2:])
+    definition, words = catalog.named(space, argv[1]), Arguments(argv[2:])
     deletes = words.take(b"DD", b"") == b"DD"
     if words:
         return SYNTAX_ERROR
@@ -108,7 +112,7 @@ def _drop(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _documents(space: Keyspace, definition: Definition) -> list[bytes]:
-    index, schema = Index(space, definition.id), definition.schema
+    index, schema = Index(space, definition), definition.schema
     rest = () if index.unindexed is None else keys_from(space, schema, index.unindexed)
     keys: list[bytes] = []
     for key in chain(index.keys(), (key for key in rest if stored_document(space, key, schema))):
@@ -152,40 +156,37 @@ def _list(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _find(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return how many documents match a query, and a page of them."""
-    return Search(space, catalog.named(space, argv[1]), Words(argv[2:])).run()
+    return Search(space, _index(space, argv[1]), Arguments(argv[2:])).run()
 
 
-def _describe(field: Field) -> tuple[Reply, Reply]:
-    """Return a field as FT.INFO shows it in RESP3, and in RESP2."""
-    separator = {"SEPARATOR": field.separator} if field.type == TAG else {}
-    facts = named_fields(identifier=field.identifier, attribute=field.name, type=field.type, **separator)
-    flat = [word for pair in facts.pairs for word in pair]
-    return MapReply([*facts.pairs, (b"flags", [*field.flags])]), [*flat, *field.flags]
+def _aggregate(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Group, transform, filter and sort the documents that match a query."""
+    return Aggregation(space, _index(space, argv[1]), Arguments(argv[2:])).run()
+
+
+def _cursor(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Return the next page of an aggregation, or free the rest."""
+    check_unlogged(space, b"FT.CURSOR")
+    words = Arguments(argv[1:])
+    action, index, number = words.option(), catalog.named(space, words.word()).id, words.count()
+    count = words.count() if action == b"READ" and words.take(b"COUNT") else 0
+    if words.take(b"MAXIDLE"):  # redis-py repeats it
+        words.count()
+    if words or action not in (b"READ", b"DEL"):
+        return SYNTAX_ERROR
+    return (
+        read_cursor(space, index, number, count) if action == b"READ" else delete_cursor(space, index, number)
+    )
 
 
 def _info(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return an index's definition, size and progress."""
     definition = catalog.named(space, argv[1])
-    index, schema = Index(space, definition.id), definition.schema
-    (documents, failures, entries), is_done = index.counts, index.unindexed is None
-    source = b"HASH" if schema.kind == HASH else b"JSON"
+    return describe(definition.name, Index(space, definition), len(space))
 
-    def describe(fields: list[Reply]) -> Reply:
-        return named_fields(
-            index_name=definition.name,
-            index_options=[],
-            index_definition=named_fields(key_type=source, prefixes=[*schema.prefixes], default_score=1.0),
-            attributes=fields,
-            num_docs=documents,
-            num_records=entries,
-            total_index_memory_sz_mb=index.size / 2**20,
-            hash_indexing_failures=failures,
-            indexing=int(not is_done),
-            percent_indexed=1.0 if is_done else (documents + failures) / (len(space) + 1),
-        )
 
-    described = [_describe(field) for field in schema.fields]
-    return ByProtocol(describe([flat for _, flat in described]), describe([facts for facts, _ in described]))
+def _index(space: Keyspace, name: bytes) -> Index:
+    return Index(space, catalog.named(space, name))
 
 
 _CREATE: Final = (
@@ -193,7 +194,13 @@ _CREATE: Final = (
 )
 _SEARCH: Final = (
     "index query [NOCONTENT] [RETURN count field [field ...]] [SORTBY field [ASC | DESC]] "
-    "[LIMIT offset count] [PARAMS count name value [name value ...]]"
+    "[LIMIT offset count] [WITHSCORES] [PARAMS count name value [name value ...]]"
+)
+_AGGREGATE: Final = (
+    "index query [LOAD count field [field ...]] [GROUPBY count property [property ...] "
+    "[REDUCE function count argument [argument ...] [AS name]]] [APPLY expression AS name] "
+    "[FILTER expression] [SORTBY count property [ASC | DESC] [MAX count]] [LIMIT offset count] "
+    "[WITHCURSOR [COUNT count]]"
 )
 _declare("FT.CREATE", -5, "write denyoom", _CREATE, _create)
 _declare("FT.ALTER", -6, "write denyoom", f"index SCHEMA ADD {_FIELDS} [{_FIELDS} ...]", _alter)
@@ -204,5 +211,7 @@ _declare("FT.ALIASDEL", 2, "write", "alias", _delete_alias)
 _declare("FT._LIST", 1, "readonly", "", _list)
 _declare("FT.INFO", 2, "readonly", "index", _info)
 _declare("FT.SEARCH", -3, "readonly", _SEARCH, _find)
+_declare("FT.AGGREGATE", -3, "readonly", _AGGREGATE, _aggregate)
+_declare("FT.CURSOR", -4, "readonly", "READ index cursor [COUNT count] | DEL index cursor", _cursor)
 
 COMMANDS: Final = _search.commands

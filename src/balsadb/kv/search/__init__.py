@@ -1,13 +1,24 @@
 """Secondary indexes on hashes and JSON documents (docs/architecture/search.md).
 
-words        the arguments of the commands
-schema       what FT.CREATE defines
-terms        what a document contributes to an index
-conditions   what a query asks of terms
-query        parses a query
-index        the B+-trees of one index
-catalog      a database's indexes and aliases
-upkeep       follows changed keys, and indexes existing ones
-matching     finds the documents that meet a condition
-results      the options and the reply of FT.SEARCH
+What is stored:
+    arguments          the arguments of the commands
+    schema             what FT.CREATE defines; `vector_format` for VECTOR fields
+    terms              what a document contributes to an index; `text` divides it into words
+    index              the B+-trees of one index
+    catalog            a database's indexes and aliases
+    upkeep             follows changed keys, and indexes existing ones
+
+Queries:
+    query              parses one, with `scanner`, `value_query`, `vector_query` and the command's `options`
+    conditions         what it asks of a document; `text_conditions` for words
+    expansion          the indexed words that a word of a query stands for
+    scoring            BM25 and the other scores
+    vectors            the nearest vectors
+    matching           finds the documents
+
+Replies:
+    content            reads the values of a document
+    results            FT.SEARCH
+    description        FT.INFO
+    aggregation        FT.AGGREGATE
 """

@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
+from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.schema import Schema
-from balsadb.kv.search.words import search_error
 from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import page_name

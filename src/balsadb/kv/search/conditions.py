@@ -1,16 +1,18 @@
-"""A parsed query. Each condition tells whether a document's terms meet it, and where such terms can be."""
+"""A parsed query. Each condition tells whether a document's row meets it, and where such rows can be."""
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias
+from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING, Final
 
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.terms import Row
 from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.work_meter import WorkMeter
 
-Counter: TypeAlias = Callable[[list[Range]], int]
-"""Returns how many entries an index has in some ranges of terms."""
+if TYPE_CHECKING:
+    from balsadb.kv.search.scoring import Scorer
 
 
 class Condition:
@@ -18,20 +20,51 @@ class Condition:
 
     size = 1
     """How many conditions this one consists of."""
+    is_always = False
+    """True if every document is known to meet it."""
 
-    def holds(self, terms: list[bytes], meter: WorkMeter) -> bool:
-        """Tell whether a document with these sorted terms meets the condition."""
+    def holds(self, row: Row, meter: WorkMeter) -> bool:
+        """Tell whether a document meets the condition."""
         return True
 
-    def narrowest(self, count: Counter, meter: WorkMeter) -> Terms | None:
+    def narrowest(self, index: Index, meter: WorkMeter) -> Source | None:
         """Return a cheap condition that this one implies, and that an index can answer; None if none is."""
+        return None
+
+    def score(self, row: Row, scorer: Scorer) -> float:
+        """Return how well the words of a document match, given that it meets the condition."""
+        return 0.0
+
+    def word_places(self, row: Row, meter: WorkMeter) -> set[int] | None:
+        """If this is a word or a union of words, return the places in `row.terms` that meet it."""
         return None
 
 
 EVERYTHING: Final = Condition()
+EVERYTHING.is_always = True
 
 
-class Terms(Condition):
+class Source(Condition):
+    """A condition whose documents are found without reading the others."""
+
+    def narrowest(self, index: Index, meter: WorkMeter) -> Source:
+        """Return this condition."""
+        return self
+
+    def count(self, index: Index) -> int:
+        """Return an upper bound of the number of its documents."""
+        raise NotImplementedError
+
+    def numbers(self, index: Index) -> bytes | bytearray:
+        """Return at least its documents' numbers, as `Index.numbers` does."""
+        raise NotImplementedError
+
+    def rows(self, index: Index, look: Callable[[int], None], meter: WorkMeter) -> Iterator[Row]:
+        """Yield the row of each of its documents once."""
+        raise NotImplementedError
+
+
+class Terms(Source):
     """A document has a term in any of some ranges, which passes `check` if that is given."""
 
     def __init__(self, ranges: Iterable[Range], check: Callable[[bytes], bool] | None = None) -> None:
@@ -44,28 +77,58 @@ class Terms(Condition):
                 self.ranges.append((first, end))
         self._firsts = [first for first, _ in self.ranges]
         self.check = check
+        self._count: int | None = None
+
+    def places(self, terms: list[bytes], meter: WorkMeter) -> Iterator[int]:
+        """Yield the places of a document's sorted terms that meet the condition."""
+        at = 0
+        while at < len(terms):
+            meter.add(1)
+            which = bisect_right(self._firsts, terms[at]) - 1
+            if which >= 0 and terms[at] < self.ranges[which][1]:
+                if self.check is None or self.check(terms[at]):
+                    yield at
+                at += 1
+            elif which + 1 < len(self._firsts):
+                at = bisect_left(terms, self._firsts[which + 1], at)
+            else:
+                return
 
     def first_in(self, terms: list[bytes], meter: WorkMeter) -> bytes | None:
         """Return the first of a document's sorted terms that meets the condition."""
-        meter.add(1)
-        if not self.ranges:
-            return None
-        start = bisect_left(terms, self._firsts[0])
-        for at in range(start, bisect_left(terms, self.ranges[-1][1], start)):
-            meter.add(1)
-            term = terms[at]
-            is_within = term < self.ranges[bisect_right(self._firsts, term) - 1][1]
-            if is_within and (self.check is None or self.check(term)):
-                return term
+        for at in self.places(terms, meter) if self.ranges else ():
+            return terms[at]
         return None
 
-    def holds(self, terms: list[bytes], meter: WorkMeter) -> bool:
+    def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether any term meets the condition."""
-        return self.first_in(terms, meter) is not None
+        return self.first_in(row.terms, meter) is not None
 
-    def narrowest(self, count: Counter, meter: WorkMeter) -> Terms:
-        """Return this condition."""
-        return self
+    def count(self, index: Index) -> int:
+        """Return the number of entries in the ranges."""
+        if self._count is None:
+            self._count = index.count(self.ranges)
+        return self._count
+
+    def numbers(self, index: Index) -> bytearray:
+        """Return the document number of each entry in the ranges."""
+        return index.numbers(self.ranges)
+
+    def rows(self, index: Index, look: Callable[[int], None], meter: WorkMeter) -> Iterator[Row]:
+        """Yield each document at the first of its entries, so that no set of documents is kept."""
+        large: set[int] = set()  # so that a long row is not decoded for each of its entries
+        for term, number in index.entries(self.ranges):
+            if number not in large and (self.check is None or self.check(term)):
+                row = index.row(number)
+                look(len(row.terms) // 16)
+                if len(row.terms) > _FEW_TERMS:
+                    large.add(number)
+                if self.first_in(row.terms, meter) == term:
+                    yield row
+
+
+_FEW_TERMS: Final = 64
+NOTHING: Final = Terms([])
 
 
 class Not(Condition):
@@ -75,47 +138,86 @@ class Not(Condition):
         self._inner = inner
         self.size = 1 + inner.size
 
-    def holds(self, terms: list[bytes], meter: WorkMeter) -> bool:
+    def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether the inner condition fails."""
-        return not self._inner.holds(terms, meter)
+        return not self._inner.holds(row, meter)
+
+
+class Optional(Condition):
+    """Met by every document. Those that meet the inner condition score higher."""
+
+    is_always = True
+
+    def __init__(self, inner: Condition) -> None:
+        self._inner = inner
+
+    def score(self, row: Row, scorer: Scorer) -> float:
+        """Return the inner condition's score if it holds."""
+        return self._inner.score(row, scorer) if self._inner.holds(row, scorer.meter) else 0.0
 
 
 class AllOf(Condition):
-    """An intersection."""
+    """An intersection. Its score is the sum of those of its parts, times `weight`."""
 
-    def __init__(self, parts: list[Condition]) -> None:
-        self._parts = parts
+    def __init__(self, parts: list[Condition], weight: float = 1.0) -> None:
+        self.parts, self.weight = parts, weight
         self.size = sum(part.size for part in parts)
+        self.is_always = all(part.is_always for part in parts)
 
-    def holds(self, terms: list[bytes], meter: WorkMeter) -> bool:
+    def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether all parts hold."""
-        return all(part.holds(terms, meter) for part in self._parts)
+        return all(part.holds(row, meter) for part in self.parts)
 
-    def narrowest(self, count: Counter, meter: WorkMeter) -> Terms | None:
+    def narrowest(self, index: Index, meter: WorkMeter) -> Source | None:
         """Return what the most selective part has."""
-        found = [terms for part in self._parts if (terms := part.narrowest(count, meter)) is not None]
-        return min(found, key=lambda terms: count(terms.ranges), default=None)
+        found = [source for part in self.parts if (source := part.narrowest(index, meter)) is not None]
+        return min(found, key=lambda source: source.count(index), default=None)
+
+    def score(self, row: Row, scorer: Scorer) -> float:
+        """Return the weighted sum."""
+        return self.weight * sum(part.score(row, scorer) for part in self.parts)
+
+    def word_places(self, row: Row, meter: WorkMeter) -> set[int] | None:
+        """Return those of the only part."""
+        return self.parts[0].word_places(row, meter) if len(self.parts) == 1 else None
 
 
 class AnyOf(Condition):
     """A union."""
 
     def __init__(self, parts: list[Condition]) -> None:
-        plain = [part for part in parts if isinstance(part, Terms) and part.check is None]
-        others = [part for part in parts if not isinstance(part, Terms) or part.check is not None]
-        self._parts = [Terms([one for part in plain for one in part.ranges]), *others]
+        plain = [part for part in parts if type(part) is Terms and part.check is None]
+        self._parts = [part for part in parts if type(part) is not Terms or part.check is not None]
+        if plain:
+            self._parts.insert(0, Terms([one for part in plain for one in part.ranges]))
         self.size = sum(part.size for part in self._parts)
+        self.is_always = any(part.is_always for part in parts)
 
-    def holds(self, terms: list[bytes], meter: WorkMeter) -> bool:
+    def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether any part holds."""
-        return any(part.holds(terms, meter) for part in self._parts)
+        return any(part.holds(row, meter) for part in self._parts)
 
-    def narrowest(self, count: Counter, meter: WorkMeter) -> Terms | None:
+    def narrowest(self, index: Index, meter: WorkMeter) -> Source | None:
         """Return the ranges of all parts."""
         ranges: list[Range] = []
         for part in self._parts:
-            if (terms := part.narrowest(count, meter)) is None:
+            if not isinstance(terms := part.narrowest(index, meter), Terms):
                 return None
             ranges += terms.ranges
         meter.add(len(ranges))
         return Terms(ranges)
+
+    def score(self, row: Row, scorer: Scorer) -> float:
+        """Combine the scores of the parts that hold."""
+        return scorer.union(
+            [part.score(row, scorer) for part in self._parts if part.holds(row, scorer.meter)]
+        )
+
+    def word_places(self, row: Row, meter: WorkMeter) -> set[int] | None:
+        """Return those of all parts."""
+        found: set[int] = set()
+        for part in self._parts:
+            if (places := part.word_places(row, meter)) is None:
+                return None
+            found |= places
+        return found

@@ -1,4 +1,4 @@
-"""Finds the documents that meet a condition, in memory that grows only with the page of results.
+"""Finds the documents that a query asks for.
 
 The most selective condition gives the candidates, and their rows decide. Keys that an unfinished index has
 not seen are read from the database, so an answer is always whole (rule X2).
@@ -7,124 +7,78 @@ not seen are read from the database, so an answer is always whole (rule X2).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from heapq import merge
 from itertools import islice
-from typing import Final, NamedTuple, TypeAlias
+from operator import itemgetter
+from typing import Final
 
-from balsadb.kv.search.catalog import Definition
-from balsadb.kv.search.conditions import EVERYTHING, Condition, Terms
-from balsadb.kv.search.index import NUMBER_BYTES, Index, Row
-from balsadb.kv.search.terms import expired_by, values_of
-from balsadb.kv.search.upkeep import keys_from, row_of, stored_document
+from balsadb.kv.search.conditions import Condition, Terms
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.query import Query
+from balsadb.kv.search.terms import Row, expired_by, row_of
+from balsadb.kv.search.upkeep import keys_from, stored_document
+from balsadb.kv.search.vector_query import Nearest
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.pages import HASH
 from balsadb.kv.types.long_lists import sort
 
-_LAST: Final = b"\xff" * NUMBER_BYTES
-"""Stands for the number of a document that is not indexed yet."""
-_INVERTED: Final = bytes(range(255, -1, -1))
-_FEW_TERMS: Final = 64
-_SPARE_RESULTS: Final = 1_024
-
-_Match: TypeAlias = tuple[bytes, Row]
-"""A document's number and row."""
-
-
-class Page(NamedTuple):
-    """Which results a search returns."""
-
-    offset: int
-    length: int
-    sort_field: int | None = None
-    descends: bool = False
+_CANDIDATE_UNITS: Final = 16
+"""Counted in advance for each candidate, so that a search with thousands moves to a read view at once."""
+_GROWTH: Final = 4
+"""Each round of a search for the nearest documents looks at this many times as many."""
 
 
 class Matcher:
     """One search in one index."""
 
-    def __init__(
-        self, space: Keyspace, definition: Definition, admits: Callable[[bytes], bool] | None
-    ) -> None:
+    def __init__(self, space: Keyspace, index: Index, admits: Callable[[bytes], bool] | None = None) -> None:
         """`admits` restricts the keys, beyond the caller's permissions."""
         self._space = space
-        self._schema = definition.schema
-        self._index = Index(space, definition.id)
+        self._index = index
         self._admits = admits
-        ranges = [expired_by(space.log_time_ms)] if definition.schema.kind == HASH else []
-        self._outdated = Terms(ranges if self._index.count(ranges) else [])
+        ranges = [expired_by(space.log_time_ms)] if index.schema.kind == HASH else []
+        self._outdated = Terms(ranges if index.count(ranges) else [])
         """The hashes with a field that has expired, and is hidden, but was not removed yet."""
         caller = space.caller
         self._caller = None if caller is None or caller.reads_all_keys else caller
 
-    def find(self, condition: Condition, page: Page) -> tuple[int, list[bytes]]:
-        """Return the number of matches, and the keys of a page of them."""
+    @property
+    def sees_all_rows(self) -> bool:
+        """Tell whether the stored rows are the documents that the caller may find, but for expired keys."""
+        return not (self._caller or self._admits or self._outdated.ranges) and self._index.unindexed is None
+
+    def matches(self, query: Query) -> Iterator[Row]:
+        """Yield the rows of the documents; the nearest in the order of their distances."""
+        if query.nearest is not None:
+            return self._nearest(query.condition, query.nearest)
+        return (row for row in self._candidates(query.condition) if self._accepts(query.condition, row))
+
+    def _accepts(self, condition: Condition, row: Row) -> bool:
+        self._space.look(condition.size // 4 + len(row.terms) * condition.size // 64)
+        return condition.holds(row, self._space.meter) and self._is_visible(row.key)
+
+    def _candidates(self, condition: Condition) -> Iterator[Row]:
         index, space = self._index, self._space
-        is_plain = not (self._caller or self._admits or self._outdated.ranges) and index.unindexed is None
-        if condition is not EVERYTHING or not is_plain or (page.sort_field is not None and page.length):
-            return self._rank(condition, page)
-        # `has_overdue` is true on some nodes only, so both ways must count the same steps (rule S4).
-        looked = space.looked
-        if space.has_overdue:
-            total, keys = self._rank(condition, page)
-        else:
-            total, keys = (
-                index.counts[0],
-                [row.key for _, row in islice(index.rows(page.offset), page.length)],
-            )
-        space.looked = looked + len(keys)
-        return total, keys
+        source = condition.narrowest(index, space.meter)
+        space.meter.add(_CANDIDATE_UNITS * (index.counts[0] if source is None else source.count(index)))
+        for row in index.rows() if source is None else source.rows(index, space.look, space.meter):
+            if not self._outdated.holds(row, space.meter):
+                yield row
+        yield from self._unstored()
 
-    def _rank(self, condition: Condition, page: Page) -> tuple[int, list[bytes]]:
-        end, meter = page.offset + page.length, self._space.meter
-        prefix = b"" if page.sort_field is None else values_of(page.sort_field)
-        of_field = Terms([(prefix, end_of(prefix))] if prefix else [])
-        best: list[tuple[bytes, bytes, bytes]] = []
-        total = 0
-        for number, row in self._matches(condition):
-            total += 1
-            term = of_field.first_in(row.terms, meter)
-            # No term begins another, so inverting the bytes reverses the order. A missing value comes last.
-            rank = b"\1" if term is None else b"\0" + (term.translate(_INVERTED) if page.descends else term)
-            best.append((rank, number, row.key))
-            if len(best) > 2 * end + _SPARE_RESULTS:
-                best = sort(meter, best)[:end]
-        return total, [key for _, _, key in sort(meter, best)[page.offset : end]]
+    def _unstored(self) -> Iterator[Row]:
+        """Yield the rows of the documents whose stored row is outdated, or that have none yet."""
+        index, space = self._index, self._space
+        for row in self._outdated.rows(index, space.look, space.meter):
+            yield from self._fresh(row.key)
+        for key in () if index.unindexed is None else keys_from(space, index.schema, index.unindexed):
+            yield from self._fresh(key)
 
-    def _matches(self, condition: Condition) -> Iterator[_Match]:
-        space, cost = self._space, condition.size // 4
-        for number, row in self._candidates(condition):
-            space.look(cost + len(row.terms) * condition.size // 64)
-            if condition.holds(row.terms, space.meter) and self._is_visible(row.key):
-                yield number, row
-
-    def _candidates(self, condition: Condition) -> Iterator[_Match]:
-        index = self._index
-        narrowest = condition.narrowest(index.count, self._space.meter)
-        for number, row in index.rows() if narrowest is None else self._having(narrowest):
-            if not self._outdated.holds(row.terms, self._space.meter):
-                yield number, row
-        for number, row in self._having(self._outdated):
-            if (fresh := self._fresh(row.key)) is not None:
-                yield number, fresh
-        for key in () if index.unindexed is None else keys_from(self._space, self._schema, index.unindexed):
-            if (fresh := self._fresh(key)) is not None:
-                yield _LAST, fresh
-
-    def _having(self, narrowest: Terms) -> Iterator[_Match]:
-        """Yield each document once, at the first of its entries."""
-        large: set[bytes] = set()  # so that a long row is not decoded for each of its entries
-        for term, number in self._index.entries(narrowest.ranges):
-            if number not in large and (narrowest.check is None or narrowest.check(term)):
-                row = self._index.row(number)
-                self._space.look(len(row.terms) // 16)
-                if len(row.terms) > _FEW_TERMS:
-                    large.add(number)
-                if narrowest.first_in(row.terms, self._space.meter) == term:
-                    yield number, row
-
-    def _fresh(self, key: bytes) -> Row | None:
-        value = stored_document(self._space, key, self._schema)
-        return None if value is None else row_of(self._space, key, self._schema, value)
+    def _fresh(self, key: bytes) -> Iterator[Row]:
+        self._space.meter.add(_CANDIDATE_UNITS)
+        value = stored_document(self._space, key, self._index.schema)
+        if value is not None and (row := row_of(self._space, key, self._index.schema, value)) is not None:
+            yield row
 
     def _is_visible(self, key: bytes) -> bool:
         if self._caller is not None and not self._caller.may_use(key, False):
@@ -132,3 +86,40 @@ class Matcher:
         if self._admits is not None and not self._admits(key):
             return False
         return not self._space.has_overdue or self._space.header(key) is not None
+
+    # ------------------------------------------------------------------ the nearest
+
+    def _nearest(self, condition: Condition, nearest: Nearest) -> Iterator[Row]:
+        unstored: list[tuple[float, Row]] = []
+        for row in self._unstored():
+            if self._accepts(condition, row) and (distance := nearest.search.distance(row)) is not None:
+                unstored.append((distance, row))
+                if len(unstored) > 2 * nearest.count:
+                    unstored = sort(self._space.meter, unstored, itemgetter(0))[: nearest.count]
+        unstored = sort(self._space.meter, unstored, itemgetter(0))
+        every = merge(self._by_distance(condition, nearest), unstored, key=itemgetter(0))
+        for distance, row in islice(every, nearest.count):
+            nearest.latest = distance
+            yield row
+
+    def _by_distance(self, condition: Condition, nearest: Nearest) -> Iterator[tuple[float, Row]]:
+        """Yield the stored rows that meet a condition, looking at more and more of the nearest vectors."""
+        index, meter, search = self._index, self._space.meter, nearest.search
+        source, count, among = condition.narrowest(index, meter), nearest.count, None
+        # Most documents meet a broad condition, so listing them pays only if the nearest have failed it.
+        is_broad = source is not None and source.count(index) * _GROWTH > search.count
+        count *= _GROWTH if is_broad else 1
+        seen: set[int] = set()
+        is_all = False
+        while not is_all:
+            if source is not None and among is None and not is_broad:
+                among = source.numbers(index)
+            found, is_all = search.nearest(count, among)
+            for number, distance in found:
+                meter.add(_CANDIDATE_UNITS)
+                if number not in seen:
+                    seen.add(number)
+                    row = index.row(number)
+                    if not self._outdated.holds(row, meter) and self._accepts(condition, row):
+                        yield distance, row
+            count, is_broad = count * _GROWTH, False

@@ -1,257 +1,246 @@
-"""Parses the query of FT.SEARCH.
+"""Parses the query of FT.SEARCH and FT.AGGREGATE.
 
 a b    a | b    -a    ~a    (a)    *        an intersection binds tighter than a union, as in dialect 2
-@tags:{one | two* | *three | "a b" | $name}
-@number:[1 (5]    @number:[3]    @number>=3
-@place:[longitude latitude radius unit]
-ismissing(@field)
+word    pre*    *fix    %fuzzy%    "a phrase"    @text:word    @one|other:(some words)
+(a b)=>{$weight: 2; $slop: 1; $inorder: true}
+@tags:{one | two* | *three | "a b" | $name}    ismissing(@field)
+@number:[1 (5]    @number>=3    @place:[longitude latitude radius unit]
+@vector:[VECTOR_RANGE radius $name]    filter=>[KNN count @vector $name AS distance]
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from dataclasses import dataclass
 from math import isfinite
-from typing import Final, NoReturn
+from typing import Final
 
-from balsadb.kv.protocol.scores import parse_score, score_prefix
-from balsadb.kv.search.conditions import EVERYTHING, AllOf, AnyOf, Condition, Not, Terms
-from balsadb.kv.search.schema import GEO, INDEX_EMPTY, INDEX_MISSING, NO_INDEX, NUMERIC, TAG, Schema
-from balsadb.kv.search.terms import FIELD_BYTES, TAG_END, missing, normal_tag, parse_place, values_of
-from balsadb.kv.search.words import search_error
-from balsadb.kv.store.key_encoding import Range, end_of
-from balsadb.kv.store.work_meter import WorkMeter
-from balsadb.kv.types.geohash import METERS, Area, place_of
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.scores import parse_score
+from balsadb.kv.search.arguments import search_error, unsupported
+from balsadb.kv.search.conditions import EVERYTHING, NOTHING, AllOf, AnyOf, Condition, Not, Optional
+from balsadb.kv.search.expansion import DISTANCE_MAX, Expansion
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.options import QueryOptions, check_unlogged
+from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
+from balsadb.kv.search.schema import INDEX_EMPTY, NO_INDEX, TEXT
+from balsadb.kv.search.scoring import Scorer
+from balsadb.kv.search.terms import Row
+from balsadb.kv.search.text import WORD, normal_word, words_of
+from balsadb.kv.search.text_conditions import ANY_SLOP, Near
+from balsadb.kv.search.value_query import (
+    NO_EMPTY,
+    NO_WILDCARDS,
+    WILDCARD,
+    field_number,
+    parse_brackets,
+    parse_comparison,
+    parse_missing,
+    parse_tags,
+)
+from balsadb.kv.search.vector_query import (
+    Nearest,
+    VectorClause,
+    Within,
+    parse_attributes,
+    parse_nearest,
+    parse_within,
+)
+from balsadb.kv.state.keyspace import Keyspace
 
-QUERY_BYTES_MAX: Final = 1024 * 1024
-"""The limit on a query, with each use of a parameter."""
-NESTING_MAX: Final = 128
+VECTOR_CLAUSES_MAX: Final = 16
 
-_SPACE: Final = re.compile(rb"\s*")
-_NAME: Final = re.compile(rb"[\w\x80-\xff]*(?:\\.[\w\x80-\xff]*)*", re.DOTALL)
-_QUOTED: Final = re.compile(rb""""[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'""", re.DOTALL)
-_BARE_TAG: Final = re.compile(rb"[^\\|}*\s]*(?:(?:\\.|\s+(?=[^|}*\s]))[^\\|}*\s]*)*", re.DOTALL)
-_ESCAPE: Final = re.compile(rb"\\(.)", re.DOTALL)
-_PARAMETER: Final = re.compile(rb"\$\w+")
-_NUMBER: Final = re.compile(rb"[-+]?\$?[-+.\w]+")
-_BOUND: Final = re.compile(rb"\(?\s*[-+]?\$?[-+.\w]+")
 _COMPARISON: Final = re.compile(rb"[=!<>]=|[<>]")
-_AND: Final = re.compile(rb"AND\b")
-"""Redis skips this as a stop word, so clients use it."""
-_NO_TEXT: Final = b"full-text search is not supported here; name a field, as in @field:{tag}"
+_PUNCTUATION: Final = re.compile(rb"(?:[\s,.!#&+/<>?^`\x00-\x1f\x7f]|=(?!>)|(?<=\w)'|AND(?=\s+[-@(~]))*+")
+"""What separates words and means nothing. Clients write AND, which Redis skips as a stop word."""
+_END: Final = re.compile(rb"\)|=>\s*\[|\Z")
+_ATTRIBUTES: Final = re.compile(rb"=>\s*(?=\{)")
+_SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
+_FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
+_VECTOR_RANGE: Final = re.compile(rb"VECTOR_RANGE\b", re.IGNORECASE)
+_OF_OTHER_FIELDS: Final = re.compile(rb"[-~(|\s]*+(?:@|ismissing\(|\*(?![\w\x80-\xff\\$]))")
 
 
-def parse_query(
-    text: bytes, schema: Schema, parameters: Mapping[bytes, bytes], meter: WorkMeter
-) -> Condition:
+@dataclass
+class Query:
+    """A parsed query."""
+
+    condition: Condition
+    nearest: Nearest | None
+    distances: dict[bytes, VectorClause]
+    """The clauses whose distances are part of each result, by name."""
+    scorer: Scorer
+    has_words: bool
+
+    def score(self, row: Row) -> float:
+        """Return the score of a document that was found."""
+        return self.scorer.total(self.condition.score(row, self.scorer))
+
+
+def parse_query(text: bytes, space: Keyspace, index: Index, options: QueryOptions) -> Query:
     """Parse a query. Raises CommandFailed."""
-    return _Parser(text, schema, parameters, meter).whole()
-
-
-def number_range(schema: Schema, name: bytes, least: bytes, most: bytes) -> Condition:
-    """Return the condition of `@name:[least most]`, or of the option FILTER."""
-    prefix = values_of(_field_number(schema, name, NUMERIC))
-    terms = []
-    for bound in least, most:
-        if (number := parse_score(bound.removeprefix(b"("))) is None:
-            raise search_error(b"ERR Bad range specifier: %b", bound)
-        terms.append(prefix + score_prefix(number))
-    first = end_of(terms[0]) if least.startswith(b"(") else terms[0]
-    return Terms([(first, terms[1] if most.startswith(b"(") else end_of(terms[1]))])
-
-
-def circle(schema: Schema, name: bytes, words: list[bytes]) -> Condition:
-    """Return the condition of `@name:[longitude latitude radius unit]`, or of the option GEOFILTER."""
-    prefix = values_of(_field_number(schema, name, GEO))
-    place, radius, meters = parse_place(*words[:2]), parse_score(words[2]), METERS.get(words[3][:3].upper())
-    if place is None or radius is None or meters is None or radius < 0 or not isfinite(radius * meters):
-        raise search_error(
-            b"ERR a GEO filter needs a longitude, a latitude, a radius and one of m, km, ft and mi"
-        )
-    area = Area(place, radius * meters)
-    return Terms(
-        [(prefix + first.to_bytes(8), prefix + end.to_bytes(8)) for first, end in area.ranges()],
-        lambda term: area.distance(place_of(float(int.from_bytes(term[FIELD_BYTES:])))) is not None,
-    )
-
-
-def _field_number(schema: Schema, name: bytes, type: bytes = b"") -> int:
-    number = schema.find(name)
-    if number is None:
-        raise search_error(b"ERR Unknown field '%b'", name)
-    if type and schema.fields[number].type != type:
-        raise search_error(b"ERR the field '%b' is not of the type %b", name, type)
-    if NO_INDEX in schema.fields[number].flags:
-        raise search_error(b"ERR the field '%b' is NOINDEX, and can only be sorted by", name)
-    return number
-
-
-def _with_prefix(prefix: bytes) -> Range:
-    return prefix, end_of(prefix)
+    return _Parser(text, space, index, options).whole()
 
 
 class _Parser:
-    def __init__(
-        self, text: bytes, schema: Schema, parameters: Mapping[bytes, bytes], meter: WorkMeter
-    ) -> None:
-        self._text = text
-        self._schema = schema
-        self._parameters = parameters
-        self._meter = meter
-        self._at = self._nesting = self._size = 0
+    """Its methods return None for what has only stop words."""
 
-    def whole(self) -> Condition:
-        self._count(self._text)
-        condition = self._union()
-        if self._at < len(self._text):
-            self._fail()
-        return condition
+    def __init__(self, text: bytes, space: Keyspace, index: Index, options: QueryOptions) -> None:
+        self._scanner = Scanner(text, options.parameters, space.meter)
+        self._space = space
+        self._index = index
+        self._schema = index.schema
+        self._options = options
+        self._fields = options.fields
+        """The fields of the words that come next."""
+        self._clauses: list[VectorClause] = []
+        self._has_words = False
 
-    def _count(self, text: bytes) -> bytes:
-        self._size += len(text)
-        if self._size > QUERY_BYTES_MAX:
-            raise search_error(b"ERR a query may have %d bytes, with its parameters" % QUERY_BYTES_MAX)
-        return text
-
-    def _fail(self, problem: bytes = b"") -> NoReturn:
-        if self._text.startswith(b"=>", self._at):
-            problem = b"vector queries and query attributes are not supported here"
-        words = b"%d" % self._at, self._text[self._at : self._at + 16], problem or b"unexpected text"
-        raise search_error(b"ERR Syntax error at offset %b near '%b': %b", *words)
-
-    def _match(self, pattern: re.Pattern[bytes]) -> bytes:
-        """Skip white space, and take what matches a pattern."""
-        self._at = _SPACE.match(self._text, self._at).end()  # type: ignore[union-attr]  # it always matches
-        found = pattern.match(self._text, self._at)
-        self._at = self._at if found is None else found.end()
-        return b"" if found is None else found[0]
-
-    def _take(self, word: bytes) -> bool:
-        self._match(_SPACE)
-        is_next = self._text.startswith(word, self._at)
-        self._at += len(word) * is_next
-        return is_next
-
-    def _expect(self, word: bytes) -> None:
-        if not self._take(word):
-            self._fail()
-
-    def _parameter(self, word: bytes) -> bytes:
-        if (value := self._parameters.get(word[1:])) is None:
-            raise search_error(b"ERR No such parameter `%b`", word[1:])
-        return self._count(value)
+    def whole(self) -> Query:
+        scanner = self._scanner
+        scanner.match(_PUNCTUATION)
+        condition, nearest = None if scanner.sees(_END) else self._union(), None
+        if scanner.take(b"=>"):
+            self._clauses.append(nearest := parse_nearest(scanner, self._space, self._index))
+        scanner.expect_end()
+        distances = {clause.name: clause for clause in self._clauses if clause.name}
+        for name in distances:
+            if self._schema.find(name) is not None:
+                raise search_error(b"ERR Property `%b` already exists in schema", name)
+        scorer = Scorer(self._options.scorer, self._index, self._space.meter)
+        return Query(condition or NOTHING, nearest, distances, scorer, self._has_words)
 
     # ------------------------------------------------------------------ combinations
 
-    def _union(self) -> Condition:
-        """Parse up to a closing parenthesis or the end."""
-        start = self._at
-        unions: list[list[Condition]] = [[self._single()]]
-        while self._match(_SPACE) or self._text[self._at : self._at + 1] not in (b"", b")"):
-            if self._take(b"|"):
-                unions.append([])
-            self._match(_AND)
-            unions[-1].append(self._single())
-        self._meter.add((self._at - start) // 16)
-        parts = [parts[0] if len(parts) == 1 else AllOf(parts) for parts in unions]
-        return parts[0] if len(parts) == 1 else AnyOf(parts)
+    def _union(self, of_field: bool = False) -> Condition | None:
+        """Parse up to a closing parenthesis or the end; with `of_field`, also up to the next field."""
+        scanner = self._scanner
+        groups = [[self._single()]]
+        while True:
+            scanner.match(_PUNCTUATION)
+            if scanner.sees(_END) or (of_field and scanner.sees(_OF_OTHER_FIELDS)):
+                break
+            if scanner.take(b"|"):
+                groups.append([])
+            groups[-1].append(self._single())
+        parts = [self._intersection(kept) for group in groups if (kept := [one for one in group if one])]
+        return AnyOf(parts) if len(parts) > 1 else parts[0] if parts else None
 
-    def _single(self) -> Condition:
-        self._meter.add(1)
-        self._nesting += 1
-        if self._nesting > NESTING_MAX:
-            self._fail(b"conditions may be nested %d levels deep" % NESTING_MAX)
-        if self._take(b"@"):
-            condition = self._of_field(self._name())
-        elif self._take(b"("):
-            condition = self._union()
-            self._expect(b")")
-        elif self._take(b"-"):
-            condition = Not(self._single())
-        elif self._take(b"~"):  # it would only raise the score
-            condition = AnyOf([self._single(), EVERYTHING])
-        elif self._take(b"*"):
-            condition = EVERYTHING
-        elif self._take(b"ismissing("):
-            condition = self._missing()
-        else:
-            self._fail(_NO_TEXT * (self._text[self._at : self._at + 1] not in b")|"))
-        self._nesting -= 1
-        return condition
+    def _intersection(self, parts: list[Condition]) -> Condition:
+        slop, in_order = self._options.slop, self._options.in_order
+        if len(parts) == 1:
+            return parts[0]
+        return Near(parts, slop, in_order) if in_order or slop != ANY_SLOP else AllOf(parts)
+
+    def _single(self) -> Condition | None:
+        scanner = self._scanner
+        with scanner.nested():
+            scanner.match(_PUNCTUATION)
+            if scanner.take(b"@"):
+                condition = self._of_field(scanner.name())
+            elif scanner.take(b"("):
+                condition = self._union()
+                scanner.expect(b")")
+            elif scanner.take(b"-"):
+                condition = (inner := self._single()) and Not(inner)
+            elif scanner.take(b"~"):
+                condition = Optional(self._single() or NOTHING)
+            elif scanner.take(b"ismissing("):
+                condition = parse_missing(scanner, self._schema)
+            elif not scanner.sees(_SUFFIX) and scanner.take(b"*"):
+                condition = EVERYTHING
+            else:
+                condition = self._text()
+        return self._attributed(condition) if scanner.match(_ATTRIBUTES) else condition
+
+    def _attributed(self, condition: Condition | None) -> Condition | None:
+        weight, slop, in_order = 1.0, ANY_SLOP, False
+        for name, value in parse_attributes(self._scanner):
+            number = parse_score(value)
+            if isinstance(condition, Within) and name != b"WEIGHT":
+                condition.tune(name, value)
+            elif name == b"INORDER" and value.lower() in (b"true", b"false"):
+                in_order = value.lower() == b"true"
+            elif name not in (b"WEIGHT", b"SLOP"):
+                raise unsupported(name)
+            elif number is None or not isfinite(number) or (number < 0 and name == b"WEIGHT"):
+                raise search_error(b"ERR Invalid value (%b) for `%b`", value, name)
+            elif name == b"WEIGHT":
+                weight = number
+            elif number >= 0:
+                slop = int(number)
+        if isinstance(condition, AllOf) and (in_order or slop != ANY_SLOP):
+            return Near(condition.parts, slop, in_order, weight * condition.weight)
+        return condition if condition is None or weight == 1 else AllOf([condition], weight)
 
     # ------------------------------------------------------------------ fields
 
-    def _name(self) -> bytes:
-        return _ESCAPE.sub(rb"\1", self._match(_NAME)) or self._fail()
-
-    def _missing(self) -> Condition:
-        self._expect(b"@")
-        number = _field_number(self._schema, name := self._name())
-        self._expect(b")")
-        if INDEX_MISSING not in self._schema.fields[number].flags:
-            raise search_error(b"ERR 'ismissing' requires field '%b' to be defined with 'INDEXMISSING'", name)
-        return Terms([_with_prefix(missing(number))])
-
-    def _of_field(self, name: bytes) -> Condition:
-        if operator := self._match(_COMPARISON):
-            number = self._number(_NUMBER)
-            bound = b"(" * (len(operator) == 1) + number
-            least, most = b"-inf" if b"<" in operator else bound, b"inf" if b">" in operator else bound
-            if operator != b"!=":
-                return number_range(self._schema, name, least, most)
-            sides = (b"-inf", b"(" + number), (b"(" + number, b"inf")
-            return AnyOf([number_range(self._schema, name, *side) for side in sides])
-        self._expect(b":")
-        if self._take(b"{"):
-            return self._tags(_field_number(self._schema, name, TAG))
-        if not self._take(b"["):
-            _field_number(self._schema, name)
-            self._fail(_NO_TEXT)
-        words: list[bytes] = []
-        while not self._take(b"]") and len(words) <= 4:
-            words.append(self._number(_BOUND))
-            self._take(b",")
-        if len(words) == 4:
-            return circle(self._schema, name, words)
-        return number_range(self._schema, name, words[0], words[-1]) if 0 < len(words) < 3 else self._fail()
-
-    def _number(self, pattern: re.Pattern[bytes]) -> bytes:
-        word = b"".join(self._match(pattern).split()) or self._fail()
-        signs, dollar, name = word.partition(b"$")
-        if not dollar:
-            return word
-        value = self._parameter(dollar + name)
-        if signs.endswith(b"-"):
-            value = value[1:] if value.startswith(b"-") else b"-" + value.removeprefix(b"+")
-        return signs.rstrip(b"+-") + value
-
-    def _tags(self, number: int) -> Condition:
-        parts = [self._tag(number)]
-        while self._take(b"|"):
-            parts.append(self._tag(number))
-        self._expect(b"}")
-        return parts[0] if len(parts) == 1 else AnyOf(parts)
-
-    def _tag(self, number: int) -> Condition:
-        self._meter.add(1)
-        field, prefix, is_suffix = self._schema.fields[number], values_of(number), self._take(b"*")
-        if self._text.startswith(b"w'", self._at):
-            self._fail(b"wildcard patterns are not supported here")
-        if word := self._match(_PARAMETER):
-            tag = self._parameter(word)
-        elif word := self._match(_QUOTED):
-            tag = _ESCAPE.sub(rb"\1", word[1:-1])
-        else:
-            tag = _ESCAPE.sub(rb"\1", self._match(_BARE_TAG)) or self._fail()
-        is_prefix = self._take(b"*")
-        tag = normal_tag(field, tag if is_prefix or is_suffix else tag.strip())
-        if is_suffix:
-            whole = [_with_prefix(prefix)]
-            if is_prefix:
-                return Terms(whole, lambda term: tag in term[FIELD_BYTES : -len(TAG_END)])
-            return Terms(whole, lambda term: term[FIELD_BYTES:].endswith(tag + TAG_END))
-        if not (tag or is_prefix or INDEX_EMPTY in field.flags):
-            raise search_error(
-                b"ERR Use `INDEXEMPTY` in field creation in order to index and query for empty strings"
+    def _of_field(self, name: bytes) -> Condition | None:
+        scanner, schema, names = self._scanner, self._schema, [name]
+        if operator := scanner.match(_COMPARISON):
+            return parse_comparison(scanner, schema, name, operator)
+        while scanner.take(b"|"):
+            names.append(scanner.name())
+            scanner.meter.add(1)
+        scanner.expect(b":")
+        if len(names) == 1 and scanner.take(b"{"):
+            return parse_tags(scanner, schema, name)
+        if len(names) == 1 and scanner.take(b"["):
+            return (
+                self._within(name) if scanner.match(_VECTOR_RANGE) else parse_brackets(scanner, schema, name)
             )
-        return Terms([_with_prefix(prefix + tag + TAG_END * (not is_prefix))])
+        outer, self._fields = self._fields, sorted({field_number(schema, one, TEXT) for one in set(names)})
+        # In dialect 1 a field applies to all the words after it.
+        condition = self._union(of_field=True) if self._options.dialect == 1 else self._single()
+        self._fields = outer
+        return condition
+
+    def _within(self, name: bytes) -> Condition:
+        if len(self._clauses) >= VECTOR_CLAUSES_MAX:
+            raise search_error(b"ERR a query may have %d vector ranges" % VECTOR_CLAUSES_MAX)
+        self._clauses.append(within := parse_within(self._scanner, self._space, self._index, name))
+        return within
+
+    # ------------------------------------------------------------------ words
+
+    def _text(self) -> Condition | None:
+        scanner, fields = self._scanner, self._fields
+        if fields is None:
+            every = enumerate(self._schema.fields)
+            fields = [at for at, field in every if field.type == TEXT and NO_INDEX not in field.flags]
+        if scanner.sees(WILDCARD):
+            scanner.fail(NO_WILDCARDS)
+        check_unlogged(self._space, b"a search by words")
+        self._has_words, expansion = True, Expansion(self._index, fields, scanner.meter)
+        if quoted := scanner.match(QUOTED):
+            return (
+                self._phrase(expansion, quoted[1:-1]) if len(quoted) > 2 else self._empty(expansion, fields)
+            )
+        marks = scanner.match(_FUZZY) or scanner.match(_SUFFIX)
+        is_parameter, text = scanner.sees(PARAMETER), scanner.value(WORD)
+        word = normal_word(text)
+        if marks.startswith(b"%"):
+            scanner.expect(marks)
+            return expansion.similar(word, len(marks))
+        is_prefix = scanner.take_adjacent(b"*")
+        if marks or is_prefix:
+            return expansion.containing(word, not is_prefix) if marks else expansion.prefixed(word)
+        if is_parameter and not WORD.fullmatch(text):
+            return self._phrase(expansion, text) if text else self._empty(expansion, fields)
+        if word in self._options.stop_words:
+            return None
+        language = self._options.language
+        return expansion.exact(word) if language is None else expansion.stemmed(word, language)
+
+    def _phrase(self, expansion: Expansion, text: bytes) -> Condition | None:
+        words: list[Condition] = []
+        for word in words_of(text):
+            self._scanner.meter.add(1)
+            if word not in self._options.stop_words:
+                words.append(expansion.exact(word))
+        return Near(words, 0, True) if len(words) > 1 else words[0] if words else None
+
+    def _empty(self, expansion: Expansion, fields: list[int]) -> Condition:
+        if not any(INDEX_EMPTY in self._schema.fields[field].flags for field in fields):
+            raise CommandFailed(NO_EMPTY)
+        return expansion.exact(b"")

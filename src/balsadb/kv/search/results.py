@@ -1,153 +1,220 @@
-"""The options of FT.SEARCH, and its reply in both protocols."""
+"""The options of FT.SEARCH, the order of its results, and its reply in both protocols."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from itertools import islice
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
 
-from balsadb.kv.documents.document import Document, text_of
-from balsadb.kv.documents.paths import parse_path
-from balsadb.kv.documents.selection import STEPS_MIN
 from balsadb.kv.protocol.reply import ByProtocol, MapReply, Reply, Status
-from balsadb.kv.search.catalog import Definition
-from balsadb.kv.search.conditions import AllOf, Condition
-from balsadb.kv.search.matching import Matcher, Page
-from balsadb.kv.search.query import circle, number_range, parse_query
-from balsadb.kv.search.words import Words, search_error, unsupported
+from balsadb.kv.search.arguments import Arguments, search_error
+from balsadb.kv.search.conditions import EVERYTHING, AllOf, Condition, Terms
+from balsadb.kv.search.content import content_of, number_text, source_of
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.matching import Matcher
+from balsadb.kv.search.options import QueryOptions
+from balsadb.kv.search.query import parse_query
+from balsadb.kv.search.schema import TEXT, UNNORMALIZED
+from balsadb.kv.search.terms import Row, values_of
+from balsadb.kv.search.text import lowered
+from balsadb.kv.search.value_query import circle, number_range
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.pages import HASH, Collection
-from balsadb.kv.types.hashes import Hash
+from balsadb.kv.store.key_encoding import end_of
+from balsadb.kv.store.pages import HASH
+from balsadb.kv.types.long_lists import sort
 
 RESULTS_MAX: Final = 1_000_000
 """The limit on LIMIT's offset plus its count."""
-_ABOUT_TEXT: Final = b"VERBATIM", b"NOSTOPWORDS", b"INORDER"
-"""Options that change nothing in a query without words."""
+_SPARE_RESULTS: Final = 1_024
+_SORTED_BYTES: Final = 256
+"""Only this much of a text decides its order."""
+_INVERTED: Final = bytes(range(255, -1, -1))
+
+
+class _Hit(NamedTuple):
+    rank: tuple[bool, Any, bool, int]
+    """A missing value comes last, and so does a document that is not indexed yet."""
+    key: bytes
+    score: float
+    distances: dict[bytes, float]
 
 
 class Search:
-    """One FT.SEARCH."""
+    """One FT.SEARCH. Its memory grows only with the page of results."""
 
-    def __init__(self, space: Keyspace, definition: Definition, words: Words) -> None:
-        """`words` begin with the query. Raises CommandFailed."""
+    def __init__(self, space: Keyspace, index: Index, arguments: Arguments) -> None:
+        """`arguments` begin with the query. Raises CommandFailed."""
         self._space = space
-        self._definition = definition
-        self._schema = definition.schema
-        self._page = Page(0, 10)
+        self._index = index
+        self._schema = index.schema
+        self._options = QueryOptions(index.schema)
+        self._offset, self._length = 0, 10
+        self._sorted_by: bytes | None = None
+        self._descends = self._has_scores = False
         self._filters: list[Condition] = []
-        self._parameters: dict[bytes, bytes] = {}
         self._keys: frozenset[bytes] | None = None
         self._has_content = True
         self._returned: dict[bytes, bytes] | None = None
-        """The field or path for each name in a result; None for the whole document."""
-        query = words.word()
-        while words:
-            self._take_option(words.option(), words)
-        self._condition = parse_query(query, self._schema, self._parameters, space.meter)
+        """What RETURN has asked for, by its name in a result; None for the whole document."""
+        text = arguments.word()
+        while arguments:
+            self._take_option(arguments.option(), arguments)
+        self._query = query = parse_query(text, space, index, self._options)
+        if self._filters:
+            query.condition = AllOf([query.condition, *self._filters])
 
-    def _take_option(self, option: bytes, words: Words) -> None:
-        schema = self._schema
+    def _take_option(self, option: bytes, arguments: Arguments) -> None:
         if option == b"NOCONTENT":
             self._has_content = False
+        elif option == b"WITHSCORES":
+            self._has_scores = True
         elif option == b"RETURN":
-            self._take_returned(Words(words.counted()))
+            names, self._returned = Arguments(arguments.counted()), {}
+            self._has_content = self._has_content and bool(names)
+            while names:
+                name = names.word()
+                self._returned[names.word() if names.take(b"AS") else name] = name
         elif option == b"LIMIT":
-            self._page = self._page._replace(offset=words.count(), length=words.count())
-            if self._page.offset + self._page.length > RESULTS_MAX:
+            self._offset, self._length = arguments.count(), arguments.count()
+            if self._offset + self._length > RESULTS_MAX:
                 raise search_error(b"ERR LIMIT's offset and count may add up to %d" % RESULTS_MAX)
         elif option == b"SORTBY":
-            if (field := schema.find(name := words.word().removeprefix(b"@"))) is None:
-                raise search_error(b"ERR Property `%b` not loaded nor in schema", name)
-            self._page = self._page._replace(
-                sort_field=field, descends=words.take(b"ASC", b"DESC") == b"DESC"
-            )
-        elif option == b"PARAMS":
-            if len(pairs := words.counted()) % 2:
-                raise search_error(b"ERR PARAMS needs a value for each name")
-            self._parameters.update(zip(pairs[::2], pairs[1::2], strict=True))
+            self._sorted_by = arguments.word().removeprefix(b"@")
+            self._descends = arguments.take(b"ASC", b"DESC") == b"DESC"
         elif option == b"FILTER":
-            self._filters.append(number_range(schema, words.word(), words.word(), words.word()))
+            self._filters.append(
+                number_range(self._schema, arguments.word(), arguments.word(), arguments.word())
+            )
         elif option == b"GEOFILTER":
-            self._filters.append(circle(schema, words.word(), [words.word() for _ in range(4)]))
+            self._filters.append(circle(self._schema, arguments.word(), [arguments.word() for _ in range(4)]))
         elif option == b"INKEYS":
-            self._keys = frozenset(words.counted())
-        elif option == b"TIMEOUT":
-            words.count()  # an answer is never cut short
-        elif option == b"DIALECT":
-            if words.count() not in (1, 2):
-                raise search_error(b"ERR only DIALECT 1 and 2 are supported")
-        elif option not in (*_ABOUT_TEXT, b"WITHCOUNT"):
-            raise unsupported(option)
+            self._keys = frozenset(arguments.counted())
+        elif option != b"WITHCOUNT":
+            self._options.take(option, arguments)
 
-    def _take_returned(self, words: Words) -> None:
-        self._has_content, self._returned = self._has_content and bool(words), {}
-        while words:
-            name = words.word()
-            field = self._schema.find(name)
-            source = name if field is None else self._schema.fields[field].identifier
-            if self._schema.kind != HASH and source.startswith(b"$"):
-                self._space.meter.add(1 + len(source) // 8)
-                parse_path(source)
-            name = words.word() if words.take(b"AS") else name
-            if field is not None or self._schema.kind == HASH or source.startswith(b"$"):
-                self._returned[name] = source
+    # ------------------------------------------------------------------ order
+
+    def _find(self) -> tuple[int, list[_Hit]]:
+        """Return the number of matches, and a page of them."""
+        space, query, value_of = self._space, self._query, self._order()
+        matcher = Matcher(space, self._index, None if self._keys is None else self._keys.__contains__)
+        is_in_order = query.nearest is None and (self._sorted_by is None or not self._length)
+        if query.condition is not EVERYTHING or not is_in_order or not matcher.sees_all_rows:
+            return self._rank(matcher, value_of)
+        # `has_overdue` is true on some nodes only, so both ways must count the same steps (rule S4).
+        looked = space.looked
+        if space.has_overdue:
+            total, hits = self._rank(matcher, value_of)
+        else:
+            rows = islice(self._index.rows(self._offset), self._length)
+            total, hits = self._index.counts[0], [self._hit(row, value_of) for row in rows]
+        space.looked = looked + len(hits)
+        return total, hits
+
+    def _rank(self, matcher: Matcher, value_of: Callable[[Row, float], Any]) -> tuple[int, list[_Hit]]:
+        end, meter, total = self._offset + self._length, self._space.meter, 0
+        best: list[_Hit] = []
+        for row in matcher.matches(self._query):
+            total += 1
+            if self._length:
+                best.append(self._hit(row, value_of))
+            if len(best) > 2 * end + _SPARE_RESULTS:
+                best = sort(meter, best, itemgetter(0))[:end]
+        return total, sort(meter, best, itemgetter(0))[self._offset : end]
+
+    def _hit(self, row: Row, value_of: Callable[[Row, float], Any]) -> _Hit:
+        query = self._query
+        score = query.score(row) if self._has_scores or (query.has_words and self._sorted_by is None) else 0.0
+        distances = {
+            name: far for name, one in query.distances.items() if (far := one.distance(row)) is not None
+        }
+        value = value_of(row, score)
+        if self._descends and value is not None:
+            # No such value begins another, so inverting the bytes reverses the order.
+            value = value.translate(_INVERTED) if isinstance(value, bytes) else -value
+        return _Hit((value is None, value, not row.number, row.number), row.key, score, distances)
+
+    def _order(self) -> Callable[[Row, float], Any]:
+        """Return what gives the value by which a document with a score is sorted, or None."""
+        name, query, meter = self._sorted_by, self._query, self._space.meter
+        clause = query.nearest if name is None else query.distances.get(name)
+        if clause is not None:
+            return lambda row, _: clause.distance(row)
+        if name is None:
+            return lambda _, score: -score
+        if (number := self._schema.find(name)) is None:
+            raise search_error(b"ERR Property `%b` not loaded nor in schema", name)
+        if self._schema.fields[number].type == TEXT:
+            return lambda row, _: self._sorted_text(row.key, number)
+        of_field = Terms([(values_of(number), end_of(values_of(number)))])
+        return lambda row, _: of_field.first_in(row.terms, meter)
+
+    def _sorted_text(self, key: bytes, number: int) -> bytes | None:
+        field = self._schema.fields[number]
+        for _, text, _ in content_of(self._space, self._schema, key, {field.name: field.identifier}, False):
+            start = text[:_SORTED_BYTES].replace(b"\0", b"\1")
+            return (start if UNNORMALIZED in field.flags else lowered(start)) + b"\0"
+        return None
+
+    # ------------------------------------------------------------------ the reply
 
     def run(self) -> Reply:
         """Return the reply."""
-        space, keys = self._space, self._keys
-        condition = AllOf([self._condition, *self._filters]) if self._filters else self._condition
-        matcher = Matcher(space, self._definition, None if keys is None else keys.__contains__)
-        total, found = matcher.find(condition, self._page)
+        space, sources = self._space, self._sources()
+        total, hits = self._find()
         flat: list[Reply] = [total]
         results: list[Reply] = []
         size = 0
-        for key in found:
+        for hit in hits:
             space.look(1)
             pairs: list[tuple[Reply, Reply]] = []
-            for name, value in self._content(key) if self._has_content else ():
+            for name, value in self._content(hit, sources) if self._has_content else ():
                 size += len(name) + len(value)
                 space.check_reply(size)
                 pairs.append((name, value))
-            size += len(key)
+            size += len(hit.key)
             space.check_reply(size)
-            words: list[Reply] = [word for pair in pairs for word in pair]
-            flat += [key, words] if self._has_content else [key]
-            content = {"extra_attributes": MapReply(pairs)} if self._has_content else {}
-            results.append(named_fields(id=key, **content, values=[]))
-        whole = named_fields(
-            attributes=[], format=Status(b"STRING"), results=results, total_results=total, warning=[]
-        )
-        return ByProtocol(flat, whole)
+            facts: dict[str, Reply] = (
+                {"id": hit.key, "score": hit.score} if self._has_scores else {"id": hit.key}
+            )
+            flat += facts.values()
+            if self._has_content:
+                flat.append([word for pair in pairs for word in pair])
+                facts["extra_attributes"] = MapReply(pairs)
+            results.append(named_fields(**facts, values=[]))
+        return ByProtocol(flat, resp3_reply(total, results))
 
-    def _content(self, key: bytes) -> Iterator[tuple[bytes, bytes]]:
-        space, returned = self._space, self._returned
-        value = space.collection(key, self._schema.kind)
-        assert value is not None
-        if value.kind == HASH:
-            yield from Hash(space, value).items() if returned is None else self._fields(value, returned)
-            return
-        document, sorted_by = (
-            Document(space, text_of(value), STEPS_MIN // self._page.length),
-            self._page.sort_field,
-        )
-        if returned is None:
-            fields = [] if sorted_by is None else [self._schema.fields[sorted_by]]
-            returned = {**{field.name: field.identifier for field in fields}, b"$": b"$"}
-        for name, path in returned.items():
-            space.look(1 + (len(document.text) // 4_096 if path == b"$" else len(path) // 8))
-            if path == b"$":
-                yield name, document.text
-            elif (nodes := document.find(parse_path(path))) and nodes[0].value is not None:
-                yield name, _shown(document, nodes[0].value)
+    def _sources(self) -> dict[bytes, bytes]:
+        """Return the hash field or path for each name that a result takes from its document."""
+        asked, name = self._returned, self._sorted_by
+        if asked is None:
+            asked = {} if name is None or self._schema.kind == HASH else {name: name}
+        found = {
+            name: source_of(self._space, self._schema, one)
+            for name, one in asked.items()
+            if one not in self._query.distances
+        }
+        return {name: source for name, source in found.items() if source is not None}
 
-    def _fields(self, value: Collection, returned: dict[bytes, bytes]) -> Iterator[tuple[bytes, bytes]]:
-        fields = Hash(self._space, value)
-        return ((name, found) for name, field in returned.items() if (found := fields.get(field)) is not None)
+    def _content(self, hit: _Hit, sources: dict[bytes, bytes]) -> Iterator[tuple[bytes, bytes]]:
+        returned = self._returned
+        if hit.distances:
+            asked = {name: name for name in hit.distances} if returned is None else returned
+            yield from (
+                (name, number_text(hit.distances[one])) for name, one in asked.items() if one in hit.distances
+            )
+        if sources or returned is None:
+            for name, text, _ in content_of(self._space, self._schema, hit.key, sources, returned is None):
+                if returned is not None or name not in hit.distances:
+                    yield name, text
 
 
-def _shown(document: Document, value: Any) -> bytes:
-    if type(value) is str:
-        return value.encode()
-    return b"%d" % value if type(value) is bool else document.codec.encode(value)
+def resp3_reply(total: int, results: list[Reply]) -> Reply:
+    """Return the reply of a search or aggregation in RESP3."""
+    return named_fields(
+        attributes=[], format=Status(b"STRING"), results=results, total_results=total, warning=[]
+    )
 
 
 def named_fields(**fields: Reply) -> MapReply:

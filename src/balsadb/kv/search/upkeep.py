@@ -7,9 +7,9 @@ from typing import Final
 
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.search.catalog import Definition, definitions
-from balsadb.kv.search.index import Index, Row
+from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import Schema
-from balsadb.kv.search.terms import terms_of
+from balsadb.kv.search.terms import row_of
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.databases import DATABASES
@@ -33,12 +33,6 @@ def stored_document(space: RecordSpace, key: bytes, schema: Schema) -> Collectio
     return value
 
 
-def row_of(space: RecordSpace, key: bytes, schema: Schema, value: Collection) -> Row | None:
-    """Return a document's row; None if it can't be indexed."""
-    terms = terms_of(space, schema, value)
-    return None if terms is None else Row(key, terms)
-
-
 def update_indexes(space: Keyspace) -> None:
     """Index the keys that have changed. This can't fail, so its writes are charged without a check."""
     selected = space.database
@@ -51,7 +45,7 @@ def update_indexes(space: Keyspace) -> None:
         for definition in definitions(space):
             space.meter.add(1)
             if key.startswith(definition.schema.prefixes):
-                index = Index(space, definition.id)
+                index = Index(space, definition)
                 if index.unindexed is None or key < index.unindexed:
                     _index_key(space, index, definition.schema, key)
     space.select(selected)
@@ -62,8 +56,10 @@ def _index_key(space: Keyspace, index: Index, schema: Schema, key: bytes) -> int
     space.meter.add(8)
     value = stored_document(space, key, schema)
     row = None if value is None else row_of(space, key, schema, value)
+    if row is not None:
+        vectors = sum(len(data) for data in row.vectors.values() if isinstance(data, bytes))
+        space.spent += 2 * (len(key) + sum(map(len, row.terms)) + len(row.words)) + vectors
     index.update(key, row, value is not None)
-    space.spent += 0 if row is None else 2 * (len(key) + sum(map(len, row.terms)))
     return 0 if value is None else len(value)
 
 
@@ -89,7 +85,7 @@ def keys_from(space: RecordSpace, schema: Schema, first: bytes) -> Iterator[byte
 
 def backfill(space: Keyspace, definition: Definition) -> None:
     """Index the next keys that an index has not seen."""
-    index, keys, room = Index(space, definition.id), space.limits.measured_keys, _BACKFILL_BYTES_MAX
+    index, keys, room = Index(space, definition), space.limits.measured_keys, _BACKFILL_BYTES_MAX
     looked_max = space.looked + space.limits.entry_work
     for key in keys_from(space, definition.schema, index.unindexed or b""):
         if not keys or room <= 0 or space.looked > looked_max:
@@ -106,7 +102,7 @@ def run_backfill(space: Keyspace, argv: list[bytes]) -> Reply:
         if space.databases.count_of(database, UNFINISHED_INDEX):
             space.select(database)
             backfill(
-                space, next(one for one in definitions(space) if Index(space, one.id).unindexed is not None)
+                space, next(one for one in definitions(space) if Index(space, one).unindexed is not None)
             )
             break
     space.select(selected)
@@ -119,5 +115,5 @@ def measure_indexes(space: Keyspace) -> None:
     for database in range(DATABASES):
         space.select(database)
         for definition in definitions(space):
-            space.databases.count_bytes(database, Index(space, definition.id).size)
+            space.databases.count_bytes(database, Index(space, definition).size)
     space.select(selected)

@@ -12,6 +12,7 @@ from balsadb.kv.state.ownership import UNSPLIT, Crossings, Ownership, SlotTraffi
 from balsadb.kv.state.parts import Parts
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.state.scripts import Scripts
+from balsadb.kv.state.search_cache import SearchCache
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.state.user import UsersView
 
@@ -48,3 +49,4 @@ class SharedState:
     """The change feed. Not replicated."""
     cursors: Cursors = field(default_factory=Cursors)
     """The SCAN cursors that this node has issued. Not replicated."""
+    search_cache: SearchCache = field(default_factory=SearchCache)

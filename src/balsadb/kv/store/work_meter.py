@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Hashable
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -15,14 +15,19 @@ COMMAND_UNITS: Final = 4
 UNIT_BYTES: Final = 4_096
 """Copying this many bytes counts as one unit of work."""
 
+_T = TypeVar("_T")
+Work: TypeAlias = Callable[["WorkMeter"], _T]
+"""A computation that counts its work on the meter that it is given."""
+
 
 class WorkMeter:
     """Calls `on_interval` regularly while commands work. It is local to a node: no reply depends on it."""
 
-    __slots__ = ("commands", "interval", "left", "on_interval", "units")
+    __slots__ = ("commands", "interval", "left", "on_interval", "on_offload", "units")
 
     def __init__(self, on_interval: Callable[[], None] | None = None, interval: int = INTERVAL) -> None:
         self.on_interval = on_interval
+        self.on_offload: Callable[[Hashable, int, Work[Any]], Any] | None = None
         self.interval: i64 = interval
         self.left: i64 = interval
         """Units until the next call of `end_interval`. The loops over commands update it directly."""
@@ -41,6 +46,17 @@ class WorkMeter:
         self.left -= units
         if self.left < 0:
             self.end_interval()
+
+    def offload(self, key: Hashable, units: int, work: Work[_T]) -> _T:
+        """Return the result of about `units` of work, which a worker thread may do (rule R8).
+
+        The read then starts again, and its call with the same `key` returns the result of this `work`. So the
+        work must not read the state, and its result must be valid in any state.
+        """
+        if self.on_offload is None:
+            return work(self)
+        result: _T = self.on_offload(key, units, work)
+        return result
 
     def end_interval(self) -> None:
         """Start the next interval of work and call `on_interval`. Call when the units `left` fall below 0."""

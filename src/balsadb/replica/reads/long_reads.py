@@ -117,7 +117,6 @@ class LongReads:
         self._machine = machine
         self._checkpoints = checkpoints
         self._requests = requests
-        self._due = requests.due
         self._views_max = options.views_max
         self.jobs: list[_Job] = []
         self._turn = 0
@@ -228,7 +227,7 @@ class LongReads:
                 took_ns = stopwatch.clock() - job.began_ns
                 if took_ns >= stopwatch.limit_ns:
                     stopwatch.note(job.argv, took_ns)
-        self._unpark(job.request)
+        self._requests.unpark(job.request)
 
     def _end_digest(self, job: _Job) -> None:
         local = self._machine.state.digests.local
@@ -244,12 +243,7 @@ class LongReads:
             self.finish(request, [DIGEST_ABORTED if reply in failed else reply for reply in replies])
         asking, self._asking = self._asking, []
         for request in asking:
-            self._unpark(request)
-
-    def _unpark(self, request: Request) -> None:
-        """Requeue a request that waited for a background job, ahead of its connection's later reads."""
-        later, request.order.parked = request.order.parked or [], None
-        self._due.extendleft(reversed([request, *later]))
+            self._requests.unpark(request)
 
     def give_back(self, with_digests: bool) -> None:
         """Abort all background reads and requeue their requests. `with_digests` aborts digest jobs too."""

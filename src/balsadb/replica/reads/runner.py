@@ -1,11 +1,13 @@
 """Runs reads on the state machine, between two entries and once their keys are in memory (rule R5).
 
-A read that turns out to be long is handed to `LongReads` (rule R6).
+A read that turns out to be long is handed to `LongReads` (rule R6), and one with much arithmetic to
+`Computations` (rule R8).
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Hashable
+from typing import Any, Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.changes import NOT_KEPT
@@ -15,11 +17,12 @@ from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
-from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
+from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES, Work
 from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.prefetch import Prefetcher
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.reads.computations import MISSING, RESULTS_MAX, Computations
 from balsadb.replica.reads.long_reads import LongReads
 from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
@@ -40,7 +43,7 @@ _UNIT_BYTES: Final = UNIT_BYTES
 
 @mypyc_attr(native_class=False)
 class _ReadIsLong(BaseException):
-    """Aborts a long read, to rerun it on a read view. Not an `Exception`, so no handler catches it."""
+    """Aborts a read, to rerun it on a read view or after a computation. No handler catches it."""
 
 
 class ReadRunner(RequestQueue):
@@ -75,7 +78,27 @@ class ReadRunner(RequestQueue):
         self._command: Command | None = None
         self._command_units = 0
         """The command of `_reading` that is running, and `WorkMeter.units` when it began."""
-        machine.meter.on_interval = self._on_interval
+        self._computations = Computations(self._unpark)
+        self._offloaded_units = options.offloaded_units
+        self._wanted: tuple[Hashable, Work[Any]] | None = None
+        """The computation for which the running command is being aborted."""
+        machine.meter.on_interval, machine.meter.on_offload = self._on_interval, self._on_offload
+
+    def _on_offload(self, key: Hashable, units: int, work: Work[Any]) -> Any:
+        request, command = self._reading, self._command
+        if request is not None and command is not None and not request.waits:
+            results = self._computations.results(request, command)
+            if key not in results and units >= self._offloaded_units and len(results) < RESULTS_MAX:
+                self._command, self._wanted = None, (key, work)
+                raise _ReadIsLong
+            if results.get(key, MISSING) is not MISSING:
+                return results[key]
+        return work(self._machine.meter)
+
+    def _unpark(self, request: Request) -> None:
+        request.extend(self._turn.deadline_ms)
+        self._requests.unpark(request)
+        self._prefetcher.forget_reads()
 
     def _on_interval(self) -> None:
         command = self._command
@@ -127,7 +150,9 @@ class ReadRunner(RequestQueue):
 
     def is_idle(self) -> bool:
         """Tell whether no read is ready, running or long."""
-        return not (self.due or self.long_reads.jobs or self._reading is not None)
+        return not (
+            self.due or self.long_reads.jobs or self._computations.waiting or self._reading is not None
+        )
 
     def has_work(self) -> bool:
         """Tell whether a read can run."""
@@ -151,6 +176,7 @@ class ReadRunner(RequestQueue):
         if not ending.is_final:
             return []
         self.long_reads.give_back(True)
+        self._computations.give_back()
         reads = [*self.due] if self._reading is None else [self._reading, *self.due]
         self.due.clear()
         self._prefetcher.forget_reads()
@@ -200,9 +226,7 @@ class ReadRunner(RequestQueue):
             try:
                 reply = machine.read(command) if size <= _READS_BYTES_MAX else TOO_MUCH
             except _ReadIsLong:
-                machine.abort_read()
-                if self._interrupt(request, replies, size):
-                    self.long_reads.add_read(request, command)
+                self._postpone(request, command, replies, size)
                 return None
             self._command = None
             if type(reply) is bytes:
@@ -227,6 +251,17 @@ class ReadRunner(RequestQueue):
                     stopwatch.note(command, stopwatch.last - last)
         self._turn.answered_bytes += size - before
         return replies
+
+    def _postpone(self, request: Request, command: Command, replies: list[Reply], size: int) -> None:
+        """Hand an aborted read to a read view, or park it until its computation is done."""
+        self._machine.abort_read()
+        wanted, self._wanted = self._wanted, None
+        if not self._interrupt(request, replies, size):
+            return
+        if wanted is None:
+            self.long_reads.add_read(request, command)
+        elif (first := self._computations.add(request, command, wanted[0], wanted[1])) is not None:
+            self._turn.effects.computation = first
 
     def _interrupt(self, request: Request, replies: list[Reply], size: int) -> bool:
         """Save a partly run read request's replies; return False if it got an error while suspended."""

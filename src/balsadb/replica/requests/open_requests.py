@@ -83,6 +83,11 @@ class OpenRequests:
         if order.backlog and not order.in_flight:
             self.ready_backlogs.append(order)
 
+    def unpark(self, request: Request) -> None:
+        """Requeue a read that waited for a background job, ahead of its connection's later reads."""
+        later, request.order.parked = request.order.parked or [], None
+        self.due.extendleft(reversed([request, *later]))
+
     def refuse(self, request: Request, refusal: ErrorReply) -> None:
         """Answer all remaining commands of a request with the same error."""
         if request.kind is RequestKind.CLOCK:

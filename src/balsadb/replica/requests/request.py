@@ -9,7 +9,7 @@ are answered. So `SET a 1` followed by `GET a` never returns the old value.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from enum import IntEnum
 from typing import Any, TypeAlias
 
@@ -42,7 +42,7 @@ class RequestKind(IntEnum):
 class Progress:
     """The progress of a request that runs over several log entries or turns (rules S5, P8, R6)."""
 
-    __slots__ = ("commands", "parts", "reads", "replies", "reply_bytes")
+    __slots__ = ("commands", "computed_for", "parts", "reads", "replies", "reply_bytes", "results")
 
     def __init__(self) -> None:
         self.replies: list[Reply] = []
@@ -54,6 +54,9 @@ class Progress:
         """For a WRITE, how many of its `commands` and of its `reads` have run."""
         self.parts = 0
         """For a large WRITE, the number of its parts in the log."""
+        self.computed_for: Command | None = None
+        self.results: dict[Hashable, Any] = {}
+        """For a READ, one of its commands, and what a worker thread has computed for it (rule R8)."""
 
 
 class Request:
@@ -192,7 +195,7 @@ class ConnectionOrder:
         """Sequence number of the batch for which `ClientBatching` awaits this connection's next write; reset
         to 0 when that write arrives."""
         self.parked: list[Request] | None = None
-        """While one of this connection's reads runs on a read view, its later reads; otherwise None."""
+        """While a read of this connection waits for a background job, its later reads; otherwise None."""
         self.written = 0
         """Log index of this connection's newest acknowledged write."""
         self.gapless = False

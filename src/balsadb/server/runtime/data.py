@@ -173,9 +173,11 @@ class NodeData:
             eviction_bytes_max=config.cache_bytes // 2,
         )
         presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))
+        machine = StateMachine(ever, self.store, state, config.record_cache_bytes, presence)
+        machine.state.search_cache.bytes_max = config.vector_cache_bytes
         return Replica(
             raft,
-            StateMachine(ever, self.store, state, config.record_cache_bytes, presence),
+            machine,
             meta.boot,
             staggered(options, config.id),
             store_id=meta.store_id,

@@ -24,6 +24,7 @@ from balsadb.raft.types import Configuration, Entry, Index, NodeId
 from balsadb.replica.applying.prefetch import Prefetch
 from balsadb.replica.applying.touched import Touched
 from balsadb.replica.messages import PeerMessage, SubscriberReport
+from balsadb.replica.reads.computations import Computation
 from balsadb.replica.recovery.incidents import Incident
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
@@ -331,6 +332,8 @@ class Driver:
         for follower, least in effects.snapshots:
             self.on_snapshot(follower, least)
         self._cold = effects.prefetch
+        if effects.computation is not None:
+            self._compute(effects.computation)
         if effects.missed:
             self.on_missed()
         if effects.published:
@@ -341,8 +344,8 @@ class Driver:
             self.on_finished(effects.finished)
         if effects.touched:
             self.on_touched(effects.touched)
-        for level, text in effects.logged:
-            event_log.say("script", "warning" if level > 2 else "info", text=text.decode(errors="replace"))
+        if effects.logged:
+            _log_script_lines(effects.logged)
         if effects.again:
             self.wake()
         elif effects.soon and not self._called:
@@ -454,6 +457,16 @@ class Driver:
             _stop(error)
         self.wake()
 
+    def _compute(self, computation: Computation | None) -> None:
+        if computation is not None:
+            future = self._loop.run_in_executor(None, computation.run)
+            future.add_done_callback(partial(self._computed, computation))
+
+    def _computed(self, computation: Computation, done: asyncio.Future[None]) -> None:
+        if not self._stopped:
+            self._compute(computation.finish())
+            self.wake()
+
     def _fetch(self, fetch: Fetch) -> None:
         future = self._loop.run_in_executor(None, self._wal.read, fetch.first, fetch.last, FETCH_BYTES_MAX)
         future.add_done_callback(partial(self._fetched, fetch))
@@ -466,6 +479,11 @@ class Driver:
         except Exception as error:
             _stop(error)
         self.wake()
+
+
+def _log_script_lines(lines: Sequence[tuple[int, bytes]]) -> None:
+    for level, text in lines:
+        event_log.say("script", "warning" if level > 2 else "info", text=text.decode(errors="replace"))
 
 
 def _stop(error: Exception) -> NoReturn:

@@ -1,4 +1,4 @@
-"""A Clerk that changes documents and indexes, and checks each search against the documents (rules X1, X2)."""
+"""A Clerk that changes documents and indexes, and checks searches against the documents (rules X1 to X3)."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ _READS = [[name, key] for key in KEYS for name in (b"HGETALL", b"JSON.GET")]
 
 
 class Searcher(Mover):
-    """Repeats three steps: a transaction of writes, searches and reads; one search alone; and the reads.
+    """Repeats three steps: a transaction of writes, searches and reads; searches alone; and the reads.
 
-    The search alone is checked if the documents were the same before and after it.
+    The searches alone may be by words and vectors. They are checked if the documents were the same before and
+    after them.
     """
 
     think_us_max = 30_000
@@ -30,7 +31,7 @@ class Searcher(Mover):
         self.checked = 0
         self._questions: list[Question] = []
         self._documents: dict[bytes, Any] | None = None
-        self._answer: Any = None
+        self._answers: list[tuple[Question, Any]] = []
         self._is_sure = True
         """False once a write may still arrive late."""
 
@@ -38,12 +39,13 @@ class Searcher(Mover):
         """Take the next step."""
         rng = self._rng
         if self._documents is None:
-            self._questions = [draw_question(rng) for _ in range(_QUESTIONS)]
+            self._questions = [draw_question(rng, is_logged=True) for _ in range(_QUESTIONS)]
             writes = [draw_write(rng) for _ in range(rng.choice((1, 4, 12)))]
             writes.insert(rng.choice((0, len(writes))), creating(self._questions[0].argv[1]))
             self._transact("write", writes + [one.argv for one in self._questions])
-        elif self._answer is None:
-            self.submit(operations.execute(*self._questions[0].argv).command, "search")
+        elif not self._answers:
+            for question in [draw_question(rng) for _ in range(_QUESTIONS)]:
+                self.submit(operations.execute(*question.argv).command, question)
         else:
             self._transact("read", [])
 
@@ -52,11 +54,12 @@ class Searcher(Mover):
 
     def take(self, call: Call) -> None:
         """Check a reply, and choose the next step."""
-        before, answer, self._documents, self._answer = self._documents, self._answer, None, None
+        if isinstance(call.owner, Question):
+            self._answers.append((call.owner, None if call.error is not None else call.reply))
+            return
+        before, answers, self._documents, self._answers = self._documents, self._answers, None, []
         if call.error is not None:
             self._is_sure = self._is_sure and not call.is_open
-        elif call.owner == "search":
-            self._documents, self._answer = before, call.reply
         elif call.owner == "write":
             self._documents = _documents_in(call.reply)
             for question, reply in zip(
@@ -64,7 +67,8 @@ class Searcher(Mover):
             ):
                 self._check(question, reply, self._documents)
         elif self._is_sure and before == _documents_in(call.reply):
-            self._check(self._questions[0], answer, before)
+            for question, reply in answers:
+                self._check(question, reply, before)
 
     def _check(self, question: Question, reply: Any, documents: Any) -> None:
         if isinstance(reply, list):

@@ -277,7 +277,7 @@ class SplitWorld(Group):
         return child
 
     def is_settled(self) -> bool:
-        """Tell whether no split is under way, and each shard has only its own keys."""
+        """Tell whether no split is in progress, and each shard has only its own keys."""
         maps = [reference.state.shards.map for reference in self.references()]
         servers = [
             child.server(node) for child in self.children.values() for node in child.configuration.voters

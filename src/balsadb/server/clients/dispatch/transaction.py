@@ -72,7 +72,7 @@ _MULTI_FULL: Final = ErrorReply(
 class Transaction:
     """Commands between MULTI and EXEC."""
 
-    __slots__ = ("arguments", "commands", "config", "failed", "local", "select", "size", "writes")
+    __slots__ = ("arguments", "commands", "config", "failed", "local", "searches", "select", "size", "writes")
 
     def __init__(self) -> None:
         self.commands: list[list[bytes]] = []
@@ -85,6 +85,8 @@ class Transaction:
         self.size = self.arguments = 0
         self.writes = False
         """True when at least one of the commands changes something."""
+        self.searches = False
+        """True when it has a search command, most of which the log refuses (`kv.search.options`)."""
         self.failed = False
         """True after a rejected command: EXEC then discards everything, as in Redis."""
         self.select: list[bytes] | None = None
@@ -223,6 +225,7 @@ class Transactions:
         if answer is None:
             transaction.commands.append(argv)
             transaction.writes = transaction.writes or command.kind is _WRITE
+            transaction.searches = transaction.searches or command.group == b"search"
         else:
             transaction.local.append((len(transaction.commands), answer))
         self._state.queued = len(transaction)
@@ -296,6 +299,8 @@ class Transactions:
         if transaction is None:
             group.say(self._state, self._counts, EXEC_WITHOUT_MULTI)
             return
+        if transaction.searches and not transaction.writes and not group.stands_alone():
+            return  # together with the connection's other commands it would go through the log
         conditions, changed = self._conditions(), self._changed
         self.end()
         transaction.close()

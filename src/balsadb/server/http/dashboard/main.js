@@ -3,6 +3,7 @@
 import {activity} from "./activity.js";
 import {cluster} from "./cluster.js";
 import {byId, make} from "./dom.js";
+import {indexes} from "./indexes.js";
 import {keys} from "./keys.js";
 import {queues} from "./queues.js";
 import {LoggedOut, post, settings} from "./redis.js";
@@ -10,7 +11,7 @@ import {shell} from "./shell.js";
 import {follow} from "./status.js";
 
 /** The views by name. `open` gets the rest of the URL fragment; the optional `told` gets each status update. */
-const VIEWS = {keys, queues, commands: shell, activity, cluster};
+const VIEWS = {keys, queues, indexes, commands: shell, activity, cluster};
 let session = {}, begun = false;
 
 function place() {

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from math import isfinite
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed, shown
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.scores import parse_score
 
-WORDS_MAX: Final = 65_536
+ARGUMENTS_MAX: Final = 65_536
 """The most arguments of a search command. Parsing them can't be suspended."""
 
 
@@ -23,12 +25,12 @@ def unsupported(word: bytes) -> CommandFailed:
     return search_error(b"ERR '%b' is unknown or not supported here", word)
 
 
-class Words:
+class Arguments:
     """The arguments that are left."""
 
     def __init__(self, words: list[bytes]) -> None:
-        if len(words) > WORDS_MAX:
-            raise search_error(b"ERR a search command may have %d arguments" % WORDS_MAX)
+        if len(words) > ARGUMENTS_MAX:
+            raise search_error(b"ERR a search command may have %d arguments" % ARGUMENTS_MAX)
         self._left = words[::-1]
         self._option = b""
 
@@ -57,6 +59,13 @@ class Words:
         if count is None or count < 0:
             raise search_error(b"ERR '%b' needs an integer that is not negative", self._option)
         return count
+
+    def weight(self) -> float:
+        """Take a finite number that is not negative."""
+        number = parse_score(self.word())
+        if number is None or number < 0 or not isfinite(number):
+            raise search_error(b"ERR '%b' needs a number that is not negative", self._option)
+        return number
 
     def counted(self) -> list[bytes]:
         """Take a count, and as many arguments."""

@@ -1,0 +1,228 @@
+"""Measures JSON documents with an index beside PostgreSQL, and writes the tables into docs/performance.md.
+
+    .venv-native/bin/python benchmarks/documents.py
+
+One node and one PostgreSQL take turns, and both sync before they answer. The exit status is 1 if an answer is
+wrong, if the query takes more than twice as long at the largest size, or if the node takes too much memory.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import random
+import statistics
+import sys
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+import redis
+
+import postgres
+from balsadb.testing import LocalCluster
+from checkpoints import checkpoint_rates
+from harness import BenchError, answers, memory_mib, run_main, say, wait_for
+from page import PAGE, Runs, table, written
+
+BATCH = 100
+CLIENTS = 4
+OF_A_USER = 10
+STATES = "open", "paid"
+QUERIES = 300
+SLOWDOWN_MAX = 2.0
+MEMORY_MIB_MAX = 1_024
+"""What docs/sizing.md asks for a node with the default cache."""
+
+
+def document(number: int, size: int) -> tuple[str, str]:
+    """Return the key and text of one of `size` orders. Those of a user are far from each other."""
+    users = size // OF_A_USER
+    user = number * 7_919 % users
+    body = {"user": f"u{user}", "state": STATES[number // users % 2], "total": number * 31 % 10_000}
+    return f"order:{number}", json.dumps({**body, "note": random.Random(number).randbytes(60).hex()})
+
+
+class Store(Protocol):
+    """A running server."""
+
+    def connect(self) -> Any: ...
+
+    def write(self, client: Any, documents: list[tuple[str, str]]) -> None: ...
+
+    def find(self, client: Any, user: int) -> int:
+        """Fetch the open orders of a user, and return their number."""
+
+    def restart(self) -> None: ...
+
+    def memory_mib(self) -> float: ...
+
+
+class Node:
+    """One node of ours."""
+
+    def __init__(self, cluster: LocalCluster) -> None:
+        self._cluster = cluster
+        schema = "$.user AS user TAG $.state AS state TAG $.total AS total NUMERIC"
+        self.connect().execute_command(*f"FT.CREATE orders ON JSON PREFIX 1 order: SCHEMA {schema}".split())
+
+    def connect(self) -> Any:
+        [address] = self._cluster.servers
+        wait_for(lambda: answers(address, "FT._LIST"), 600, "the node to serve")
+        return redis.Redis.from_url(f"redis://{address}", protocol=2, socket_timeout=600)
+
+    def write(self, client: Any, documents: list[tuple[str, str]]) -> None:
+        pipeline = client.pipeline(transaction=False)
+        for key, text in documents:
+            pipeline.execute_command("JSON.SET", key, "$", text)
+        pipeline.execute()
+
+    def find(self, client: Any, user: int) -> int:
+        return len(client.execute_command(b"FT.SEARCH", "orders", f"@user:{{u{user}}} @state:{{open}}")) // 2
+
+    def restart(self) -> None:
+        self._cluster.kill(1)
+        self._cluster.start(1)
+
+    def memory_mib(self) -> float:
+        return memory_mib(self._cluster.nodes[1].pid or 0)
+
+
+class Table:
+    """A `jsonb` column with a B-tree on each of the three fields."""
+
+    def __init__(self, server: postgres.Postgres) -> None:
+        self.connect, self.memory_mib, self._server = server.connect, server.memory_mib, server
+        with server.connect() as client:
+            client.execute("CREATE TABLE orders (key text PRIMARY KEY, body jsonb)")
+            for value in "body->>'user'", "body->>'state'", "(body->>'total')::numeric":
+                client.execute(f"CREATE INDEX ON orders (({value}))")
+
+    def write(self, client: Any, documents: list[tuple[str, str]]) -> None:
+        insert = "INSERT INTO orders SELECT * FROM unnest(%s::text[], %s::jsonb[])"
+        client.execute(
+            f"{insert} ON CONFLICT (key) DO UPDATE SET body = excluded.body",
+            list(map(list, zip(*documents, strict=True))),
+        )
+
+    def find(self, client: Any, user: int) -> int:
+        query = "SELECT key, body::text FROM orders WHERE body->>'user' = %s AND body->>'state' = 'open'"
+        return len(client.execute(query, [f"u{user}"]).fetchall())
+
+    def restart(self) -> None:
+        self._server.crash()
+        self._server.server.start()
+
+
+def timed(work: Callable[[], object]) -> float:
+    """Return the seconds that some work takes."""
+    began = time.perf_counter()
+    work()
+    return time.perf_counter() - began
+
+
+def load(store: Store, size: int) -> None:
+    """Write all documents, with several clients."""
+
+    def run(first: int) -> None:
+        with store.connect() as client:
+            for start in range(first * BATCH, size, CLIENTS * BATCH):
+                store.write(client, [document(number, size) for number in range(start, start + BATCH)])
+
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        list(pool.map(run, range(CLIENTS)))
+
+
+def ask(store: Store, client: Any, user: int) -> None:
+    """Run the selective query, and check its answer."""
+    if (count := store.find(client, user)) != OF_A_USER // len(STATES):
+        raise BenchError(f"user {user} has {count} open orders")
+
+
+def measure(stores: dict[str, tuple[Store, int]], runs: int) -> Runs:
+    """Fill each store to its size, then let them take turns."""
+    results: Runs = {}
+    rng = random.Random(1)
+
+    def note(row: str, column: str, value: float) -> None:
+        results.setdefault((row, column), []).append(value)
+
+    for column, (store, size) in stores.items():
+        say(f"loading {column}")
+        note(
+            f"writes a second, {CLIENTS} clients with batches of {BATCH}",
+            column,
+            size / timed(partial(load, store, size)),
+        )
+        if isinstance(store, Table):
+            with store.connect() as client:
+                client.execute("VACUUM ANALYZE")
+    for _ in range(runs):
+        for column, (store, size) in stores.items():
+            with store.connect() as client:
+                changed = [[document(rng.randrange(size), size)] for _ in range(QUERIES)]
+                changed = [
+                    [(key, text.replace('"total": ', f'"total": {rng.randrange(1, 99)}'))]
+                    for [(key, text)] in changed
+                ]
+                note(
+                    "updates a second, 1 client",
+                    column,
+                    1 / statistics.mean(timed(partial(store.write, client, one)) for one in changed),
+                )
+                took = [
+                    timed(partial(ask, store, client, rng.randrange(size // OF_A_USER)))
+                    for _ in range(QUERIES)
+                ]
+                note("the query, p50 in µs", column, 1e6 * statistics.median(took))
+                note("memory, MiB", column, store.memory_mib())
+    for column, (store, _) in stores.items():
+        began = time.perf_counter()
+        store.restart()
+        with store.connect() as client:
+            ask(store, client, 0)
+        note("from a crash to the first answer, s", column, time.perf_counter() - began)
+    return results
+
+
+def find_excess(results: Runs, columns: Sequence[str]) -> list[str]:
+    """Return the bounds that our nodes, from the smallest to the largest, have broken."""
+    first, *_, last = (statistics.median(results["the query, p50 in µs", one]) for one in columns)
+    memory = max(max(results["memory, MiB", one]) for one in columns)
+    slower = [f"the query takes {last / first:.1f} times as long"] * (last > SLOWDOWN_MAX * first)
+    return slower + [f"a node takes {memory:.0f} MiB"] * (memory > MEMORY_MIB_MAX)
+
+
+def main() -> int:
+    """Run the benchmark."""
+    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+    parser.add_argument("--documents", type=int, nargs=2, default=[100_000, 1_000_000], metavar="COUNT")
+    parser.add_argument("--runs", type=int, default=5, help="of each figure that can be repeated (default 5)")
+    parser.add_argument("--postgres", type=Path, metavar="FOLDER", help="its programs (default: Debian's)")
+    options = parser.parse_args()
+    stores: dict[str, tuple[Store, int]] = {}
+    programs = postgres.programs_in(options.postgres)
+    with contextlib.ExitStack() as stack:
+        for size in options.documents:
+            stores[f"BalsaDB, {size:,}"] = Node(stack.enter_context(LocalCluster(nodes=1))), size
+        ours = list(stores)
+        for size in options.documents:
+            server = stack.enter_context(postgres.running(programs, shared_buffers="256MB"))
+            stores[f"PostgreSQL {server.version}, {size:,}"] = Table(server), size
+        results = measure(stores, options.runs)
+    page = PAGE.read_text()
+    for name, corner, runs in ("documents", "documents", results), ("checkpoints", "", checkpoint_rates(3)):
+        print(text := table(corner, runs).replace(" ±0 %", ""), end="\n\n")
+        page = written(page, name, text)
+    PAGE.write_text(page)
+    for excess in (too_much := find_excess(results, ours)):
+        print(excess, file=sys.stderr)
+    return int(bool(too_much))
+
+
+if __name__ == "__main__":
+    run_main(main)

@@ -1,0 +1,127 @@
+"""The steps of an aggregation. Rows pass one at a time, and only GROUPBY and SORTBY hold any."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import total_ordering
+from itertools import islice, product
+from operator import itemgetter
+from typing import Any, Final, TypeAlias
+
+from balsadb.kv.search.aggregation.expressions import Expression
+from balsadb.kv.search.aggregation.functions import is_true
+from balsadb.kv.search.aggregation.reducers import Maker, Reducer
+from balsadb.kv.search.aggregation.values import Memory, Value, Values, order_of, size_of
+from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.types.long_lists import release, sort
+
+Rows: TypeAlias = Iterator[Values]
+_REDUCER_BYTES: Final = 512
+_SPARE_ROWS: Final = 256
+
+
+@total_ordering
+class _Reversed:
+    __slots__ = ("key",)
+
+    def __init__(self, key: Any) -> None:
+        self.key = key
+
+    def __eq__(self, other: Any) -> Any:
+        return self.key == other.key
+
+    def __lt__(self, other: _Reversed) -> Any:
+        return other.key < self.key
+
+
+def _rank(value: Value, descends: bool) -> tuple[bool, int, Any]:
+    """Return what sorts a value. A missing one comes last."""
+    kind, key = order_of(value)
+    if descends:
+        kind, key = -kind, -key if isinstance(key, (int, float)) else _Reversed(key)
+    return value is None, kind, key
+
+
+class Steps:
+    """Runs the steps of one aggregation."""
+
+    def __init__(self, meter: WorkMeter) -> None:
+        self._meter = meter
+        self.memory = Memory()
+        self.total: int | None = None
+        """How many rows the last step has got that knows it before LIMIT cuts them."""
+
+    def apply(self, name: bytes, expression: Expression, rows: Rows) -> Rows:
+        """Add a property to each row."""
+        for row in rows:
+            row[name] = expression(row)
+            self.memory.check(size := size_of(row.values()))
+            self._meter.add(1 + size // 1_024)
+            yield row
+
+    def filter(self, expression: Expression, rows: Rows) -> Rows:
+        """Drop the rows for which an expression is false."""
+        for row in rows:
+            self._meter.add(1)
+            self.total = None
+            if is_true(expression(row)):
+                yield row
+
+    def limit(self, offset: int, count: int, rows: Rows) -> Rows:
+        """Keep a page of the rows. An empty page counts them."""
+        if not count:
+            self.total = sum(1 for _ in rows)
+        yield from islice(rows, min(offset, 2**62), min(offset + count, 2**62))
+
+    def group(self, names: list[bytes], makers: dict[bytes, Maker], rows: Rows) -> Rows:
+        """Replace the rows by one for each combination of values. A row counts for each element of a list."""
+        groups: dict[Any, tuple[tuple[Value, ...], list[Reducer]]] = {}
+        held = 0
+        for row in rows:
+            for values in _combinations([row.get(name) for name in names]):
+                self._meter.add(1 + len(names) + len(makers))
+                key, size = tuple(map(order_of, values)), 0
+                if (group := groups.get(key)) is None:
+                    group = groups[key] = values, [make() for make in makers.values()]
+                    size = 2 * size_of(values) + _REDUCER_BYTES * len(makers)
+                size += sum(reducer.add(row) for reducer in group[1])
+                self.memory.add(size)
+                held += size
+        left = list(groups.values())[::-1]
+        groups.clear()
+        self.total = len(left)
+        while left:
+            values, reducers = left.pop()
+            self._meter.add(1 + len(reducers))
+            results = [reducer.result(self._meter) for reducer in reducers]
+            self.memory.add(-(share := held // (len(left) + 1)))
+            held -= share
+            yield dict(zip([*names, *makers], [*values, *results], strict=True))
+
+    def sort(self, order: list[tuple[bytes, bool]], most: int | None, rows: Rows) -> Rows:
+        """Sort by properties, each perhaps descending, and keep at most `most` rows."""
+        meter, total = self._meter, 0
+        kept: list[tuple[Any, Values, int]] = []
+        for row in rows:
+            total += 1
+            meter.add(2 * len(order))
+            self.memory.add(size := size_of(row.values()) + 128 * len(order))
+            kept.append(([_rank(row.get(name), descends) for name, descends in order], row, size))
+            if most is not None and len(kept) > 2 * most + _SPARE_ROWS:
+                kept = self._first(kept, most)
+        kept, self.total = self._first(kept, most)[::-1], total
+        while kept:
+            _, row, size = kept.pop()
+            self.memory.add(-size)
+            yield row
+
+    def _first(self, kept: list[tuple[Any, Values, int]], most: int | None) -> list[tuple[Any, Values, int]]:
+        kept = sort(self._meter, kept, itemgetter(0))
+        if most is not None:
+            self.memory.add(-sum(map(itemgetter(2), kept[most:])))
+            release(self._meter, kept, most)
+        return kept
+
+
+def _combinations(values: list[Value]) -> Iterator[tuple[Value, ...]]:
+    return product(*[(value or (None,)) if isinstance(value, tuple) else (value,) for value in values])

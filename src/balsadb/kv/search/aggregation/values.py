@@ -1,0 +1,109 @@
+"""The values in the rows of an aggregation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from math import isnan
+from typing import Any, Final, TypeAlias
+
+from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.scores import parse_score
+from balsadb.kv.search.arguments import search_error
+from balsadb.kv.search.content import number_text
+
+Value: TypeAlias = float | bytes | tuple[Any, ...] | None
+"""A tuple is a list of values."""
+Values: TypeAlias = dict[bytes, Value]
+"""A row, by property."""
+
+MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
+"""The limit on what one aggregation holds: its groups, the rows that it sorts, and its result."""
+_VALUE_BYTES: Final = 64
+
+
+class Loaded(float):
+    """A number of a document, which is shown as it is written there."""
+
+    text: bytes
+
+
+def loaded(text: bytes) -> Value:
+    """Return the value of a document's text that should be a number."""
+    if (number := parse_score(text)) is None:
+        return text
+    found = Loaded(number)
+    found.text = text
+    return found
+
+
+def as_number(value: Value) -> float | None:
+    """Return a number, or a string as one; None for all else. As in Redis, an empty string is 0."""
+    if isinstance(value, bytes):
+        return parse_score(value or b"0")
+    return value if isinstance(value, float) else None
+
+
+def number_of(value: Value) -> float:
+    """Like `as_number`, but raise CommandFailed."""
+    if (number := as_number(value)) is None:
+        raise search_error(b"ERR Could not convert value to a number")
+    return number
+
+
+def text_of(value: Value) -> bytes:
+    """Return a string, or a number as one. Raises CommandFailed for all else."""
+    if isinstance(value, float):
+        return value.text if isinstance(value, Loaded) else number_text(value)
+    if not isinstance(value, bytes):
+        raise search_error(b"ERR Could not convert value to a string")
+    return value
+
+
+def shown(value: Value) -> Reply:
+    """Return a value as a reply has it."""
+    return (
+        [shown(one) for one in value]
+        if isinstance(value, tuple)
+        else None
+        if value is None
+        else text_of(value)
+    )
+
+
+def order_of(value: Value) -> tuple[int, Any]:
+    """Return what sorts and groups values: numbers come before strings, and those before lists and null."""
+    if isinstance(value, float):
+        return (1, 0) if isnan(value) else (0, value)
+    if isinstance(value, tuple):
+        return 3, tuple(map(order_of, value))
+    return (4, 0) if value is None else (2, value)
+
+
+def size_of(values: Iterable[Value]) -> int:
+    """Estimate the bytes of values in memory."""
+    return _VALUE_BYTES + sum(
+        _VALUE_BYTES + len(one)
+        if isinstance(one, bytes)
+        else size_of(one)
+        if isinstance(one, tuple)
+        else _VALUE_BYTES
+        for one in values
+    )
+
+
+class Memory:
+    """Counts what an aggregation holds."""
+
+    def __init__(self) -> None:
+        self._size = 0
+
+    def add(self, size: int) -> None:
+        """Count bytes, or uncount them. Raises CommandFailed beyond the limit."""
+        self._size += size
+        self.check(0)
+
+    def check(self, size: int) -> None:
+        """Raise CommandFailed unless there is room for more bytes."""
+        if self._size + size > MEMORY_BYTES_MAX:
+            text = b"ERR an aggregation may hold %d bytes; narrow its query, load less or add a LIMIT"
+            raise search_error(text % MEMORY_BYTES_MAX)

@@ -1,0 +1,207 @@
+"""Finds the vectors of a field that are near one of a query.
+
+A scan of all blocks chooses candidates, and their exact distances decide. The scan bounds each distance by a
+dot product, which loses no result, or for HNSW compares one-bit codes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import cached_property
+from typing import Final, NamedTuple, TypeAlias
+
+import numpy as np
+
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.terms import Row, field_of
+from balsadb.kv.search.vector_format import HNSW, VectorFormat
+from balsadb.kv.search.vectors.blocks import Block, Blocks, joined, trim
+from balsadb.kv.search.vectors.calibration import NEIGHBOURS, Calibration, calibrate, sample_size
+from balsadb.kv.search.vectors.distances import (
+    Array,
+    bounds,
+    codes_of,
+    decoded,
+    exact,
+    hamming,
+    products,
+    squares_of,
+)
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.work_meter import WorkMeter
+
+APPROXIMATE_MIN: Final = 20_000
+"""A field with fewer vectors is always searched exactly."""
+_SCANNED_SHARE: Final = 50
+"""If a filter leaves at most one of this many vectors, their distances are computed without a scan."""
+_SLICE_ELEMENTS: Final = 256 * 1024
+"""Exact distances are computed for about this many numbers at a time."""
+_UNIT_ELEMENTS: Final = 8_192
+"""A dot product of this many numbers is a unit of work. Comparing their codes takes a sixteenth of that."""
+
+_Measure: TypeAlias = Callable[[Block, Array | None, bool], Array | None]
+"""Returns a number for each vector of a block, or None if it needs the vectors and was not given them. The
+last argument says whether what it derives from the vectors may be kept."""
+
+
+class Neighbourhood(NamedTuple):
+    """Documents in the order of their numbers, with their distances."""
+
+    numbers: Array
+    distances: Array
+
+    def distance(self, number: int) -> float | None:
+        """Return a document's distance, if it is one of these."""
+        at = int(self.numbers.searchsorted(number))
+        return float(self.distances[at]) if at < len(self.numbers) and self.numbers[at] == number else None
+
+
+class VectorSearch:
+    """One query vector, for the duration of one command."""
+
+    def __init__(self, space: Keyspace, index: Index, field: int, format: VectorFormat, data: bytes) -> None:
+        self._field, self._format = field, format
+        self._meter = space.meter
+        self._name = index.id, field, data
+        self._step = min(2_048, max(1, _SLICE_ELEMENTS // format.dimensions))
+        self._query = decoded(format, data)
+        self._blocks = Blocks(space, index, field, format)
+        self.count = int(np.count_nonzero(self._blocks.alive))
+        """The number of the field's vectors."""
+        self.rescored_min = format.ef_runtime
+
+    def distance(self, row: Row) -> float | None:
+        """Return the distance of a document whose row is not stored; None if it has no vector."""
+        own = [data for name, data in row.vectors.items() if field_of(name) == self._field]
+        vectors = decoded(self._format, b"".join([data for data in own if isinstance(data, bytes)]))
+        self._meter.add(8)
+        return float(exact(self._format, vectors, self._query[0]).min()) if own else None
+
+    def within(self, radius: float) -> Neighbourhood:
+        """Return the documents that have a vector within a radius."""
+        places = np.flatnonzero(self._blocks.alive & (self._bounds[0] <= radius))
+        distances = self._exact(places)
+        places, distances = places[distances <= radius], distances[distances <= radius]
+        order = np.argsort(distances, kind="stable")
+        numbers, firsts = np.unique(self._blocks.numbers[places[order]], return_index=True)
+        return Neighbourhood(numbers, distances[order[firsts]])
+
+    def nearest(
+        self, count: int, among: bytes | bytearray | None
+    ) -> tuple[Iterator[tuple[int, float]], bool]:
+        """Return the nearest vectors' document numbers and distances in order, and whether these are all.
+
+        `among` restricts the documents, and has their numbers as `Index.numbers` returns them.
+        """
+        chosen = self._blocks.alive
+        if among is not None:
+            chosen = chosen & np.isin(self._blocks.numbers, np.frombuffer(among, ">i8").astype(np.int64))
+        places = np.flatnonzero(chosen)
+        is_all = len(places) <= count
+        if not is_all and len(places) * _SCANNED_SHARE > self.count:
+            places = self._candidates(places, count)
+        distances, numbers = self._exact(places), self._blocks.numbers[places]
+        order = np.lexsort((numbers, distances))[:count]
+        self._meter.add(len(chosen) // 1_024 + len(places) // 32)
+        return ((int(numbers[at]), float(distances[at])) for at in order), is_all
+
+    def _candidates(self, places: Array, count: int) -> Array:
+        """Return those of more than `count` places that may be among the `count` nearest."""
+        calibration = self._calibration
+        rescored = 0 if calibration is None else calibration.rescored * max(count, NEIGHBOURS) // NEIGHBOURS
+        if (
+            0 < rescored < self.count // 8
+            and (rescored := max(rescored, self.rescored_min)) < self.count // 8
+        ):
+            if len(places) <= rescored:
+                return places
+            bits = self._bits if len(places) == len(self._bits) else self._bits[places]
+            return places[np.sort(np.argpartition(bits, rescored)[:rescored])]
+        lower, upper = (bound[places] for bound in self._bounds)
+        return places[np.flatnonzero(lower <= np.partition(upper, count - 1)[count - 1])]
+
+    def _exact(self, places: Array) -> Array:
+        step, found = self._step, []
+        for start in range(0, len(places), step):
+            vectors = self._blocks.vectors_at(places[start : start + step])
+            found.append(exact(self._format, vectors, self._query[0]))
+            self._meter.add(vectors.size // 1_024)
+        return joined(found)
+
+    # ------------------------------------------------------------------ scans
+
+    @cached_property
+    def _bounds(self) -> tuple[Array, Array]:
+        """A lower and an upper bound of the distance at each place."""
+        query, blocks = self._query[0], self._blocks.all
+        dots = self._scan(
+            "products", lambda _, vectors, __: None if vectors is None else products(vectors, query)
+        )
+        squares = joined([block.squares for block in blocks])
+        return bounds(self._format.metric, dots, squares, float(squares_of(self._query)[0]))
+
+    @cached_property
+    def _bits(self) -> Array:
+        """The Hamming distance of the code at each place."""
+        calibration, metric = self._calibration, self._format.metric
+        assert calibration is not None
+        code = codes_of(metric, self._query, calibration.centre)
+
+        def measure(block: Block, vectors: Array | None, may_keep: bool) -> Array | None:
+            coded = block.codes
+            if coded is None or coded[0] is not calibration:
+                if vectors is None:
+                    return None
+                coded = calibration, codes_of(metric, vectors, calibration.centre)
+                block.codes = coded if may_keep else None
+            return hamming(coded[1], code)
+
+        is_coded = all(block.codes and block.codes[0] is calibration for block in self._blocks.all)
+        return self._scan(calibration, measure, 16 if is_coded else 1)
+
+    def _scan(self, kind: object, measure: _Measure, speed: int = 1) -> Array:
+        """Measure all blocks. A worker thread takes those that are in memory, if that is much work."""
+        blocks, divisor = self._blocks.all, _UNIT_ELEMENTS * speed
+        units = {block: 1 + len(block.serials) * self._format.dimensions // divisor for block in blocks}
+
+        def scan(meter: WorkMeter) -> dict[Block, Array | None]:
+            found = {}
+            for block in blocks:
+                meter.add(units[block])
+                found[block] = measure(block, block.vectors, True)
+            return found
+
+        scanned, results = self._meter.offload((kind, self._name), sum(units.values()), scan), []
+        for block in blocks:
+            if (result := scanned.get(block)) is None:  # it is newer than the scan, or not in memory
+                self._meter.add(units[block])
+                result = measure(block, block.vectors, True)
+            if result is None:
+                vectors, may_keep = self._blocks.vectors_of(block)
+                result, block.vectors = measure(block, vectors, may_keep), vectors if may_keep else None
+                trim(self._blocks.cache)
+            assert result is not None
+            results.append(result)
+        trim(self._blocks.cache)
+        return joined(results)
+
+    @cached_property
+    def _calibration(self) -> Calibration | None:
+        """None if the field is searched exactly, whatever its vectors are."""
+        blocks, format, count = self._blocks, self._format, self.count
+        if format.algorithm != HNSW or count < APPROXIMATE_MIN:
+            return None
+        found = blocks.table.calibration
+        if found is None or found.is_outdated(blocks.end_serial):
+            alive = np.flatnonzero(blocks.alive)
+            size = min(count, sample_size(format.dimensions))
+            places, step = alive[np.arange(size) * count // size], self._step
+            self._meter.add(32 * size)  # so that the search moves to a read view before any work is wasted
+            sample = []
+            for start in range(0, size, step):
+                sample.append(blocks.vectors_at(places[start : start + step]))
+                self._meter.add(step // 4)
+            found = blocks.table.calibration = calibrate(
+                format.metric, sample, count, blocks.end_serial, self._meter
+            )
+        return found

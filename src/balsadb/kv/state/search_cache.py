@@ -1,0 +1,26 @@
+"""What one node derives from its search indexes, and its open aggregations. None of it is replicated."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+VECTOR_BYTES_MAX: Final = 1024 * 1024 * 1024
+"""The default of `--vector-cache-bytes`."""
+
+
+class SearchCache:
+    """Shared by a state machine and its read views. `kv.search` owns the content."""
+
+    def __init__(self, bytes_max: int = VECTOR_BYTES_MAX) -> None:
+        self.bytes_max = bytes_max
+        """The memory budget of `vectors`."""
+        self.vectors: dict[tuple[int, int, int], Any] = {}
+        """By generation, index id and field, the least recently used first."""
+        self.cursors: dict[int, Any] = {}
+        self.cursors_opened = 0
+        self.has_numpy = False
+        """True once numpy is imported."""
+
+    def forget_index(self, id: int) -> None:
+        """Free the memory of an index that is being dropped."""
+        self.vectors = {name: table for name, table in self.vectors.items() if name[1] != id}
