@@ -84,7 +84,7 @@ def test_results_have_the_fields_that_were_asked_for(fed):
     document = '{"id":"x","on":true,"n":[2,1],"no":null}'
     fed.batch("FT.CREATE j ON JSON SCHEMA $.on AS on TAG $.n AS n NUMERIC", f"JSON.SET k $ {document}")
     assert fed.read("FT.SEARCH j @on:{true}") == [1, b"k", [b"$", document.encode()]]
-    returned = fed.read("FT.SEARCH j @n:[1] RETURN 7 $.id AS id on n n $.no")
+    returned = fed.read("FT.SEARCH j @n:[1] SORTBY $.n RETURN 7 $.id AS id on n n $.no")
     assert returned == [1, b"k", [b"id", b"x", b"on", b"1", b"n", b"[2,1]"]]
 
 

@@ -46,6 +46,11 @@ def find(fed, query, options=""):
         ("äpfel", "", "b"),
         ("the", "", ""),
         ("the garden | of", "", "ab"),
+        ("@title:the garden", "DIALECT 2", ""),
+        ('"the" garden', "", ""),
+        ("$word garden", "PARAMS 2 word the", ""),
+        ('-@title:"the"', "", "abcd"),
+        ("garden-wild", "", "b"),
         ("run", "", "ab"),
         ("running", "", "abc"),
         ("running", "VERBATIM", "ac"),
@@ -104,6 +109,11 @@ def test_a_word_leaves_the_vocabulary_with_its_last_document(fed):
     assert fed.read("FT.INFO i")["+num_terms"] == 0
 
 
+def test_long_words_with_the_same_beginning_differ(fed):
+    fed.batch(f"FT.CREATE i {SCHEMA}", f"HSET a title {'x' * 999}a", f"HSET b title {'x' * 999}b")
+    assert (find(fed, "x" * 999 + "b"), find(fed, "*xa")) == ("b", "a")
+
+
 def test_an_index_has_its_own_language_and_stop_words(fed):
     fed.batch("FT.CREATE i LANGUAGE German STOPWORDS 1 DIE SCHEMA t TEXT", "HSET a t die,Häuser,the")
     assert [find(fed, query) for query in ("haus", "the", "die")] == ["a", "a", ""]
@@ -131,11 +141,11 @@ def test_what_is_refused_is_named(fed, command, words):
 
 
 def test_words_are_pinned():
-    text = "It's 3.5\u00a0km_h\tÀ-İ\\ x\n日本語。\\".encode() + b"\xff \\\0 " + b"Z" * 999
+    text = "It's 3.5\u00a0km_h\tÀ-İ\\ x\n日本語。\\".encode() + b"\xff \\\0 " + b"Z" * 99_999
     assert list(words_of(text)) == [
         *[word.encode() for word in ("it", "s", "3", "5\u00a0km_h", "à", "i x")],
         "日本語。".encode() + b"\xff",
-        b"z" * 256,
+        b"z" * 65_536,
     ]
 
 

@@ -15,6 +15,7 @@ from balsadb.kv.store.key_encoding import Range, end_of
 from balsadb.kv.store.work_meter import WorkMeter
 
 DISTANCE_MAX: Final = 3
+FUZZY_BYTES_MAX: Final = 128
 _Test: TypeAlias = Callable[[bytes], bool]
 
 

@@ -19,7 +19,7 @@ from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import search_error, unsupported
 from balsadb.kv.search.conditions import EVERYTHING, NOTHING, AllOf, AnyOf, Condition, Not, Optional
-from balsadb.kv.search.expansion import DISTANCE_MAX, Expansion
+from balsadb.kv.search.expansion import DISTANCE_MAX, FUZZY_BYTES_MAX, Expansion
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.options import QueryOptions, check_unlogged
 from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
@@ -51,7 +51,9 @@ from balsadb.kv.state.keyspace import Keyspace
 VECTOR_CLAUSES_MAX: Final = 16
 
 _COMPARISON: Final = re.compile(rb"[=!<>]=|[<>]")
-_PUNCTUATION: Final = re.compile(rb"(?:[\s,.!#&+/<>?^`\x00-\x1f\x7f]|=(?!>)|(?<=\w)'|AND(?=\s+[-@(~]))*+")
+_PUNCTUATION: Final = re.compile(
+    rb"(?:[\s,.!#&+/<>?^`\x00-\x1f\x7f]|=(?!>)|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'|AND(?=\s+[-@(~]))*+"
+)
 """What separates words and means nothing. Clients write AND, which Redis skips as a stop word."""
 _END: Final = re.compile(rb"\)|=>\s*\[|\Z")
 _ATTRIBUTES: Final = re.compile(rb"=>\s*(?=\{)")
@@ -83,7 +85,7 @@ def parse_query(text: bytes, space: Keyspace, index: Index, options: QueryOption
 
 
 class _Parser:
-    """Its methods return None for what has only stop words."""
+    """Its methods return None for bare stop words, which are dropped."""
 
     def __init__(self, text: bytes, space: Keyspace, index: Index, options: QueryOptions) -> None:
         self._scanner = Scanner(text, options.parameters, space.meter)
@@ -193,7 +195,7 @@ class _Parser:
         # In dialect 1 a field applies to all the words after it.
         condition = self._union(of_field=True) if self._options.dialect == 1 else self._single()
         self._fields = outer
-        return condition
+        return condition or NOTHING  # dropping it would widen a filter, also that of a deletion
 
     def _within(self, name: bytes) -> Condition:
         if len(self._clauses) >= VECTOR_CLAUSES_MAX:
@@ -221,6 +223,8 @@ class _Parser:
         word = normal_word(text)
         if marks.startswith(b"%"):
             scanner.expect(marks)
+            if len(word) > FUZZY_BYTES_MAX:
+                scanner.fail(b"a fuzzy word may have %d bytes" % FUZZY_BYTES_MAX)
             return expansion.similar(word, len(marks))
         is_prefix = scanner.take_adjacent(b"*")
         if marks or is_prefix:
@@ -228,17 +232,17 @@ class _Parser:
         if is_parameter and not WORD.fullmatch(text):
             return self._phrase(expansion, text) if text else self._empty(expansion, fields)
         if word in self._options.stop_words:
-            return None
+            return NOTHING if is_parameter else None
         language = self._options.language
         return expansion.exact(word) if language is None else expansion.stemmed(word, language)
 
-    def _phrase(self, expansion: Expansion, text: bytes) -> Condition | None:
+    def _phrase(self, expansion: Expansion, text: bytes) -> Condition:
         words: list[Condition] = []
         for word in words_of(text):
             self._scanner.meter.add(1)
             if word not in self._options.stop_words:
                 words.append(expansion.exact(word))
-        return Near(words, 0, True) if len(words) > 1 else words[0] if words else None
+        return Near(words, 0, True) if len(words) > 1 else words[0] if words else NOTHING
 
     def _empty(self, expansion: Expansion, fields: list[int]) -> Condition:
         if not any(INDEX_EMPTY in self._schema.fields[field].flags for field in fields):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -11,7 +12,7 @@ from balsadb.kv.documents.paths import CACHED_BYTES_MAX, parse_path
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import Arguments, search_error, unsupported
-from balsadb.kv.search.text import STOP_WORDS, WORD_BYTES_MAX, lowered
+from balsadb.kv.search.text import STOP_WORDS, lowered
 from balsadb.kv.search.vector_format import VectorFormat, parse_vector_format
 from balsadb.kv.store.pages import HASH, JSON
 
@@ -21,6 +22,7 @@ GEO: Final = b"GEO"
 TEXT: Final = b"TEXT"
 VECTOR: Final = b"VECTOR"
 STOP_WORDS_MAX: Final = 1_024
+STOP_WORD_BYTES_MAX: Final = 256
 FIELDS_MAX: Final = 1_024
 PREFIXES_MAX: Final = 64
 CASE_SENSITIVE: Final = b"CASESENSITIVE"
@@ -78,8 +80,11 @@ class Schema(msgspec.Struct, frozen=True, array_like=True):
     language: bytes = ENGLISH
 
     def find(self, name: bytes) -> int | None:
-        """Return the number of a field."""
-        return next((at for at, field in enumerate(self.fields) if field.name == name), None)
+        """Return the number of the field with a name, or else of the first with that identifier."""
+        named = (at for at, field in enumerate(self.fields) if field.name == name)
+        return next(
+            chain(named, (at for at, field in enumerate(self.fields) if field.identifier == name)), None
+        )
 
 
 def parse_schema(words: Arguments) -> Schema:
@@ -100,9 +105,9 @@ def parse_schema(words: Arguments) -> Schema:
             raise unsupported(option)
     if len(prefixes) > PREFIXES_MAX or max(map(len, prefixes)) > KEY_BYTES_MAX:
         raise search_error(b"ERR an index may have %d prefixes, each at most as long as a key" % PREFIXES_MAX)
-    if len(stop_words) > STOP_WORDS_MAX or any(len(word) > WORD_BYTES_MAX for word in stop_words):
+    if len(stop_words) > STOP_WORDS_MAX or any(len(word) > STOP_WORD_BYTES_MAX for word in stop_words):
         raise search_error(
-            b"ERR an index may have %d stop words of %d bytes" % (STOP_WORDS_MAX, WORD_BYTES_MAX)
+            b"ERR an index may have %d stop words of %d bytes" % (STOP_WORDS_MAX, STOP_WORD_BYTES_MAX)
         )
     return with_fields(Schema(kind, tuple(prefixes), (), tuple(map(lowered, stop_words)), language), words)
 

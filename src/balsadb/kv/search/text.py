@@ -10,7 +10,7 @@ from unicodedata import ucd_3_2_0
 
 WORD: Final = re.compile(rb"(?:[\w\x80-\xff]+|\\[^\0])++")
 """ASCII punctuation, white space and control characters end a word, unless a backslash escapes them."""
-WORD_BYTES_MAX: Final = 256
+WORD_BYTES_MAX: Final = 64 * 1024
 """Only this much of a word counts, in documents and in queries."""
 STOP_WORDS: Final = tuple(
     b"a is the an and are as at be but by for if in into it no not of on or such that their then there these "
