@@ -152,7 +152,8 @@ def started(column: str, programs: Path | None) -> Iterator[Store]:
 
 def others_p99_ms(store: Store, queries: Any, seconds: float) -> float:
     """Return the p99 of a write and a read, while other clients search without a pause."""
-    stop, took = threading.Event(), []
+    stop = threading.Event()
+    took: list[float] = []
 
     def search() -> None:
         with store.connect() as client:

@@ -57,6 +57,24 @@ def redis_ports():
     return (int(os.environ["SUITE_PORT"]),)
 """
 
+REDISVL_WITHOUT_DOCKER = """
+@pytest.fixture(scope="session", autouse=True)
+def redis_container():
+    pass
+
+@pytest.fixture(scope="session")
+def redis_url():
+    return f"redis://localhost:{os.environ['SUITE_PORT']}"
+"""
+
+OF_REDISVL = (
+    "aggregation async_search_index bulk_operations embedcache field_modifier_ordering_integration flow flow_async "
+    "key_separator_handling multi_field_sorting_integration multi_prefix query search_index search_results "
+    "skip_decode_fields_integration stopwords_integration text_query_weights_integration unf_noindex_integration "
+    "withsuffixtrie_integration"
+)
+"""redisvl's files of integration tests that need one server, and no model or API key."""
+
 LIMITS_WITHOUT_DOCKER = """
 del docker_services, host_ip_env
 
@@ -131,6 +149,15 @@ SUITES = (
             "redismod and not onlycluster",
         ),
         conftest=NOT_SHARDED,
+        of_modules=True,
+    ),
+    Suite(
+        "redisvl",
+        "redisvl",
+        "0.30.0",
+        f"{REDIS_PY} pytest-asyncio testcontainers",
+        tuple(f"tests/integration/test_{name}.py" for name in OF_REDISVL.split()),
+        conftest=REDISVL_WITHOUT_DOCKER,
         of_modules=True,
     ),
     Suite(

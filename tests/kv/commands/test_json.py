@@ -1,6 +1,7 @@
 """The JSON commands. redis-py's own tests of them are in `make suites`."""
 
 import dataclasses
+import tracemalloc
 
 import pytest
 
@@ -111,3 +112,19 @@ def test_an_older_level_knows_nothing_of_documents(fed):
         assert fed.machine.users.change(b"u", [rule], b"salt", 1) is None
     older.do("HSET h f v")
     assert len(older.machine.databases.kinds[0]) == 6
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [("$[*]." + "n" * 8_000, "1"), ("$[*].n", "[" + "1e15," * 150 + "1]")],
+    ids=["name", "numbers"],
+)
+def test_a_short_command_that_would_make_a_huge_document_is_refused_before_it_is_built(fed, path, value):
+    fed.machine.scale_limits(dataclasses.replace(CURRENT, value_bytes=2**20))
+    fed.do("JSON.SET d $ [" + "{}," * 2_500 + "{}]")
+    tracemalloc.start()
+    try:
+        assert "may have 1048576 bytes" in fed.do(f"JSON.SET d {path} {value}")
+        assert tracemalloc.get_traced_memory()[1] < 4 * 2**20
+    finally:
+        tracemalloc.stop()

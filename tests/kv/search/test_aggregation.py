@@ -105,6 +105,7 @@ def test_times_are_those_of_the_calendar(sales, seconds):
         ("* GROUPBY 1 @who APPLY @n AS x", "Property `n` not loaded"),
         ("* GROUPBY 0 REDUCE HLL 1 @n", "'HLL' is unknown or not supported"),
         ("* APPLY matched_terms() AS x", "'matched_terms' is unknown or not supported"),
+        ("* APPLY split(\"'%s'\") AS l GROUPBY 3 @l @l @l" % ("a," * 99), "too many combinations"),
         ("* APPLY @who*2 AS x", "Could not convert"),
         ("* APPLY " + "(" * 200 + " AS x", "128 levels"),
         ("* LOAD 1 @who" + " APPLY \"format('%s%s',@who,@who)\" AS who" * 30, "a string of 16777216 bytes"),
@@ -122,7 +123,12 @@ def test_memory_is_bounded_and_grows_only_with_what_a_step_keeps(fed, monkeypatc
         fed.batch(*[f"HSET {at} n {at}" for at in range(first, first + 100)])
     assert aggregate(fed, "* SORTBY 2 @n DESC LIMIT 0 1") == [["1499"]]
     assert aggregate(fed, "* GROUPBY 0 REDUCE MAX 1 @n") == [["1499"]]
-    for text in "* SORTBY 1 @n", "* GROUPBY 1 @n", "* LOAD 1 @n":
+    for text in (
+        "* SORTBY 1 @n",
+        "* GROUPBY 1 @n",
+        "* LOAD 1 @n",
+        "@n==1 LOAD 5997 " + " ".join(f"n AS a{at}" for at in range(1_999)),
+    ):
         assert "may hold 100000 bytes" in aggregate(fed, text)
 
 
@@ -133,13 +139,19 @@ def test_a_cursor_reads_one_state_and_repeats_a_page_rather_than_skip_it(sales):
     assert sales.read(f"FT.CURSOR READ i {cursor}") == [second, following]
     assert (first, second) == ([4, [b"__key", b"a"]], [4, [b"__key", b"b"]])
     assert sales.read(f"FT.CURSOR READ i {following} COUNT 9") == [[4, [b"__key", b"c"], [b"__key", b"d"]], 0]
-    assert "Cursor not found" in sales.read(f"FT.CURSOR READ i {following}")
+    assert sales.read(f"FT.CURSOR READ i {following} COUNT 9")[0][1:] == [[b"__key", b"c"], [b"__key", b"d"]]
+    assert "Cursor not found" in sales.read(f"FT.CURSOR READ i {cursor}")
 
 
 def test_a_cursor_belongs_to_its_user_and_ends_when_idle_or_deleted(sales):
     assert sales.machine.users.change(b"u", b"on +@search ~a".split(), b"salt", 1) is None
     brief, long = (sales.read(f"FT.AGGREGATE i * WITHCURSOR COUNT 1 MAXIDLE {ms}")[1] for ms in (10, 99_999))
     assert "Cursor not found" in sales.read(f"ACL.AS u 1 0 FT.CURSOR READ i {long}")
+    own = sales.read("ACL.AS u 1 0 FT.AGGREGATE i * APPLY split('a,b') AS x GROUPBY 1 @x WITHCURSOR COUNT 1")[
+        1
+    ]
+    sales.machine.users.change(b"u", [b"resetkeys"], b"salt", 2)
+    assert "Cursor not found" in sales.read(f"ACL.AS u 1 0 FT.CURSOR READ i {own}")
     sales.batch()
     assert "Cursor not found" in sales.read(f"FT.CURSOR READ i {brief}")
-    assert (sales.read(f"FT.CURSOR DEL i {long}"), sales.machine.state.search_cache.cursors) == ("+OK", {})
+    assert [sales.read(f"FT.CURSOR DEL i {long}")[:11] for _ in range(2)] == ["+OK", "-ERR Cursor"]

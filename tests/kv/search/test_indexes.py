@@ -71,6 +71,7 @@ def test_a_query_finds_its_documents(shop, query, options, found):
         ("@tags:{$none}", "", "No such parameter"),
         ("ismissing(@price)", "", "INDEXMISSING"),
         ("(" * 129 + "*" + ")" * 129, "", "128 levels"),
+        ("(@tags:{x} | * " * 99 + "*" + ")=>{$weight: 2}" * 99, "SLOP 1", "128 levels"),
         ("*", "HIGHLIGHT", "'HIGHLIGHT' is unknown or not supported"),
         ("*", "DIALECT 3", "DIALECT 1 and 2"),
     ],

@@ -6,6 +6,7 @@ import math
 import pytest
 
 from balsadb.kv.protocol.limits import CURRENT
+from balsadb.kv.search import expansion
 from balsadb.kv.search.expansion import _english_prefix, _stemmer, edit_distance
 from balsadb.kv.search.schema import LANGUAGES
 from balsadb.kv.search.text import words_of
@@ -50,6 +51,9 @@ def find(fed, query, options=""):
         ('"the" garden', "", ""),
         ("$word garden", "PARAMS 2 word the", ""),
         ('-@title:"the"', "", "abcd"),
+        ('"garden small"=>{$inorder: true}', "", ""),
+        ("-@body:small garden", "", ""),
+        ("@title:die @body:small | tulips", "", "a"),
         ("garden-wild", "", "b"),
         ("run", "", "ab"),
         ("running", "", "abc"),
@@ -107,6 +111,29 @@ def test_a_word_leaves_the_vocabulary_with_its_last_document(fed):
     assert (fed.read("FT.INFO i")["+num_terms"], find(fed, "*wo")) == (2, "b")
     fed.do("DEL a b")
     assert fed.read("FT.INFO i")["+num_terms"] == 0
+
+
+def test_an_expansion_beyond_the_limit_tests_each_word(books, monkeypatch):
+    monkeypatch.setattr(expansion, "LISTED_MAX", 4)
+    assert sorted(find(books, "*e*")) == list("abcd")
+    assert "may have 4 words" in find(books, "one two three four five")
+
+
+def test_the_forms_of_a_word_in_one_document_count_as_one_document(fed):
+    fed.batch(
+        "FT.CREATE i SCHEMA t TEXT", "HSET a t run,runs,running", "HSET b t walk,walk,walk", "HSET c t x"
+    )
+    _, _, one, _, other = fed.read("FT.SEARCH i run|walk NOCONTENT WITHSCORES")
+    assert one == other
+
+
+def test_a_change_of_another_field_reads_no_text_again(fed):
+    fed.batch(f"FT.CREATE i {SCHEMA}", "HSET a n 1 title " + "word," * 5_000)
+    before = fed.machine.meter.units
+    fed.do("HINCRBY a views 1")
+    assert fed.machine.meter.units - before < 500
+    fed.do("HINCRBY a n 1")
+    assert find(fed, "word @n==2") == "a"
 
 
 def test_long_words_with_the_same_beginning_differ(fed):

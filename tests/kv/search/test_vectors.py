@@ -87,6 +87,12 @@ def test_near_vectors_far_from_zero_are_told_apart(fed):
     assert ask(fed, "*=>[KNN 1 @v $q AS d]", (10_010, 10_000)) == {"80": 0}
 
 
+def test_a_long_vector_is_within_any_range_of_itself(fed):
+    create(fed, 32_768)
+    store(fed, [[1.3] * 32_768])
+    assert ask(fed, "@v:[VECTOR_RANGE 0 $q]=>{$YIELD_DISTANCE_AS: d}", [1.3] * 32_768) == {"0": 0}
+
+
 def test_vectors_that_are_no_numbers_come_last(fed):
     create(fed, 2, "COSINE")
     store(fed, [(np.nan, 1), (0, 0), (1e30, 1e30), (1e-30, 0), (-1, 0)])
@@ -176,6 +182,10 @@ def test_codes_are_used_only_where_a_sample_shows_their_recall(fed, monkeypatch,
         hits += len(set(map(str, expected)) & set(ask(fed, "*=>[KNN 10 @v $q AS d]", point)))
     [table] = fed.machine.state.search_cache.vectors.values()
     assert (table.blocks[0].codes is not None, hits >= 196) == (is_clustered, True)
+    dense = vectors[0] + 9 + rng.normal(size=(300, 128))  # too few for a new sample
+    store(fed, dense[1:], 2_500)
+    expected = 2_500 + np.argsort(((dense[1:] - dense[0]) ** 2).sum(axis=1))[:10]
+    assert set(ask(fed, "*=>[KNN 10 @v $q AS d]", dense[0])) == set(map(str, expected))
 
 
 @pytest.mark.parametrize(

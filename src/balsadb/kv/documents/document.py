@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from balsadb.kv.documents.paths import Path
 from balsadb.kv.documents.selection import STEPS_MIN, Node, Selection
-from balsadb.kv.documents.text import Codec
+from balsadb.kv.documents.text import WINDOW_BYTES, Codec
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.database_view import RecordSpace
@@ -104,12 +104,13 @@ class Document:
         self.is_changed = True
         self._added += size
         self._check_size(self._added // 2)
-        if self.codec.large:
+        if self.codec.large or self._added > WINDOW_BYTES:
             self.codec.large.update([id(outer.value) for outer in node.ancestors()])
 
     def put(self, node: Node, value: Any, size: int = 0) -> None:
         """Replace a value by one whose text has about `size` bytes."""
-        self.grow(node, size)
+        is_new = isinstance(node.key, str) and node.parent is not None and node.key not in node.parent.value
+        self.grow(node, size + (len(node.key) if is_new else 0))
         node.value = value
         if node.parent is not None:
             node.parent.value[node.key] = value
@@ -130,7 +131,7 @@ class Document:
 
     def encoded(self) -> bytes:
         """Return the text after the changes. Raises CommandFailed if it is too long or too deep."""
-        text = self.codec.encode(self.root.value)
+        text = self.codec.encode(self.root.value, self._check_size)
         self._check_size(len(text))
         self.codec.check_depth(text)
         return text

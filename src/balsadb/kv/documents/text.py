@@ -6,7 +6,7 @@ msgspec does the work, but can't be suspended. So a long text is decoded and enc
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import accumulate, islice
 from typing import Any, Final
 
@@ -121,23 +121,35 @@ class Codec:
                         cut -= 1
                         yield at + place
 
-    def encode(self, value: Any) -> bytes:
-        """Return the compact text of a value."""
-        if id(value) not in self.large or type(value) not in (list, dict):
-            text = encode(value)
+    def encode(self, value: Any, check: Callable[[int], None] = lambda size: None) -> bytes:
+        """Return the compact text of a value. `check` gets a growing lower bound of its size meanwhile."""
+        size = 0
+
+        def encode_small(small: Any) -> bytes:
+            nonlocal size
+            text = encode(small)
+            size += max(0, len(text) - 2)
             self.meter.add(len(text) // _UNIT_BYTES)
+            check(size)
             return text
+
+        return self._encode(value, encode_small)
+
+    def _encode(self, value: Any, encode_small: Callable[[Any], bytes]) -> bytes:
+        if id(value) not in self.large or type(value) not in (list, dict):
+            return encode_small(value)
         is_array, parts = type(value) is list, []
         items = iter(value if is_array else value.items())
         while some := list(islice(items, _SLICE_ITEMS)):
             self.meter.add(1)
             if self.large.isdisjoint(map(id, some if is_array else [pair[1] for pair in some])):
-                parts.append(encode(some if is_array else dict(some))[1:-1])
-                self.meter.add(len(parts[-1]) // _UNIT_BYTES)
+                parts.append(encode_small(some if is_array else dict(some))[1:-1])
             elif is_array:
-                parts += map(self.encode, some)
+                parts += [self._encode(child, encode_small) for child in some]
             else:
-                parts += [b"%b:%b" % (encode(name), self.encode(child)) for name, child in some]
+                parts += [
+                    b"%b:%b" % (encode_small(name), self._encode(child, encode_small)) for name, child in some
+                ]
         return (b"[%b]" if is_array else b"{%b}") % b",".join(parts)
 
 

@@ -20,8 +20,8 @@ class Condition:
 
     size = 1
     """How many conditions this one consists of."""
-    is_always = False
-    """True if every document is known to meet it."""
+    depth = 1
+    """How deep they are nested."""
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether a document meets the condition."""
@@ -41,7 +41,6 @@ class Condition:
 
 
 EVERYTHING: Final = Condition()
-EVERYTHING.is_always = True
 
 
 class Source(Condition):
@@ -136,7 +135,7 @@ class Not(Condition):
 
     def __init__(self, inner: Condition) -> None:
         self._inner = inner
-        self.size = 1 + inner.size
+        self.size, self.depth = 1 + inner.size, 1 + inner.depth
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether the inner condition fails."""
@@ -146,10 +145,9 @@ class Not(Condition):
 class Optional(Condition):
     """Met by every document. Those that meet the inner condition score higher."""
 
-    is_always = True
-
     def __init__(self, inner: Condition) -> None:
         self._inner = inner
+        self.depth = 1 + inner.depth
 
     def score(self, row: Row, scorer: Scorer) -> float:
         """Return the inner condition's score if it holds."""
@@ -162,11 +160,14 @@ class AllOf(Condition):
     def __init__(self, parts: list[Condition], weight: float = 1.0) -> None:
         self.parts, self.weight = parts, weight
         self.size = sum(part.size for part in parts)
-        self.is_always = all(part.is_always for part in parts)
+        self.depth = 1 + max(part.depth for part in parts)
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether all parts hold."""
-        return all(part.holds(row, meter) for part in self.parts)
+        for part in self.parts:  # noqa: SIM110 - a generator would double the depth of the stack
+            if not part.holds(row, meter):
+                return False
+        return True
 
     def narrowest(self, index: Index, meter: WorkMeter) -> Source | None:
         """Return what the most selective part has."""
@@ -191,11 +192,14 @@ class AnyOf(Condition):
         if plain:
             self._parts.insert(0, Terms([one for part in plain for one in part.ranges]))
         self.size = sum(part.size for part in self._parts)
-        self.is_always = any(part.is_always for part in parts)
+        self.depth = 1 + max(part.depth for part in parts)
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether any part holds."""
-        return any(part.holds(row, meter) for part in self._parts)
+        for part in self._parts:  # noqa: SIM110
+            if part.holds(row, meter):
+                return True
+        return False
 
     def narrowest(self, index: Index, meter: WorkMeter) -> Source | None:
         """Return the ranges of all parts."""

@@ -7,6 +7,7 @@ from functools import cache
 from itertools import pairwise
 from typing import Any, Final, TypeAlias
 
+from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import ENGLISH, NO_STEM
 from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
@@ -16,16 +17,21 @@ from balsadb.kv.store.work_meter import WorkMeter
 
 DISTANCE_MAX: Final = 3
 FUZZY_BYTES_MAX: Final = 128
+LISTED_MAX: Final = 65_536
+"""Once a query's expansions have listed this many terms, further ones test each word of a document."""
 _Test: TypeAlias = Callable[[bytes], bool]
 
 
 class Expansion:
-    """Makes the conditions for words in some TEXT fields."""
+    """Makes the conditions for the words of one query."""
 
-    def __init__(self, index: Index, fields: list[int], meter: WorkMeter) -> None:
+    def __init__(self, index: Index, meter: WorkMeter) -> None:
         self._index = index
-        self._fields = fields
         self._meter = meter
+        self.fields: list[int] = []
+        """The TEXT fields of the next word."""
+        self._listed = 0
+        """How many terms and prefixes the conditions have."""
 
     def exact(self, word: bytes) -> Word:
         """Return the condition for a word as it is."""
@@ -33,17 +39,25 @@ class Expansion:
 
     def prefixed(self, prefix: bytes) -> Word:
         """Return the condition for the words that begin with a prefix."""
-        self._meter.add(len(self._fields))
-        return Word([_range(words_in(field) + prefix) for field in self._fields])
+        self._count_fields()
+        return Word([_range(words_in(field) + prefix) for field in self.fields])
+
+    def _count_fields(self) -> None:
+        self._meter.add(len(self.fields))
+        self._listed += len(self.fields)
+        if self._listed > 2 * LISTED_MAX:
+            raise search_error(
+                b"ERR a query may have %d words, counted for each of their fields" % LISTED_MAX
+            )
 
     def containing(self, part: bytes, at_end: bool) -> Word:
         """Return the condition for the words that have a part, anywhere or at their end."""
-        return self._passing(self._fields, b"", lambda word: word.endswith(part) if at_end else part in word)
+        return self._passing(self.fields, b"", lambda word: word.endswith(part) if at_end else part in word)
 
     def stemmed(self, word: bytes, language: bytes) -> Word:
         """Return the condition for the words with the same stem, in the fields that are not NOSTEM."""
         stem_of, fields = _stemmer(language), self._index.schema.fields
-        stem, stemming = stem_of(word), [one for one in self._fields if NO_STEM not in fields[one].flags]
+        stem, stemming = stem_of(word), [one for one in self.fields if NO_STEM not in fields[one].flags]
         prefix = _english_prefix(stem) if language == ENGLISH else b""
         return self._passing(stemming, prefix, lambda other: stem_of(other) == stem, word)
 
@@ -61,7 +75,7 @@ class Expansion:
             meter.add(1 + len(theirs) * len(letters) // 16)
             return edit_distance(letters, theirs) <= distance
 
-        return self._passing(self._fields, b"", is_similar)
+        return self._passing(self.fields, b"", is_similar)
 
     def _passing(self, fields: list[int], prefix: bytes, test: _Test, exact: bytes | None = None) -> Word:
         """Return the condition for the word `exact`, and the words in `fields` that pass a test."""
@@ -71,13 +85,24 @@ class Expansion:
             word = term[FIELD_BYTES : -len(WORD_END)]
             return word == exact or (field_of(term) in fields and word.startswith(prefix) and test(word))
 
-        if self._index.unindexed is not None:  # the vocabulary lacks the words of the remaining keys
+        # The vocabulary of an unfinished index lacks the words of the remaining keys.
+        listed = self._list(fields, prefix, test) if self._index.unindexed is None else None
+        if listed is None:
+            self._count_fields()
             return Word([*ranges, *[_range(words_in(field) + prefix) for field in fields]], passes)
+        return Word([*ranges, *map(_range, listed)])
+
+    def _list(self, fields: list[int], prefix: bytes, test: _Test) -> list[bytes] | None:
+        """Return the vocabulary's terms whose words pass a test; None if the query has too many."""
+        found: list[bytes] = []
         for field in fields:
             for terms in self._index.vocabulary(words_in(field) + prefix):
                 self._meter.add(len(terms) // 2)
-                ranges += [_range(term) for term in terms if test(term[FIELD_BYTES : -len(WORD_END)])]
-        return Word(ranges)
+                found += [term for term in terms if test(term[FIELD_BYTES : -len(WORD_END)])]
+                if self._listed + len(found) > LISTED_MAX:
+                    return None
+        self._listed += len(found)
+        return found
 
 
 def _range(prefix: bytes) -> Range:

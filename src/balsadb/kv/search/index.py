@@ -116,14 +116,19 @@ class Index:
             self._space.count_kind(UNFINISHED_INDEX, -1)
         _count_bytes(self._space, self.size - size)
 
-    def update(self, key: bytes, row: Row | None, is_document: bool) -> None:
-        """Give a key its new row, or none. Only the entries that differ are written."""
+    def lookup(self, key: bytes) -> tuple[bool, Row | None]:
+        """Return whether a key is one of the documents, and its row if it could be indexed."""
         number = self._numbers.get(key)
-        old = None if number is ABSENT or not number else self.row(number)
+        return number is not ABSENT, None if number is ABSENT or not number else self.row(number)
+
+    def update(self, key: bytes, before: tuple[bool, Row | None], row: Row | None, is_document: bool) -> None:
+        """Replace what `lookup` has returned for a key. Only the entries that differ are written."""
+        was_document, old = before
+        number = 0 if old is None else old.number
         if row is not None and old is not None:
             row.number = number
             row.vectors = {name: old.vectors.get(name, data) for name, data in row.vectors.items()}
-        if row == old and is_document == (number is not ABSENT):
+        if row == old and is_document == was_document:
             return
         size, space = self._own(), self._space
         if old is None and row is not None:

@@ -22,7 +22,7 @@ from balsadb.kv.search.conditions import EVERYTHING, NOTHING, AllOf, AnyOf, Cond
 from balsadb.kv.search.expansion import DISTANCE_MAX, FUZZY_BYTES_MAX, Expansion
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.options import QueryOptions, check_unlogged
-from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
+from balsadb.kv.search.scanner import NESTING_MAX, PARAMETER, QUOTED, Scanner
 from balsadb.kv.search.schema import INDEX_EMPTY, NO_INDEX, TEXT
 from balsadb.kv.search.scoring import Scorer
 from balsadb.kv.search.terms import Row
@@ -60,7 +60,6 @@ _ATTRIBUTES: Final = re.compile(rb"=>\s*(?=\{)")
 _SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
 _FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
 _VECTOR_RANGE: Final = re.compile(rb"VECTOR_RANGE\b", re.IGNORECASE)
-_OF_OTHER_FIELDS: Final = re.compile(rb"[-~(|\s]*+(?:@|ismissing\(|\*(?![\w\x80-\xff\\$]))")
 
 
 @dataclass
@@ -93,8 +92,9 @@ class _Parser:
         self._index = index
         self._schema = index.schema
         self._options = options
-        self._fields = options.fields
-        """The fields of the words that come next."""
+        self._fields = self._group_fields = options.fields
+        """The fields of the words that come next, and those at the start of their parentheses."""
+        self._expansion = Expansion(index, space.meter)
         self._clauses: list[VectorClause] = []
         self._has_words = False
 
@@ -114,17 +114,19 @@ class _Parser:
 
     # ------------------------------------------------------------------ combinations
 
-    def _union(self, of_field: bool = False) -> Condition | None:
-        """Parse up to a closing parenthesis or the end; with `of_field`, also up to the next field."""
-        scanner = self._scanner
+    def _union(self) -> Condition | None:
+        """Parse up to a closing parenthesis or the end."""
+        scanner, outer = self._scanner, self._group_fields
+        self._group_fields = self._fields
         groups = [[self._single()]]
         while True:
             scanner.match(_PUNCTUATION)
-            if scanner.sees(_END) or (of_field and scanner.sees(_OF_OTHER_FIELDS)):
+            if scanner.sees(_END):
                 break
             if scanner.take(b"|"):
                 groups.append([])
             groups[-1].append(self._single())
+        self._fields, self._group_fields = self._group_fields, outer
         parts = [self._intersection(kept) for group in groups if (kept := [one for one in group if one])]
         return AnyOf(parts) if len(parts) > 1 else parts[0] if parts else None
 
@@ -153,10 +155,16 @@ class _Parser:
                 condition = EVERYTHING
             else:
                 condition = self._text()
-        return self._attributed(condition) if scanner.match(_ATTRIBUTES) else condition
+        condition = self._attributed(condition) if scanner.match(_ATTRIBUTES) else condition
+        if condition is not None and condition.depth > NESTING_MAX:
+            scanner.fail_for_depth()
+        return condition
 
     def _attributed(self, condition: Condition | None) -> Condition | None:
-        weight, slop, in_order = 1.0, ANY_SLOP, False
+        slop, in_order = (
+            (condition.slop, condition.in_order) if isinstance(condition, Near) else (ANY_SLOP, False)
+        )
+        weight = 1.0
         for name, value in parse_attributes(self._scanner):
             number = parse_score(value)
             if isinstance(condition, Within) and name != b"WEIGHT":
@@ -179,6 +187,7 @@ class _Parser:
 
     def _of_field(self, name: bytes) -> Condition | None:
         scanner, schema, names = self._scanner, self._schema, [name]
+        self._fields = self._group_fields
         if operator := scanner.match(_COMPARISON):
             return parse_comparison(scanner, schema, name, operator)
         while scanner.take(b"|"):
@@ -191,10 +200,10 @@ class _Parser:
             return (
                 self._within(name) if scanner.match(_VECTOR_RANGE) else parse_brackets(scanner, schema, name)
             )
-        outer, self._fields = self._fields, sorted({field_number(schema, one, TEXT) for one in set(names)})
-        # In dialect 1 a field applies to all the words after it.
-        condition = self._union(of_field=True) if self._options.dialect == 1 else self._single()
-        self._fields = outer
+        self._fields = sorted({field_number(schema, one, TEXT) for one in dict.fromkeys(names)})
+        condition = self._single()
+        if self._options.dialect > 1:  # in dialect 1 a field applies to the words after it too
+            self._fields = self._group_fields
         return condition or NOTHING  # dropping it would widen a filter, also that of a deletion
 
     def _within(self, name: bytes) -> Condition:
@@ -213,7 +222,8 @@ class _Parser:
         if scanner.sees(WILDCARD):
             scanner.fail(NO_WILDCARDS)
         check_unlogged(self._space, b"a search by words")
-        self._has_words, expansion = True, Expansion(self._index, fields, scanner.meter)
+        self._has_words, expansion = True, self._expansion
+        expansion.fields = fields
         if quoted := scanner.match(QUOTED):
             return (
                 self._phrase(expansion, quoted[1:-1]) if len(quoted) > 2 else self._empty(expansion, fields)

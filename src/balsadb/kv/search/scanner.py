@@ -42,6 +42,10 @@ class Scanner:
         words = b"%d" % self._at, self._text[self._at : self._at + 16], problem
         raise search_error(b"ERR Syntax error at offset %b near '%b': %b", *words)
 
+    def fail_for_depth(self) -> NoReturn:
+        """Raise the error for what is nested too deep."""
+        self.fail(b"conditions may be nested %d levels deep" % NESTING_MAX)
+
     def _skip_space(self) -> None:
         self._at = _SPACE.match(self._text, self._at).end()  # type: ignore[union-attr]  # it always matches
 
@@ -104,6 +108,6 @@ class Scanner:
         self.meter.add(2)
         self._nesting += 1
         if self._nesting > NESTING_MAX:
-            self.fail(b"conditions may be nested %d levels deep" % NESTING_MAX)
+            self.fail_for_depth()
         yield
         self._nesting -= 1

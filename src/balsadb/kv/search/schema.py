@@ -79,6 +79,11 @@ class Schema(msgspec.Struct, frozen=True, array_like=True):
     stop_words: tuple[bytes, ...] = STOP_WORDS
     language: bytes = ENGLISH
 
+    @property
+    def has_text(self) -> bool:
+        """Tell whether any field is of the type TEXT."""
+        return any(field.type == TEXT for field in self.fields)
+
     def find(self, name: bytes) -> int | None:
         """Return the number of the field with a name, or else of the first with that identifier."""
         named = (at for at, field in enumerate(self.fields) if field.name == name)

@@ -37,8 +37,8 @@ class Scorer:
         """Return the score of a union."""
         return max(scores, default=0.0) if self._name == b"DISMAX" else sum(scores)
 
-    def word(self, row: Row, places: set[int], entries: int) -> float:
-        """Return the score for a word that has `entries` in the index, and some places in a row's terms."""
+    def word(self, row: Row, places: set[int], documents: int) -> float:
+        """Return the score for a word that is in some documents, and at some places in a row's terms."""
         if row is not self._row:
             self._row, self._counts = row, Counter(row.words)
             self._length = len(row.words) - self._counts.pop(GAP, 0)
@@ -47,7 +47,7 @@ class Scorer:
         frequency = sum(fields[field_of(row.terms[at])].weight * counts[at] for at in places)
         if not frequency or self._name == b"DISMAX":
             return frequency
-        having = min(max(1, entries), self._documents)
+        having = min(max(1, documents), self._documents)
         if self._name.startswith(b"TFIDF"):
             norm = length if self._name.endswith(b"DOCNORM") else max(counts.values())
             return frequency / norm * log2(1 + self._documents / having)

@@ -50,7 +50,7 @@ TERM_BYTES_MAX: Final = 1024 * 1024
 TEXT_BYTES_MAX: Final = 8 * 1024 * 1024
 """A document with more terms, more bytes of tags and numbers, or more of text and vectors, is not indexed."""
 GAP: Final = -1
-"""Stands between two texts in `Row.words`."""
+"""Stands between two texts in `Row.words`, so that no phrase spans them."""
 TAG_END: Final = b"\0\0"
 WORD_END: Final = b"\0"
 FIELD_BYTES: Final = 3
@@ -75,6 +75,8 @@ class Row(msgspec.Struct, array_like=True, gc=False):
     """By field number and digest: each vector's serial number, or its bytes until the row is stored."""
     number: int = 0
     """0 until the row is stored."""
+    digest: bytes = b""
+    """Of the indexed values, if the index has a TEXT field. While it is the same, no text is read again."""
 
     @property
     def length(self) -> int:
@@ -126,10 +128,12 @@ def parse_place(longitude: bytes, latitude: bytes) -> Place | None:
     return (across or 0.0, up or 0.0) if is_valid else None
 
 
-def row_of(space: RecordSpace, key: bytes, schema: Schema, value: Collection) -> Row | None:
-    """Return the row of a hash or JSON document; None if it can't be indexed."""
+def row_of(
+    space: RecordSpace, key: bytes, schema: Schema, value: Collection, old: Row | None = None
+) -> Row | None:
+    """Return the row of a hash or JSON document, which may be its `old` one; None if it can't be indexed."""
     try:
-        return _RowBuilder(space, schema, value).build(key)
+        return _RowBuilder(space, schema, value).build(key, old)
     except (_Unfit, CommandFailed):
         return None
 
@@ -146,7 +150,10 @@ class _RowBuilder:
         self._vectors: dict[bytes, int | bytes] = {}
         self._term_bytes = self._text_bytes = 0
 
-    def build(self, key: bytes) -> Row:
+    def build(self, key: bytes, old: Row | None) -> Row:
+        digest = self._digest() if self._schema.has_text else b""
+        if old is not None and digest and digest == old.digest:
+            return old
         for number, field in enumerate(self._schema.fields):
             values = self._values(field)
             if not values and INDEX_MISSING in field.flags:
@@ -161,7 +168,19 @@ class _RowBuilder:
         terms = sorted(self._terms)
         places = {term: place for place, term in enumerate(terms)} if self._words else {}
         words = convert(self._space.meter, self._words, lambda some: [places.get(term, GAP) for term in some])
-        return Row(key, terms, words, self._vectors)
+        return Row(key, terms, words, self._vectors, digest=digest)
+
+    def _digest(self) -> bytes:
+        digest, size = blake2b(b"".join(self._terms), digest_size=16), 0
+        for number, field in enumerate(self._schema.fields):
+            for value in () if field.type == TEXT and NO_INDEX in field.flags else self._values(field):
+                is_array = field.vector is not None and type(value) is list
+                data = (field.vector and field.vector.pack(value)) or b"" if is_array else _text(value)
+                if (size := size + len(data)) > TEXT_BYTES_MAX + TERM_BYTES_MAX:
+                    raise _Unfit
+                self._space.look(1 + len(data) // 4_096)
+                digest.update(b"%d %d %d " % (number, type(value) is str, len(data)) + data)
+        return digest.digest()
 
     def _values(self, field: Field) -> list[Any]:
         """Return a field's values, without nulls and empty vectors. An array stands for its elements."""

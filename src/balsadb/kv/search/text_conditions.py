@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import accumulate
 from typing import Final
 
+from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.conditions import AllOf, Condition, Terms
 from balsadb.kv.search.scoring import Scorer
-from balsadb.kv.search.terms import GAP, Row
+from balsadb.kv.search.terms import Row
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import SLICE_ITEMS
 
 ANY_SLOP: Final = 2**62
-_GAP_POSITIONS: Final = 100
-"""The distance between two texts of a document."""
+_POSITIONS_MAX: Final = 5_000_000
+"""More than a document has words."""
+_COUNTED_MAX: Final = 4_096
+"""A word with more entries is taken to be in as many documents, since counting them would be slow."""
 
 
 class Word(Terms):
     """A word of a query, in any of its forms and fields."""
+
+    _documents: int | None = None
 
     def word_places(self, row: Row, meter: WorkMeter) -> set[int]:
         """Return the places of the terms that are this word."""
@@ -26,7 +30,11 @@ class Word(Terms):
 
     def score(self, row: Row, scorer: Scorer) -> float:
         """Score all forms as one word."""
-        return scorer.word(row, self.word_places(row, scorer.meter), self.count(scorer.index))
+        if self._documents is None:
+            self._documents = self.count(scorer.index)
+            if self._documents <= _COUNTED_MAX:
+                self._documents = len(set(memoryview(self.numbers(scorer.index)).cast("Q")))
+        return scorer.word(row, self.word_places(row, scorer.meter), self._documents)
 
 
 class Near(AllOf):
@@ -34,27 +42,35 @@ class Near(AllOf):
 
     def __init__(self, parts: list[Condition], slop: int, in_order: bool, weight: float = 1.0) -> None:
         super().__init__(parts, weight)
-        self._slop, self._in_order = slop, in_order
+        self.slop, self.in_order = slop, in_order
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether all parts hold, and those that are words are near each other."""
         if not super().holds(row, meter):
             return False
-        words = [places for part in self.parts if (places := part.word_places(row, meter)) is not None]
-        if len(words) < 2:
+        positions: list[list[int]] = []
+        known: dict[frozenset[int], list[int]] = {}
+        size = 0
+        for part in self.parts:
+            if (places := part.word_places(row, meter)) is not None:
+                if (key := frozenset(places)) not in known:
+                    known[key] = _positions(row, places, meter)
+                    if (size := size + len(key) + len(known[key])) > _POSITIONS_MAX:
+                        raise search_error(
+                            b"ERR the words of a phrase or SLOP match too often in one document"
+                        )
+                positions.append(known[key])
+        if len(positions) < 2:
             return True
-        meter.add(len(row.words) // 64)
-        every = list(accumulate([_GAP_POSITIONS if word == GAP else 1 for word in row.words]))
-        positions = [_positions(row, every, places, meter) for places in words]
-        span = self._slop + len(words) - 1
-        return all(positions) and (_follow if self._in_order else _gather)(positions, span, meter)
+        span = self.slop + len(positions) - 1
+        return all(positions) and (_follow if self.in_order else _gather)(positions, span, meter)
 
 
-def _positions(row: Row, every: list[int], places: set[int], meter: WorkMeter) -> list[int]:
+def _positions(row: Row, places: set[int], meter: WorkMeter) -> list[int]:
     found: list[int] = []
-    for start in range(0, len(every), SLICE_ITEMS):
+    for start in range(0, len(row.words), SLICE_ITEMS):
         some = row.words[start : start + SLICE_ITEMS]
-        found += [every[at] for at, word in enumerate(some, start) if word in places]
+        found += [at for at, word in enumerate(some, start) if word in places]
         meter.add(1 + len(some) // 64)
     return found
 

@@ -55,11 +55,12 @@ def _index_key(space: Keyspace, index: Index, schema: Schema, key: bytes) -> int
     """Bring a key's row up to date, and return the size of the document."""
     space.meter.add(8)
     value = stored_document(space, key, schema)
-    row = None if value is None else row_of(space, key, schema, value)
-    if row is not None:
+    was_document, old = index.lookup(key)
+    row = None if value is None else row_of(space, key, schema, value, old)
+    if row is not None and row is not old:
         vectors = sum(len(data) for data in row.vectors.values() if isinstance(data, bytes))
         space.spent += 2 * (len(key) + sum(map(len, row.terms)) + len(row.words)) + vectors
-    index.update(key, row, value is not None)
+    index.update(key, (was_document, old), row, value is not None)
     return 0 if value is None else len(value)
 
 

@@ -17,6 +17,7 @@ from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX, Values, shown
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.results import named_fields, resp3_reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.work_meter import WorkMeter
 
 COUNT: Final = 1_000
 """The rows of a page, by default."""
@@ -28,23 +29,28 @@ _PAGES: Final = 1 << 12
 
 @dataclass
 class _Cursor:
-    owner: tuple[int, int, bytes]
-    """The generation, the index's id, and the user."""
+    owner: tuple[object, ...]
+    """The generation, the index's id, and the user with its key patterns."""
     rows: list[bytes]
     size: int
     total: int
     count: int
     idle_ms: int
     deadline_ms: int = 0
+    """0 until the next cursor command, since the aggregation does not know how long it has taken."""
+    is_done: bool = False
+    """True once only the last page is kept, for a retry."""
     page: int = 0
     start: int = 0
     end: int = 0
     """The number of the page that was read last, and its places in `rows`."""
 
 
-def pack_row(row: Values) -> bytes:
+def pack_row(row: Values, meter: WorkMeter) -> bytes:
     """Return a row in the compact form in which a result holds it."""
-    return msgspec.msgpack.encode([word for name, value in row.items() for word in (name, shown(value))])
+    return msgspec.msgpack.encode(
+        [word for name, value in row.items() for word in (name, shown(value, meter))]
+    )
 
 
 def page_of(space: Keyspace, total: int, rows: list[bytes]) -> Reply:
@@ -60,15 +66,28 @@ def page_of(space: Keyspace, total: int, rows: list[bytes]) -> Reply:
     return ByProtocol(flat, resp3_reply(total, results))
 
 
-def _owner(space: Keyspace, index: int) -> tuple[int, int, bytes]:
-    return space.generation, index, b"" if space.caller is None else space.caller.user.name
+def _owner(space: Keyspace, index: int) -> tuple[object, ...]:
+    user = None if space.caller is None else space.caller.user
+    return space.generation, index, user and (user.name, user.born, user.patterns)
 
 
 def _open_cursors(space: Keyspace) -> dict[int, _Cursor]:
     cursors: dict[int, _Cursor] = space.state.search_cache.cursors
-    for number in [number for number, cursor in cursors.items() if cursor.deadline_ms < space.now_ms]:
-        del cursors[number]
+    for number, cursor in list(cursors.items()):
+        cursor.deadline_ms = cursor.deadline_ms or space.now_ms + cursor.idle_ms
+        if cursor.deadline_ms < space.now_ms:
+            del cursors[number]
     return cursors
+
+
+def _make_room(cursors: dict[int, _Cursor], size: int) -> None:
+    size += sum(one.size for one in cursors.values())
+    done = [number for number, one in reversed(cursors.items()) if one.is_done]
+    while len(cursors) >= CURSORS_MAX or size > MEMORY_BYTES_MAX:
+        if not done:
+            text = b"ERR a node may have %d cursors with %d bytes; read or delete some"
+            raise search_error(text % (CURSORS_MAX, MEMORY_BYTES_MAX))
+        size -= cursors.pop(done.pop()).size
 
 
 def open_cursor(
@@ -83,18 +102,14 @@ def open_cursor(
         digest.update(row)
         size += len(row) + 64
     cache, cursors = space.state.search_cache, _open_cursors(space)
-    if len(cursors) >= CURSORS_MAX or size + sum(one.size for one in cursors.values()) > MEMORY_BYTES_MAX:
-        text = b"ERR a node may have %d cursors with %d bytes; read or delete some"
-        raise search_error(text % (CURSORS_MAX, MEMORY_BYTES_MAX))
+    _make_room(cursors, size)
     # Another node, or this one after a restart, must not take the number for that of a different result.
     cache.cursors_opened += 1
     digest.update(b"%d %d %d" % (cache.cursors_opened, count, space.now_ms))
     number = int.from_bytes(digest.digest()) + 1
     while number in cursors:
         number += 1
-    cursors[number] = _Cursor(
-        _owner(space, index), rows, size, total, count, idle_ms, space.now_ms + idle_ms, end=count
-    )
+    cursors[number] = _Cursor(_owner(space, index), rows, size, total, count, idle_ms, end=count)
     return [first, number * _PAGES + 1]
 
 
@@ -111,12 +126,13 @@ def read_cursor(space: Keyspace, index: int, number: int, count: int) -> Reply:
     start = cursor.start if number % _PAGES == cursor.page else cursor.end
     end = start + (count or cursor.count)
     page = page_of(space, cursor.total, cursor.rows[start:end])  # the command may be restarted until here
-    if end >= len(cursor.rows):
-        space.state.search_cache.cursors.pop(number // _PAGES, None)
-        return [page, 0]
     cursor.page, cursor.start, cursor.end = number % _PAGES, start, end
-    cursor.deadline_ms = space.now_ms + cursor.idle_ms
-    return [page, number - cursor.page + (cursor.page + 1) % _PAGES]
+    cursor.deadline_ms, cursor.is_done = space.now_ms + cursor.idle_ms, end >= len(cursor.rows)
+    if not cursor.is_done:
+        return [page, number - cursor.page + (cursor.page + 1) % _PAGES]
+    cursor.rows, cursor.start, cursor.end = cursor.rows[start:], 0, end - start
+    cursor.size = sum(map(len, cursor.rows)) + 64 * len(cursor.rows)
+    return [page, 0]
 
 
 def delete_cursor(space: Keyspace, index: int, number: int) -> Reply:

@@ -8,15 +8,14 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from balsadb.kv.search.aggregation.values import Value, as_number, number_of, order_of, text_of
+from balsadb.kv.search.aggregation.values import Items, Value, as_number, number_of, order_of, text_of
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.terms import parse_place
-from balsadb.kv.search.text import lowered
 from balsadb.kv.types.sphere import distance
 
 STRING_BYTES_MAX: Final = 16 * 1024 * 1024
 PIECES_MAX: Final = 65_536
-"""Limits on the result of `format`, and on those of `split`."""
+"""Limits on a string that a function makes, and on the results of `split`."""
 _DAY: Final = 86_400
 _SECONDS_MAX: Final = 253_402_300_800
 _DIRECTIVE: Final = re.compile(rb"%(.?)", re.DOTALL)
@@ -106,10 +105,19 @@ def _substring(value: Value, offset: Value, count: Value) -> bytes:
     return rest[: length if length >= 0 else max(0, len(rest) + length)]
 
 
-def _upper(value: Value) -> Value:
-    if not isinstance(value, bytes):
-        return None
-    return value.decode(errors="surrogateescape").upper().encode(errors="surrogateescape")
+def _of_letters(change: Callable[[str], str]) -> Callable[[Value], Value]:
+    def run(value: Value) -> Value:
+        if not isinstance(value, bytes):
+            return None
+        _check_string(len(value))
+        return change(value.decode(errors="surrogateescape")).encode(errors="surrogateescape")
+
+    return run
+
+
+def _check_string(size: int) -> None:
+    if size > STRING_BYTES_MAX:
+        raise search_error(b"ERR an expression may make a string of %d bytes" % STRING_BYTES_MAX)
 
 
 def _filled(template: bytes, fill: Callable[[bytes], bytes]) -> bytes:
@@ -118,8 +126,7 @@ def _filled(template: bytes, fill: Callable[[bytes], bytes]) -> bytes:
     def replace(directive: re.Match[bytes]) -> bytes:
         nonlocal size
         text = b"%" if directive[1] == b"%" else fill(directive[1])
-        if (size := size + len(text)) > STRING_BYTES_MAX:
-            raise search_error(b"ERR an expression may make a string of %d bytes" % STRING_BYTES_MAX)
+        _check_string(size := size + len(text))
         return text
 
     if template.count(b"%") > PIECES_MAX:
@@ -148,7 +155,7 @@ def _split(value: Value, separators: Value = b",", stripped: Value = b" ") -> Va
     if len(pieces) > PIECES_MAX:
         raise search_error(b"ERR split may return %d strings" % PIECES_MAX)
     ends = bytes(set(text_of(stripped)))
-    return tuple(kept for piece in pieces if (kept := piece.strip(ends)))
+    return Items(kept for piece in pieces if (kept := piece.strip(ends)))
 
 
 # ---------------------------------------------------------------------- times and places
@@ -232,8 +239,8 @@ FUNCTIONS: Final[dict[bytes, tuple[Callable[..., Value], int, int]]] = {
     b"to_str": (text_of, 1, 1),
     b"exists": (lambda value: float(value is not None), 1, 1),
     b"case": (lambda test, one, other: one if is_true(test) else other, 3, 3),
-    b"lower": (lambda value: lowered(value) if isinstance(value, bytes) else None, 1, 1),
-    b"upper": (_upper, 1, 1),
+    b"lower": (_of_letters(str.lower), 1, 1),
+    b"upper": (_of_letters(str.upper), 1, 1),
     b"strlen": (lambda value: float(len(text_of(value))), 1, 1),
     b"startswith": (lambda value, start: float(text_of(value).startswith(text_of(start))), 2, 2),
     b"contains": (lambda value, part: float(text_of(value).count(text_of(part))), 2, 2),

@@ -11,7 +11,7 @@ from balsadb.kv.search.aggregation.cursors import COUNT, IDLE_MS_MAX, open_curso
 from balsadb.kv.search.aggregation.expressions import Expression, parse_expression
 from balsadb.kv.search.aggregation.reducers import Maker, parse_reducer
 from balsadb.kv.search.aggregation.steps import Rows, Steps
-from balsadb.kv.search.aggregation.values import Values, loaded
+from balsadb.kv.search.aggregation.values import Values, loaded, size_of
 from balsadb.kv.search.arguments import Arguments, search_error
 from balsadb.kv.search.content import ROOT, content_of, source_of
 from balsadb.kv.search.index import Index
@@ -160,7 +160,8 @@ class Aggregation:
         for step in steps:
             rows = step(rows)
         for row in rows:
-            packed.append(pack_row(row))
+            self._steps.memory.check(size_of(row.values()))
+            packed.append(pack_row(row, space.meter))
             self._steps.memory.add(len(packed[-1]) + 64)
             space.meter.add(2 + len(packed[-1]) // 256)
         total = len(packed) if self._steps.total is None else self._steps.total
@@ -181,6 +182,7 @@ class Aggregation:
             if self._has_scores:
                 values[_SCORE] = query.score(row)
             content: Values = {}
+            size = 0
             space.meter.add(4 + len(self._loads))
             reads = (
                 content_of(space, schema, row.key, sources, self._loads_all)
@@ -188,6 +190,8 @@ class Aggregation:
                 else ()
             )
             for name, text, is_number in reads:
+                self._steps.memory.check(size := size + len(text))
+                space.meter.add(len(text) // 4_096)
                 content[name] = loaded(text) if is_number or sources.get(name, name) in numeric else text
             for name, one in self._loads.items():  # in the order of LOAD
                 is_read = one not in computed

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any, Final, TypeAlias
 from zlib import crc32
 
-from balsadb.kv.search.aggregation.values import Value, Values, as_number, order_of, size_of
+from balsadb.kv.search.aggregation.values import ITEMS_MAX, Items, Value, Values, as_number, order_of, size_of
 from balsadb.kv.search.arguments import Arguments, search_error
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import sort
@@ -74,7 +74,7 @@ class _Distinct(Reducer):
         return size_of(added) if added else 0
 
     def result(self, meter: WorkMeter) -> Value:
-        return tuple(self._values.values()) if self._is_list else float(len(self._values))
+        return _items(self._values.values()) if self._is_list else float(len(self._values))
 
 
 class _Quantile(Reducer):
@@ -139,7 +139,13 @@ class _Sample(Reducer):
         return size_of([value]) - size_of([old])
 
     def result(self, meter: WorkMeter) -> Value:
-        return tuple(self._values)
+        return _items(self._values)
+
+
+def _items(values: Collection[Value]) -> Items:
+    if len(values) > ITEMS_MAX:
+        raise search_error(b"ERR a reducer may make a list of %d values" % ITEMS_MAX)
+    return Items(values)
 
 
 Maker: TypeAlias = Callable[[], Reducer]

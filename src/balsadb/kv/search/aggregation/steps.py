@@ -12,10 +12,14 @@ from balsadb.kv.search.aggregation.expressions import Expression
 from balsadb.kv.search.aggregation.functions import is_true
 from balsadb.kv.search.aggregation.reducers import Maker, Reducer
 from balsadb.kv.search.aggregation.values import Memory, Value, Values, order_of, size_of
+from balsadb.kv.search.arguments import search_error
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import release, sort
 
 Rows: TypeAlias = Iterator[Values]
+COMBINATIONS_MAX: Final = 100_000
+_COMBINATIONS_OF_A_ROW: Final = 1_000
+"""GROUPBY takes this many combinations of list elements for each row, and `COMBINATIONS_MAX` more."""
 _REDUCER_BYTES: Final = 512
 _SPARE_ROWS: Final = 256
 
@@ -76,24 +80,33 @@ class Steps:
     def group(self, names: list[bytes], makers: dict[bytes, Maker], rows: Rows) -> Rows:
         """Replace the rows by one for each combination of values. A row counts for each element of a list."""
         groups: dict[Any, tuple[tuple[Value, ...], list[Reducer]]] = {}
-        held = 0
+        held = spare = 0
         for row in rows:
+            lists = [value for value in row.values() if isinstance(value, tuple)]
+            cost, spare = 1 + sum(one.size for one in lists) // 256, spare + _COMBINATIONS_OF_A_ROW
             for values in _combinations([row.get(name) for name in names]):
-                self._meter.add(1 + len(names) + len(makers))
-                key, size = tuple(map(order_of, values)), 0
+                self._meter.add(1 + len(names))
+                if (spare := spare - 1) < -COMBINATIONS_MAX:
+                    raise search_error(b"ERR GROUPBY has too many combinations of the elements of lists")
+                key = tuple(map(order_of, values))
                 if (group := groups.get(key)) is None:
                     group = groups[key] = values, [make() for make in makers.values()]
-                    size = 2 * size_of(values) + _REDUCER_BYTES * len(makers)
-                size += sum(reducer.add(row) for reducer in group[1])
-                self.memory.add(size)
-                held += size
+                    self.memory.add(size := 2 * size_of(values) + _REDUCER_BYTES * len(makers))
+                    held += size
+                for reducer in group[1]:
+                    self._meter.add(cost)
+                    self.memory.add(size := reducer.add(row))
+                    held += size
         left = list(groups.values())[::-1]
         groups.clear()
         self.total = len(left)
         while left:
             values, reducers = left.pop()
-            self._meter.add(1 + len(reducers))
-            results = [reducer.result(self._meter) for reducer in reducers]
+            self._meter.add(1)
+            results = []
+            for reducer in reducers:
+                results.append(reducer.result(self._meter))
+                self._meter.add(size_of(results[-1:]) // 512)
             self.memory.add(-(share := held // (len(left) + 1)))
             held -= share
             yield dict(zip([*names, *makers], [*values, *results], strict=True))

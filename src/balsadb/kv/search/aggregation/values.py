@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import cached_property
 from math import isnan
 from typing import Any, Final, TypeAlias
 
@@ -10,15 +11,27 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.content import number_text
+from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.types.long_lists import derive
 
-Value: TypeAlias = float | bytes | tuple[Any, ...] | None
-"""A tuple is a list of values."""
+Value: TypeAlias = "float | bytes | Items | None"
 Values: TypeAlias = dict[bytes, Value]
 """A row, by property."""
 
 MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 """The limit on what one aggregation holds: its groups, the rows that it sorts, and its result."""
+ITEMS_MAX: Final = 500_000
+"""The most values of a list."""
 _VALUE_BYTES: Final = 64
+
+
+class Items(tuple[Value, ...]):
+    """A list of values."""
+
+    @cached_property
+    def size(self) -> int:
+        """See `size_of`."""
+        return size_of(self)
 
 
 class Loaded(float):
@@ -59,15 +72,11 @@ def text_of(value: Value) -> bytes:
     return value
 
 
-def shown(value: Value) -> Reply:
+def shown(value: Value, meter: WorkMeter) -> Reply:
     """Return a value as a reply has it."""
-    return (
-        [shown(one) for one in value]
-        if isinstance(value, tuple)
-        else None
-        if value is None
-        else text_of(value)
-    )
+    if isinstance(value, tuple):
+        return derive(meter, list(value), lambda some: [shown(one, meter) for one in some])
+    return None if value is None else text_of(value)
 
 
 def order_of(value: Value) -> tuple[int, Any]:
@@ -84,7 +93,7 @@ def size_of(values: Iterable[Value]) -> int:
     return _VALUE_BYTES + sum(
         _VALUE_BYTES + len(one)
         if isinstance(one, bytes)
-        else size_of(one)
+        else one.size
         if isinstance(one, tuple)
         else _VALUE_BYTES
         for one in values

@@ -34,13 +34,16 @@ class Calibration:
     """A code says on which side of this point a vector is, in each dimension."""
     rescored: int
     """How many candidates hold the `NEIGHBOURS` nearest vectors; 0 if too many."""
+    margin: int
+    """By how many bits their codes may be farther than the `NEIGHBOURS` nearest codes. Where vectors are
+    denser than in most of the sample, this admits more candidates."""
     count: int
     end_serial: int
     """How many vectors the field had, and an upper bound of their serial numbers."""
 
     def is_outdated(self, end_serial: int) -> bool:
-        """Tell whether half as many vectors as there were have been added or changed since."""
-        return end_serial - self.end_serial > self.count // 2
+        """Tell whether an eighth of the vectors are new."""
+        return end_serial - self.end_serial > self.count // 8
 
 
 def sample_size(dimensions: int) -> int:
@@ -68,13 +71,15 @@ def calibrate(
         )
         codes.append(codes_of(metric, part, centre))
     all_distances, all_codes, ranks = np.concatenate(distances).T, np.concatenate(codes, axis=1), []
+    margins: list[int] = []
     for exact, code in zip(all_distances, codes_of(metric, queries, centre).T, strict=True):
         meter.add(size // 128)
         bits = hamming(all_codes, code[:, None])
         nearest = np.argpartition(exact, NEIGHBOURS)[: NEIGHBOURS + 1]
         others = nearest[np.argsort(exact[nearest])][1:]  # the first is the query itself
+        margins += (bits[others].astype(int) - int(np.partition(bits, NEIGHBOURS)[NEIGHBOURS])).tolist()
         ranks += np.cumsum(np.bincount(bits))[bits[others]].tolist()
     # Among more vectors the nearest are nearer, so the candidates grow more slowly than the vectors.
     needed = int(np.quantile(ranks, _RECALL) * (count / size) ** 0.5)
     rescored = max(_RESCORED_MIN, needed) if needed <= count // _RESCORED_SHARE else 0
-    return Calibration(centre, rescored, count, end_serial)
+    return Calibration(centre, rescored, max(0, int(np.quantile(margins, _RECALL))), count, end_serial)

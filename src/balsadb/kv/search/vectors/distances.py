@@ -11,8 +11,8 @@ from balsadb.kv.search.vector_format import BFLOAT16, CODES, COSINE, L2, VectorF
 
 Array: TypeAlias = NDArray[Any]
 
-RELATIVE_ERROR: Final = 2e-5
-"""A generous bound of the error of a dot product of 32-bit floats, relative to the vectors' squares."""
+_ERROR: Final = 2.0**-23
+"""A bound of what each dimension adds to the error of a distance, relative to the vectors' squares."""
 
 
 def element_type(format: VectorFormat) -> type:
@@ -55,10 +55,11 @@ def from_products(metric: bytes, dots: Array, squares: Array, query_square: Any)
 
 
 @np.errstate(all="ignore")
-def bounds(metric: bytes, dots: Array, squares: Array, query_square: float) -> tuple[Array, Array]:
+def bounds(format: VectorFormat, dots: Array, squares: Array, query_square: float) -> tuple[Array, Array]:
     """Return a lower and an upper bound of each distance."""
+    metric, error = format.metric, _ERROR * (format.dimensions + 8)
     estimates = from_products(metric, dots, squares, query_square)
-    errors: Any = RELATIVE_ERROR * (2 if metric == COSINE else squares + query_square + (metric != L2))
+    errors: Any = error * (2 if metric == COSINE else squares + query_square + (metric != L2))
     is_known = np.isfinite(estimates + errors + squares) & (squares > 1e-30) & (query_square > 1e-30)
     return np.where(is_known, estimates - errors, -np.inf), np.where(is_known, estimates + errors, np.inf)
 

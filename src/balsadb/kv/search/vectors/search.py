@@ -34,6 +34,8 @@ APPROXIMATE_MIN: Final = 20_000
 """A field with fewer vectors is always searched exactly."""
 _SCANNED_SHARE: Final = 50
 """If a filter leaves at most one of this many vectors, their distances are computed without a scan."""
+_RESCORED_SHARE: Final = 8
+"""If the codes choose more than one of this many vectors, the exact scan runs instead."""
 _SLICE_ELEMENTS: Final = 256 * 1024
 """Exact distances are computed for about this many numbers at a time."""
 _UNIT_ELEMENTS: Final = 8_192
@@ -107,16 +109,18 @@ class VectorSearch:
 
     def _candidates(self, places: Array, count: int) -> Array:
         """Return those of more than `count` places that may be among the `count` nearest."""
-        calibration = self._calibration
-        rescored = 0 if calibration is None else calibration.rescored * max(count, NEIGHBOURS) // NEIGHBOURS
-        if (
-            0 < rescored < self.count // 8
-            and (rescored := max(rescored, self.rescored_min)) < self.count // 8
-        ):
-            if len(places) <= rescored:
+        calibration, most = self._calibration, self.count // _RESCORED_SHARE
+        if calibration is not None and calibration.rescored:
+            rescored = max(calibration.rescored * max(count, NEIGHBOURS) // NEIGHBOURS, self.rescored_min)
+            if len(places) <= rescored <= most:
                 return places
-            bits = self._bits if len(places) == len(self._bits) else self._bits[places]
-            return places[np.sort(np.argpartition(bits, rescored)[:rescored])]
+            if rescored <= most:
+                bits = self._bits if len(places) == len(self._bits) else self._bits[places]
+                within = np.cumsum(np.bincount(bits))
+                nearest, enough = np.searchsorted(within, [max(count, NEIGHBOURS), rescored])
+                chosen = np.flatnonzero(bits <= max(nearest + calibration.margin, enough))
+                if len(chosen) <= most:
+                    return places[chosen]
         lower, upper = (bound[places] for bound in self._bounds)
         return places[np.flatnonzero(lower <= np.partition(upper, count - 1)[count - 1])]
 
@@ -138,7 +142,7 @@ class VectorSearch:
             "products", lambda _, vectors, __: None if vectors is None else products(vectors, query)
         )
         squares = joined([block.squares for block in blocks])
-        return bounds(self._format.metric, dots, squares, float(squares_of(self._query)[0]))
+        return bounds(self._format, dots, squares, float(squares_of(self._query)[0]))
 
     @cached_property
     def _bits(self) -> Array:
