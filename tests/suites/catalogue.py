@@ -68,10 +68,10 @@ def redis_url():
 """
 
 OF_REDISVL = (
-    "aggregation async_search_index bulk_operations embedcache field_modifier_ordering_integration flow flow_async "
-    "key_separator_handling multi_field_sorting_integration multi_prefix query search_index search_results "
-    "skip_decode_fields_integration stopwords_integration text_query_weights_integration unf_noindex_integration "
-    "withsuffixtrie_integration"
+    "aggregation async_search_index bulk_operations embedcache field_modifier_ordering_integration flow "
+    "flow_async key_separator_handling multi_field_sorting_integration multi_prefix query search_index "
+    "search_results skip_decode_fields_integration stopwords_integration text_query_weights_integration "
+    "unf_noindex_integration withsuffixtrie_integration"
 )
 """redisvl's files of integration tests that need one server, and no model or API key."""
 

@@ -81,6 +81,11 @@ def test_what_is_refused_is_named(shop, query, options, words):
     assert words in find(shop, query, options)
 
 
+def test_a_noindex_field_sorts_and_matches_nothing(fed):
+    fed.batch("FT.CREATE shop SCHEMA n NUMERIC NOINDEX t TEXT NOINDEX", "HSET a n 2 t x", "HSET b n 1")
+    assert (find(fed, "@n>0 | @t:x | x"), find(fed, "*", "SORTBY n")) == ("", "ba")
+
+
 def test_results_have_the_fields_that_were_asked_for(fed):
     document = '{"id":"x","on":true,"n":[2,1],"no":null}'
     fed.batch("FT.CREATE j ON JSON SCHEMA $.on AS on TAG $.n AS n NUMERIC", f"JSON.SET k $ {document}")
@@ -175,9 +180,9 @@ def test_the_steps_of_a_search_do_not_depend_on_what_one_node_knows_of_expiry(sh
 
 
 def test_a_key_has_a_limited_number_of_indexes(fed):
-    replies = fed.batch(*[f"FT.CREATE i{at} PREFIX 1 {'a' * (at + 1)} SCHEMA t TAG" for at in range(33)])
-    assert replies[:32] == ["+OK"] * 32
-    assert "share its keys with 31 others" in replies[32]
+    replies = fed.batch(*[f"FT.CREATE i{at} PREFIX 1 {'a' * (at + 1)} SCHEMA t TAG" for at in range(129)])
+    assert replies[:128] == ["+OK"] * 128
+    assert "share its keys with 127 others" in replies[128]
     assert fed.do("FT.CREATE other PREFIX 1 b SCHEMA t TAG") == "+OK"
 
 

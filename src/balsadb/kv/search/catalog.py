@@ -17,7 +17,7 @@ from balsadb.kv.store.pages import SEARCH_INDEX, Leaf, make_leaf
 CATALOG_BYTES_MAX: Final = 1024 * 1024
 """The limit on the encoded definitions and aliases of one database."""
 INDEXES_MAX: Final = 1_024
-OVERLAPPING_MAX: Final = 32
+OVERLAPPING_MAX: Final = 128
 """The most indexes of one database, and of one key. All of a key's are updated in its command."""
 
 

@@ -141,7 +141,10 @@ class _Parser:
         with scanner.nested():
             scanner.match(_PUNCTUATION)
             if scanner.take(b"@"):
-                condition = self._of_field(scanner.name())
+                condition = self._of_field(name := scanner.name())
+                field = self._schema.fields[field_number(self._schema, name)]
+                if NO_INDEX in field.flags and field.type != TEXT:  # its terms are only for sorting
+                    condition = NOTHING
             elif scanner.take(b"("):
                 condition = self._union()
                 scanner.expect(b")")

@@ -12,7 +12,7 @@ from balsadb.kv.protocol.scores import parse_score, score_prefix
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.conditions import AnyOf, Condition, Terms
 from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
-from balsadb.kv.search.schema import GEO, INDEX_EMPTY, INDEX_MISSING, NO_INDEX, NUMERIC, TAG, Schema
+from balsadb.kv.search.schema import GEO, INDEX_EMPTY, INDEX_MISSING, NUMERIC, TAG, Schema
 from balsadb.kv.search.terms import FIELD_BYTES, TAG_END, missing, normal_tag, parse_place, values_of
 from balsadb.kv.search.text import unescaped
 from balsadb.kv.store.key_encoding import Range, end_of
@@ -56,14 +56,12 @@ def circle(schema: Schema, name: bytes, words: list[bytes]) -> Condition:
 
 
 def field_number(schema: Schema, name: bytes, type: bytes = b"") -> int:
-    """Return the number of a field that can be searched, and has a type if that is given."""
+    """Return the number of a field, which must have a type if that is given."""
     number = schema.find(name)
     if number is None:
         raise search_error(b"ERR Unknown field '%b'", name)
     if type and schema.fields[number].type != type:
         raise search_error(b"ERR the field '%b' is not of the type %b", name, type)
-    if NO_INDEX in schema.fields[number].flags:
-        raise search_error(b"ERR the field '%b' is NOINDEX, and can only be sorted by", name)
     return number
 
 
