@@ -47,7 +47,7 @@ def aggregate(data: bytes) -> str:
     """Evaluate an expression, and group, reduce and sort by its values."""
     steps = b"AS x GROUPBY 1 @x REDUCE TOLIST 1 @x REDUCE STDDEV 1 @x AS y SORTBY 3 @x DESC @y".split()
     found = ask(b"FT.AGGREGATE", b"i", b"*", b"APPLY", data, *steps)
-    return "refused" if found is None else str(found[0])
+    return "refused" if found is None else str(min(found[0], 4))
 
 
 QUERIES = (

@@ -180,10 +180,11 @@ def test_the_steps_of_a_search_do_not_depend_on_what_one_node_knows_of_expiry(sh
 
 
 def test_a_key_has_a_limited_number_of_indexes(fed):
-    replies = fed.batch(*[f"FT.CREATE i{at} PREFIX 1 {'a' * (at + 1)} SCHEMA t TAG" for at in range(129)])
-    assert replies[:128] == ["+OK"] * 128
-    assert "share its keys with 127 others" in replies[128]
-    assert fed.do("FT.CREATE other PREFIX 1 b SCHEMA t TAG") == "+OK"
+    replies = fed.batch(*[f"FT.CREATE i{at} PREFIX 1 {'a' * (at + 1)} SCHEMA t TAG" for at in range(33)])
+    assert replies[:32] == ["+OK"] * 32
+    assert "and a key 32" in replies[32]
+    assert set(fed.batch(*[f"FT.CREATE b{at} PREFIX 1 b{at}: SCHEMA t TAG" for at in range(40)])) == {"+OK"}
+    assert fed.do("FT.CREATE wide PREFIX 2 b b1 SCHEMA t TAG") == "+OK"
 
 
 def test_a_document_with_many_tags_is_decoded_once(fed):

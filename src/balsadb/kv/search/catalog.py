@@ -13,11 +13,12 @@ from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import SEARCH_INDEX, Leaf, make_leaf
+from balsadb.kv.types.long_lists import sort
 
 CATALOG_BYTES_MAX: Final = 1024 * 1024
 """The limit on the encoded definitions and aliases of one database."""
 INDEXES_MAX: Final = 1_024
-OVERLAPPING_MAX: Final = 128
+OVERLAPPING_MAX: Final = 32
 """The most indexes of one database, and of one key. All of a key's are updated in its command."""
 
 
@@ -58,15 +59,22 @@ def named(space: RecordSpace, name: bytes) -> Definition:
 
 def check_overlap(space: Keyspace, schema: Schema) -> None:
     """Raise CommandFailed unless the database can have one more index, with these prefixes."""
-    others, count = definitions(space), 0
-    for other in others:
-        space.meter.add(len(schema.prefixes))
-        pairs = (schema.prefixes, other.schema.prefixes), (other.schema.prefixes, schema.prefixes)
-        shares_keys = any(prefix.startswith(starts) for prefixes, starts in pairs for prefix in prefixes)
-        count += shares_keys and other.schema.kind == schema.kind
-    if len(others) >= INDEXES_MAX or count >= OVERLAPPING_MAX:
-        text = b"ERR a database may have %d indexes, and an index may share its keys with %d others"
-        raise search_error(text % (INDEXES_MAX, OVERLAPPING_MAX - 1))
+    schemas = [schema, *[other.schema for other in definitions(space)]]
+    prefixes = [
+        (prefix, at) for at, one in enumerate(schemas) if one.kind == schema.kind for prefix in one.prefixes
+    ]
+    enclosing: list[tuple[bytes, int]] = []  # the prefixes of the current one, of different indexes
+    most = 0
+    for prefix, at in sort(space.meter, prefixes):
+        space.meter.add(1)
+        enclosing = [one for one in enclosing if prefix.startswith(one[0])]
+        if most <= OVERLAPPING_MAX and all(at != other for _, other in enclosing):
+            enclosing.append((prefix, at))
+            most = max(most, len(enclosing))
+    if len(schemas) > INDEXES_MAX or most > OVERLAPPING_MAX:
+        raise search_error(
+            b"ERR a database may have %d indexes, and a key %d" % (INDEXES_MAX, OVERLAPPING_MAX)
+        )
 
 
 def check_room(space: Keyspace, indexes: list[Definition]) -> None:
