@@ -18,6 +18,7 @@ from balsadb.util.address import parse_address
 from e2e.link_proxy import Links, cluster_behind_proxies
 from local_proxy import LocalProxy, local_proxy
 from soak import process
+from spreads import spread_over
 
 STEADY, LAGGING, MORTAL = 1, 2, 3
 """The nodes. A restart hides leaks in a process, and a snapshot those in RocksDB's directory. So only MORTAL
@@ -26,6 +27,7 @@ PATIENCE_SECONDS = 90
 """Timeout of calls that must succeed. It is generous, because the machine may be busy."""
 CACHE_DATABASE = 1
 CACHE_BYTES = 2 * 2**20
+SPREAD_DATABASE = 6
 BACKUPS_KEPT = 2
 SETTINGS = {
     "election-timeout-ms": 1000,
@@ -41,9 +43,11 @@ SETTINGS = {
 
 @dataclass
 class Deployment:
-    """Three nodes whose links can be cut, and a proxy."""
+    """Three nodes whose links can be cut, a second shard, and a proxy."""
 
     cluster: LocalCluster
+    shard: LocalCluster
+    """Has half the slots of `SPREAD_DATABASE`."""
     links: Links
     proxy: LocalProxy
     scratch: Path
@@ -95,6 +99,9 @@ def deployed(scratch: Path, logs: Path) -> Iterator[Deployment]:
         cluster, links = stack.enter_context(cluster_behind_proxies(3, **options))
         for node in cluster.nodes.values():
             stack.callback(shutil.copy, node.log_path, logs)
+        _, shard = spread_over(cluster, SPREAD_DATABASE, 2)
+        for node in shard.nodes.values():
+            stack.callback(shutil.copyfile, node.log_path, logs / f"shard-{node.log_path.name}")
         proxy = stack.enter_context(local_proxy(cluster.servers, python=python))
         stack.callback(shutil.copyfile, proxy.log, logs / "proxy.log")
-        yield Deployment(cluster, links, proxy, scratch, logs)
+        yield Deployment(cluster, shard, links, proxy, scratch, logs)

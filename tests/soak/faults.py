@@ -38,6 +38,7 @@ class Faults:
             "isolate the leader for long": lambda: self._isolate(self._lead(LAGGING), self._long),
             "reset the links": self._reset_links,
             "freeze the proxy": self._freeze_proxy,
+            "freeze the second shard's leader": self._freeze_shard,
             "transfer leadership": self._transfer,
         }
 
@@ -99,6 +100,12 @@ class Faults:
     def _reset_links(self) -> None:
         for link in self._links.values():
             link.reset()
+
+    def _freeze_shard(self) -> None:
+        shard = self._deployment.shard
+        shard.pause(leader := shard.wait_leader(PATIENCE_SECONDS))
+        time.sleep(self._short())
+        shard.resume(leader)
 
     def _freeze_proxy(self) -> None:
         self._deployment.proxy.process.send_signal(signal.SIGSTOP)

@@ -61,6 +61,7 @@ class Sampler:
     def _processes(self) -> Samples:
         deployment = self._deployment
         pids = {f"node {node.id}": node.pid for node in deployment.cluster.nodes.values() if node.running}
+        pids |= {f"shard node {node.id}": node.pid for node in deployment.shard.running}
         pids["proxy"] = deployment.proxy.process.pid
         pids |= {f"{load.name} worker": load.worker.pid for load in self._loads if load.worker}
         for owner, pid in pids.items():

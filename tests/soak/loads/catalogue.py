@@ -5,9 +5,10 @@ from __future__ import annotations
 from soak.deployment import Deployment
 from soak.loads.backups import Backups
 from soak.loads.cache import Cache
-from soak.loads.counters import ClerkCounter, ProxyCounter
+from soak.loads.counters import ClerkCounter, ProxyCounter, SpreadCounters
 from soak.loads.load import Load
 from soak.loads.long_reads import LongReader, SlidingWindows, SlowReader
+from soak.loads.searches import Searches
 from soak.loads.streams import Stream
 from soak.loads.subscribers import NodeSubscriber, ProxySubscriber, Publisher, Watcher
 from soak.loads.tasks import CeleryTasks, RqJobs
@@ -25,6 +26,8 @@ def all_loads(deployment: Deployment, seed: int, fault_seconds: float) -> list[L
         Cache("cache (proxy)", *common),
         ClerkCounter("counter (Clerk)", *common),
         ProxyCounter("counter (proxy)", *common),
+        SpreadCounters("counters (spread)", *common),
+        Searches("searches (proxy)", *common),
         Stream("stream", *common),
         publisher,
         *[NodeSubscriber(f"subscriber (node {node})", *common, publisher, node) for node in nodes],

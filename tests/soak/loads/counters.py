@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from soak.deployment import SPREAD_DATABASE
 from soak.loads.load import Load
 from soak.results import expect
 
@@ -49,3 +50,21 @@ class ProxyCounter(Counter):
             transaction.watch(self.name)
             transaction.multi()
             return transaction.incr(self.name).execute()[0]
+
+
+class SpreadCounters(Load):
+    """Counters in both shards of the spread database, which a divided MGET reads."""
+
+    rate = 3.0
+
+    def prepare(self) -> None:
+        self._client, self._values = self.proxied(SPREAD_DATABASE), dict.fromkeys("abcdefgh", 0)
+        self._client.mset(self._values)
+
+    def step(self) -> None:
+        key = self.random.choice("abcdefgh")
+        self._values[key] += 1
+        with self.timed():
+            self._client.incr(key)
+        expect(list(map(int, self._client.mget(self._values))), list(self._values.values()), "the counters")
+        self.checked += 1

@@ -77,9 +77,11 @@ class Load:
         servers = self.deployment.cluster.servers
         return self.resources.enter_context(BlockingClerk(servers, timeout=PATIENCE_SECONDS, **settings))
 
-    def proxied(self, database: int = 0) -> redis.Redis:
+    def proxied(self, database: int = 0, **settings) -> redis.Redis:
         """Return a plain client of the proxy. It never retries, so it hides no failure."""
-        return self.resources.enter_context(plain_client(self.deployment.proxy_address, db=database))
+        return self.resources.enter_context(
+            plain_client(self.deployment.proxy_address, db=database, **settings)
+        )
 
     @contextlib.contextmanager
     def timed(self) -> Iterator[None]:

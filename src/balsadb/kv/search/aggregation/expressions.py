@@ -115,7 +115,7 @@ class _Parser:
             operands.append(self.binary(1))
         function, least, most = FUNCTIONS[name]
         if not least <= len(operands) <= most:
-            raise search_error(b"ERR wrong number of arguments for the function '%b'", name)
+            raise search_error(b"ERR the function '%b' takes another number of arguments", name)
 
         def run(row: Values) -> Value:
             values, size = [], 0
