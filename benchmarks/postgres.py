@@ -75,7 +75,11 @@ class Postgres:
         """Return the memory of all its processes."""
         pid = self.server.pid
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        return sum(memory_mib(one) for one in [pid, *map(int, children)])
+        total = 0.0
+        for one in [pid, *map(int, children)]:
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # its connection has ended
+                total += memory_mib(one)
+        return total
 
 
 @contextlib.contextmanager
