@@ -13,6 +13,7 @@ import gzip
 import json
 import math
 import pickle
+import re
 import runpy
 import sys
 import types
@@ -110,6 +111,8 @@ def reason_of(answer: dict, ours) -> str | None:
         return ""
     if "sortby" in words and "limit" not in words and rows[:10] == their_rows:
         return "Redis cuts a sorted aggregation without LIMIT to 10 rows"
+    if command[0] == "FT.SEARCH" and re.search(r"\w-\w", command[2]):
+        return "Redis takes a hyphen inside a word for a negation"
     if any(word.startswith("timefmt(") and ("(-" in word or ',"")' in word) for word in words):
         return "timefmt of a time before 1970, or with an empty format"
     return None

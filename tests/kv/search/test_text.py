@@ -144,7 +144,7 @@ def test_long_words_with_the_same_beginning_differ(fed):
 def test_an_index_has_its_own_language_and_stop_words(fed):
     fed.batch("FT.CREATE i LANGUAGE German STOPWORDS 1 DIE SCHEMA t TEXT", "HSET a t die,Häuser,the")
     assert [find(fed, query) for query in ("haus", "the", "die")] == ["a", "a", ""]
-    assert find(fed, "haus", "LANGUAGE english") == ""
+    assert (find(fed, "häusern"), find(fed, "häusern", "LANGUAGE english")) == ("a", "")
     assert fed.read("FT.INFO i")["+stopwords_list"] == [b"die"]
 
 

@@ -55,10 +55,13 @@ class Expansion:
         return self._passing(self.fields, b"", lambda word: word.endswith(part) if at_end else part in word)
 
     def stemmed(self, word: bytes, language: bytes) -> Word:
-        """Return the condition for the words with the same stem, in the fields that are not NOSTEM."""
-        stem_of, fields = _stemmer(language), self._index.schema.fields
-        stem, stemming = stem_of(word), [one for one in self.fields if NO_STEM not in fields[one].flags]
-        prefix = _english_prefix(stem) if language == ENGLISH else b""
+        """Return the condition for the words whose stem is that of a word in a language, unless NOSTEM."""
+        schema, stem = self._index.schema, _stemmer(language)(word)
+        stem_of, stemming = (
+            _stemmer(schema.language),
+            [one for one in self.fields if NO_STEM not in schema.fields[one].flags],
+        )
+        prefix = _english_prefix(stem) if schema.language == ENGLISH else b""
         return self._passing(stemming, prefix, lambda other: stem_of(other) == stem, word)
 
     def similar(self, word: bytes, distance: int) -> Word:
