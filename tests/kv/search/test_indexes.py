@@ -129,6 +129,18 @@ def test_what_has_expired_is_not_found_before_it_is_removed(fed):
     assert (find(fed, "@tags:{red}"), find(fed, "ismissing(@tags)"), find(fed, "*")) == ("", "b", "b")
 
 
+def test_a_hash_whose_fields_have_all_expired_is_not_found_before_they_are_removed(fed):
+    fed.do(f"FT.CREATE shop {SCHEMA}")
+    fields = " ".join(f"f{number}" for number in range(2_000))
+    for key in "ab":
+        fed.batch(f"HSET {key} {fields.replace(' ', ' x ')} x", f"HPEXPIREAT {key} 9999 FIELDS 2000 {fields}")
+    fed.do("HPERSIST b FIELDS 1 f0")
+    fed.machine.apply_empty(fed.machine.applied_index + 1, 1, 10_000)
+    assert fed.read("DBSIZE") == 2
+    assert (find(fed, "*"), find(fed, "ismissing(@tags)")) == ("b", "b")
+    assert fed.read("FT.SEARCH shop * LIMIT 0 0") == [1]
+
+
 def test_a_search_is_whole_while_existing_keys_are_indexed(fed):
     fed.machine.scale_limits(dataclasses.replace(CURRENT, measured_keys=2))
     fed.batch(*[f"HSET item:{number} price {number}" for number in range(8)], f"FT.CREATE shop {SCHEMA}")

@@ -20,6 +20,7 @@ from balsadb.kv.search.upkeep import keys_from, stored_document
 from balsadb.kv.search.vector_query import Nearest
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
+from balsadb.kv.types.hashes import Hash, has_deadlines
 from balsadb.kv.types.long_lists import sort
 
 _CANDIDATE_UNITS: Final = 16
@@ -77,7 +78,9 @@ class Matcher:
     def _fresh(self, key: bytes) -> Iterator[Row]:
         self._space.meter.add(_CANDIDATE_UNITS)
         value = stored_document(self._space, key, self._index.schema)
-        if value is not None and (row := row_of(self._space, key, self._index.schema, value)) is not None:
+        if value is None or (has_deadlines(value) and not Hash(self._space, value)):
+            return
+        if (row := row_of(self._space, key, self._index.schema, value)) is not None:
             yield row
 
     def _is_visible(self, key: bytes) -> bool:

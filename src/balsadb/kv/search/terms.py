@@ -5,7 +5,7 @@
     field 01 number            8 bytes, as for the scores of a sorted set
     field 01 geohash           8 bytes
     field 02 word 00           a word of a text
-    FF FF time                 when the first of a hash's indexed fields expires, in 8 bytes
+    FF FF time                 when a hash loses an indexed field, or its last field, by expiry; 8 bytes
 
 `field` is the field's number in 2 bytes. Terms are stored, so they depend on no library's version.
 """
@@ -110,7 +110,7 @@ def field_of(term: bytes) -> int:
 
 
 def expired_by(time_ms: int) -> Range:
-    """Return the terms of the hashes that have lost an indexed field by a log time."""
+    """Return the terms of the hashes that have lost an indexed field, or all fields, by a log time."""
     return _EXPIRES, _EXPIRES + (time_ms + 1).to_bytes(8)
 
 
@@ -237,7 +237,8 @@ class _RowBuilder:
 
 
 def _first_expiry(fields: Hash, schema: Schema) -> set[bytes]:
-    times = [time_ms for field in schema.fields if (time_ms := fields.deadline(field.identifier))]
+    deadlines = [fields.last_deadline, *(fields.deadline(field.identifier) for field in schema.fields)]
+    times = [time_ms for time_ms in deadlines if time_ms]
     return {_EXPIRES + min(times).to_bytes(8)} if times else set()
 
 

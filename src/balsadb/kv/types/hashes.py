@@ -140,6 +140,16 @@ class Hash:
         due = Tree(self._space, self._collection, DEADLINES)
         return int(_DEADLINE.unpack_from(due.at(0)[0])[0]) if len(due) else 0
 
+    @property
+    def last_deadline(self) -> int:
+        """The time at which all fields have expired; 0 if a field has no TTL."""
+        if not self.expires:
+            return 0
+        due = Tree(self._space, self._collection, DEADLINES)
+        if not len(due) or len(due) < len(self.tree):
+            return 0
+        return int(_DEADLINE.unpack_from(due.at(len(due) - 1)[0])[0])
+
 
 def has_deadlines(value: Value) -> bool:
     """Tell whether a value is a hash in which any field has ever had a TTL."""
