@@ -22,6 +22,8 @@ from tiers import few
 
 ALWAYS_REFUSED = {(b"SCRIPT", b"DEBUG"), (b"SCRIPT", b"KILL"), (b"FUNCTION", b"KILL")}
 OF_SPREAD_DATABASES = {(b"SLOTS.READ",), (b"SLOTS.WRITE",)}
+OF_CURSORS = {(b"FT.CURSOR",)}
+"""A cursor is not replicated, and the fuzzer compares replicas."""
 COVERING_SEEDS = 20
 COVERING_CALLS = 2_000
 
@@ -41,7 +43,7 @@ def test_every_command_of_the_table_is_drawn_and_succeeds():
         for one in form.command.subcommands
         if one.level == UNSHARED
     }
-    missing = {form.names for form in CALLABLE} - ALWAYS_REFUSED - OF_SPREAD_DATABASES - of_nodes
+    missing = {form.names for form in CALLABLE} - ALWAYS_REFUSED - OF_SPREAD_DATABASES - OF_CURSORS - of_nodes
 
     for seed in range(COVERING_SEEDS):
         generator, machine = CommandGenerator(random.Random(seed), (0, 1)), StateMachine([1])

@@ -5,7 +5,7 @@ dashboard-commands data-dir dial election-timeout-ms heartbeat-ms http-listen id
 master-names max-clients max-clients-per-address maxmemory maxmemory-policy name password-file peer-listen
 peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after request-timeout-ms
 sentinel-listen shard skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional
-trust-node unix-socket unix-socket-mode watchdog-ms
+trust-node unix-socket unix-socket-mode vector-cache-bytes watchdog-ms
 {{- end }}
 
 {{- define "balsadb.ports" -}}
