@@ -33,18 +33,17 @@ def embed(texts: list[str]) -> Any:
     """Return a vector of length 1 for each text."""
     import onnxruntime
     from huggingface_hub import hf_hub_download
-    from tokenizers import Tokenizer
+    from tokenizers import Padding, Tokenizer
 
-    tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-    tokenizer.enable_padding()
+    tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json")).compile()
     options = onnxruntime.SessionOptions()
     options.add_session_config_entry("session.intra_op.allow_spinning", "0")
     model = onnxruntime.InferenceSession(hf_hub_download(MODEL, "onnx/model.onnx"), options)
-    lengths = [len(tokenizer.encode(text).ids) for text in texts]
+    lengths = [len(one.ids) for one in tokenizer.encode_batch(texts, padding=None)]
     order, vectors = np.argsort(lengths), np.zeros((len(texts), 384), np.float32)
     for start in range(0, len(texts), _BATCH):
         some = order[start : start + _BATCH]
-        tokens = tokenizer.encode_batch([texts[at] for at in some])
+        tokens = tokenizer.encode_batch([texts[at] for at in some], padding=Padding())
         ids, mask = np.array([one.ids for one in tokens]), np.array([one.attention_mask for one in tokens])
         states = model.run(None, {"input_ids": ids, "attention_mask": mask, "token_type_ids": 0 * ids})[0]
         vectors[some] = (states * mask[:, :, None]).sum(axis=1)
