@@ -34,6 +34,7 @@ CLIENTS = 4
 OF_A_USER = 10
 STATES = "open", "paid"
 QUERIES = 300
+WARM_UP = 2_000
 SLOWDOWN_MAX = 2.0
 MEMORY_MIB_MAX = 1_024
 """What docs/sizing.md asks for a node with the default cache."""
@@ -161,6 +162,10 @@ def measure(stores: dict[str, tuple[Store, int]], runs: int) -> Runs:
         if isinstance(store, Table):
             with store.connect() as client:
                 client.execute("VACUUM ANALYZE")
+    for store, size in stores.values():
+        with store.connect() as client:
+            for _ in range(WARM_UP):
+                ask(store, client, rng.randrange(size // OF_A_USER))
     for _ in range(runs):
         for column, (store, size) in stores.items():
             with store.connect() as client:

@@ -31,6 +31,8 @@ from balsadb.kv.types.btree import ABSENT, Tree
 
 NUMBER_BYTES: Final = 8
 _TREES: Final = 6
+_LEAF_ROWS: Final = 8
+"""A search reads rows at random, and each cache miss decodes a whole leaf."""
 _LAST_NUMBER, _UNINDEXED, _WORDS, _SERIALS = range(4)
 """Places in `Collection.extra`. The last has each field's next serial number."""
 
@@ -76,6 +78,7 @@ class Index:
         self._root = root
         trees = [Tree(self._space, root, which) for which in range(_TREES)]
         self._numbers, self._rows, self._entries, self._vocabulary, self._vectors, self._blocks = trees
+        self._rows.leaf_items = min(self._rows.leaf_items, _LEAF_ROWS)
 
     def _own(self) -> int:
         """Prepare a change, and return the size before it."""

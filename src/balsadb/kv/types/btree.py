@@ -120,12 +120,14 @@ def looks_at(size: int) -> int:
 class Tree:
     """One B+-tree of a collection. To modify the tree, the collection must come from `Keyspace.own`."""
 
-    __slots__ = ("_collection", "_which", "space")
+    __slots__ = ("_collection", "_which", "leaf_items", "space")
 
     def __init__(self, space: RecordSpace, collection: Collection, which: int = 0) -> None:
         self.space = space
         self._collection = collection
         self._which = which
+        self.leaf_items = LEAF_ITEMS
+        """An insertion splits a leaf with more items than this."""
 
     def __len__(self) -> int:
         """Return the number of items."""
@@ -529,7 +531,7 @@ class Tree:
         self._edited(name, leaf, size, patchable)
         for parent, place in path:
             self._own_branch(parent).counts[place] += 1
-        if leaf.count > LEAF_ITEMS or leaf.size > NODE_BYTES:
+        if leaf.count > self.leaf_items or leaf.size > NODE_BYTES:
             self._split(path, name, at)
 
     def _replace(self, path: _Path, name: bytes, at: int, value: Any) -> Any:
