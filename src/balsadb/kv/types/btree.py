@@ -124,10 +124,8 @@ class Tree:
 
     def __init__(self, space: RecordSpace, collection: Collection, which: int = 0) -> None:
         self.space = space
-        self._collection = collection
-        self._which = which
-        self.leaf_items = LEAF_ITEMS
-        """An insertion splits a leaf with more items than this."""
+        self._collection, self._which = collection, which
+        self.leaf_items = LEAF_ITEMS  # an insertion splits a leaf with more items than this
 
     def __len__(self) -> int:
         """Return the number of items."""

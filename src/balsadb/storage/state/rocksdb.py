@@ -246,7 +246,7 @@ class StateStore(StateReader):
         stored = stored_key(key)
         try:  # `_do` and `get_many`, inlined: they would add a quarter to a cache miss
             if is_page(key):
-                data, patch = self._database.get([stored, patch_name(stored)]) or ()
+                data, patch = self._database.get([stored, patch_name(stored)]) or [None, None]
             else:
                 data, patch = self._database.get(stored), None
         except Exception as error:
