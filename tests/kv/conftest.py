@@ -22,7 +22,9 @@ from balsadb.kv.protocol.reply import (
     Status,
     Verbatim,
 )
+from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.types.btree import Tree
+from kv.delta_model import write
 
 
 def plain(reply: Reply) -> Any:
@@ -111,6 +113,15 @@ class Fed:
     def read(self, command: str | Sequence[bytes]) -> Any:
         """Answer a read between entries."""
         return plain(self.machine.read(words(command)))
+
+    def checkpoint(self) -> StateMetadata:
+        """Write a checkpoint to the machine's backend, and return its metadata."""
+        checkpoint = self.machine.freeze()
+        while self.machine.store.key_count.count(checkpoint):
+            pass
+        write(self.machine.store.base, checkpoint)
+        self.machine.written(checkpoint)
+        return checkpoint.metadata
 
     def data(self) -> dict[bytes, tuple[bytes, int, int]]:
         """Return all records."""

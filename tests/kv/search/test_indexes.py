@@ -164,6 +164,25 @@ def test_the_cost_of_a_search_follows_its_most_selective_condition(fed):
     assert fed.machine._reader.looked - before < 30
 
 
+def test_a_search_reads_uncached_rows_together_and_counts_the_same_steps(fed, monkeypatch):
+    fed.may_end_early = True
+    fed.do(f"FT.CREATE shop {SCHEMA}")
+    for first in range(0, 600, 100):
+        fed.batch(*[f"HSET item:{at} tags t{at % 50}" for at in range(first, first + 100)])
+
+    def search():
+        before = fed.machine._reader.looked
+        return find(fed, "@tags:{t7}", "LIMIT 0 20"), fed.machine._reader.looked - before
+
+    cached, base = search(), fed.machine.store.base
+    fed.machine.restore(base, fed.checkpoint())
+    batches, get_many = [], base.get_many
+    monkeypatch.setattr(base, "get_many", lambda keys: batches.append(len(keys)) or get_many(keys))
+    assert search() == cached == ("".join(map(str, range(7, 600, 50))), cached[1])
+    assert search() == cached
+    assert batches == [12]
+
+
 def test_a_user_finds_and_deletes_no_key_that_its_acl_hides(shop):
     assert shop.machine.users.change(b"u", b"on +@search %R~item:[ab] %W~item:a".split(), b"salt", 1) is None
     commands = [b"FT.SEARCH shop * NOCONTENT".split(), b"FT.DROPINDEX shop DD".split()]

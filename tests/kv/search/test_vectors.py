@@ -12,7 +12,6 @@ import pytest
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.search import vector_format
 from balsadb.kv.search.vectors import search
-from kv.delta_model import write
 
 
 def create(fed, dimensions, metric="L2", type="FLOAT32", algorithm="FLAT", on="HASH", path="v"):
@@ -142,11 +141,7 @@ def test_hidden_keys_dont_shorten_a_result(fed):
 
 def test_a_rollback_forgets_the_vectors_of_the_undone_entries(fed):
     create(fed, 1)
-    checkpoint = fed.machine.freeze()
-    while fed.machine.store.key_count.count(checkpoint):
-        pass
-    write(fed.machine.store.base, checkpoint)
-    fed.machine.written(checkpoint)
+    fed.checkpoint()
     for value in 5, 7:
         store(fed, [[value]])
         assert ask(fed, "*=>[KNN 1 @v $q AS d]", [0]) == {"0": value**2}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.search.index import Index
@@ -116,8 +117,8 @@ class Terms(Source):
     def rows(self, index: Index, look: Callable[[int], None], meter: WorkMeter) -> Iterator[Row]:
         """Yield each document at the first of its entries, so that no set of documents is kept."""
         large: set[int] = set()  # so that a long row is not decoded for each of its entries
-        for term, number in index.entries(self.ranges):
-            if number not in large and (self.check is None or self.check(term)):
+        for term, number in self._entries(index):
+            if number not in large:
                 row = index.row(number)
                 look(len(row.terms) // 16)
                 if len(row.terms) > _FEW_TERMS:
@@ -125,7 +126,15 @@ class Terms(Source):
                 if self.first_in(row.terms, meter) == term:
                     yield row
 
+    def _entries(self, index: Index) -> Iterator[tuple[bytes, int]]:
+        """Yield the entries that pass `check`, each after its row was cached along with the next ones."""
+        entries = (one for one in index.entries(self.ranges) if self.check is None or self.check(one[0]))
+        while some := list(islice(entries, _ROWS_AT_ONCE)):
+            index.load_rows([number for _, number in some])
+            yield from some
 
+
+_ROWS_AT_ONCE: Final = 16
 _FEW_TERMS: Final = 64
 NOTHING: Final = Terms([])
 

@@ -207,6 +207,13 @@ class Index:
         """Return the row of an indexed document."""
         return _decode(self._rows.get(number.to_bytes(NUMBER_BYTES)))
 
+    def load_rows(self, numbers: list[int]) -> None:
+        """Cache the pages of some rows in one read. This counts no steps, as nodes cache different pages."""
+        if not self._space.in_transaction:
+            pages = [self._rows.look_ahead(number.to_bytes(NUMBER_BYTES)) for number in numbers]
+            if missing := {page for page in pages if isinstance(page, bytes)}:
+                self._space.store.load(sorted(missing))
+
     def rows(self, start: int = 0) -> Iterator[Row]:
         """Yield the documents' rows in the order of their numbers, from a position on."""
         for _, rows in self._rows.chunks(start, len(self._rows)):

@@ -362,6 +362,11 @@ class CachedStore(Records):
         """Tell whether `peek` can answer for a key without reading the disk."""
         return self.is_resident(key) or self.cache.header(key) is not _MISSING
 
+    def load(self, keys: list[bytes]) -> None:
+        """Cache the records of distinct keys with one read of the disk, which is cheaper than several."""
+        self.base_reads += len(keys)
+        self.prefetched(keys, self.base.get_many(keys), self.cache.evictions)
+
     def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], evictions: int) -> bool:
         """Cache the records or headers that a prefetch has read; return False if they may be stale (rule R5).
 

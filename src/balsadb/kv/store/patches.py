@@ -33,7 +33,7 @@ def read_records(
     for place, patch in zip(pages, found[len(names) :], strict=True):
         record = records[place]
         if record is not None and patch is not None:
-            records[place] = patched(record, patch)
+            records[place] = _patched(record, patch)
     return records
 
 
@@ -43,7 +43,7 @@ def whole_records(stored: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes
     for next_name, next_data in stored:
         if name:
             if next_name == patch_name(name):
-                data = encode_record(patched(decode_record(data), next_data))
+                data = encode_record(_patched(decode_record(data), next_data))
             yield name, data
             name = b""
         if is_page(next_name):
@@ -54,8 +54,7 @@ def whole_records(stored: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes
         yield name, data
 
 
-def patched(record: Record, data: bytes) -> Record:
-    """Return a freshly decoded page's record with its encoded patch applied, unless the patch is obsolete."""
+def _patched(record: Record, data: bytes) -> Record:
     patch = decode_record(data)
     if patch[INDEX] <= record[INDEX]:
         return record

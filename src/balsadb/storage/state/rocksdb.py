@@ -38,9 +38,8 @@ from rocksdict import (
 )
 
 from balsadb.errors import DataError
-from balsadb.kv.store.key_encoding import is_page, patch_name
+from balsadb.kv.store.key_encoding import is_page
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
-from balsadb.kv.store.patches import patched
 from balsadb.kv.store.records import Record, decode_record
 from balsadb.raft.types import Index
 from balsadb.storage.io.failures import STATE_REMEDY, failure
@@ -243,17 +242,10 @@ class StateStore(StateReader):
 
     def get(self, key: bytes, /) -> Record | None:
         """Return the record of a key, or None."""
-        stored = stored_key(key)
-        try:  # `_do` and `get_many`, inlined: they would add a quarter to a cache miss
-            if is_page(key):
-                data, patch = self._database.get([stored, patch_name(stored)]) or [None, None]
-            else:
-                data, patch = self._database.get(stored), None
-        except Exception as error:
-            raise self._refusal("read", error) from error
-        if data is None:
-            return None
-        return decode_record(data) if patch is None else patched(decode_record(data), patch)
+        if is_page(key):
+            return self.get_many([key])[0]
+        data = self._do("read", lambda: self._database.get(stored_key(key)))
+        return None if data is None else decode_record(data)
 
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
         found: list[bytes | None] | None
