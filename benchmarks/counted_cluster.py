@@ -76,7 +76,7 @@ LOADS = {
     "GET, 1 client": Load(GET, FOUND, 1, 1, 100, 250),
     "GET, 64 clients": Load(GET, FOUND, 64, 1, 8, 2_500),
     "GET, 16 clients x 16": Load(GET, FOUND, 16, 16, 4, 5_000),
-    "MULTI, 1 client": Load(JOB, JOB_DONE, 1, 1, 30, 1_000),
+    "MULTI, 1 client": Load(JOB, JOB_DONE, 1, 1, 90, 1_000),
     "EVAL, 1 client": Load(encode("EVAL SCRIPT 1 KEY b"), b":1\r\n", 1, 1, 30, 1_000),
 }
 """The script comes last, since it shortens the values."""
