@@ -223,7 +223,7 @@ def test_a_damaged_byte_is_found_and_everything_begins_anew(outgoing, receiver, 
         byte = file.read(1)
         file.seek(1)
         file.write(bytes([byte[0] ^ 4]))
-    with pytest.raises(DataError, match=r"it was received as .* The transfer begins anew by itself"):
+    with pytest.raises(DataError, match=r"it was received as .* The transfer restarts by itself"):
         incoming.verify()
     assert receiver.names == ["1", "CURRENT"]
     again = receiver.begin(outgoing.offer)

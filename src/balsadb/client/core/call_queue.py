@@ -85,7 +85,7 @@ class CallQueue:
         if self.count and (
             self.count >= self.options.calls_max or self._bytes + size > self.options.bytes_max
         ):
-            raise NotApplied(f"{self.count:,} calls with {self._bytes:,} bytes are under way already")
+            raise NotApplied(f"{self.count:,} calls with {self._bytes:,} bytes are already in flight")
         kind = command.kind
         if once:
             kind = Kind.ONCE

@@ -122,7 +122,7 @@ class Incoming:
             if found != file:
                 self.drop()
                 problem = f"it was received as {found} and offered as {file}"
-                raise DataError(self._name(file.name), None, problem, "The transfer begins anew by itself")
+                raise DataError(self._name(file.name), None, problem, "The transfer restarts by itself")
         self._files.sync_directory(f"{self._path}/files")
 
     def put_in_place(self, directory: StateDirectory) -> StateStore:
@@ -137,7 +137,7 @@ class Incoming:
                 self.offer.term,
             ):
                 problem = f"it holds {metadata} and was offered as {self.offer.index}"
-                raise DataError(path, None, problem, "The transfer begins anew by itself")
+                raise DataError(path, None, problem, "The transfer restarts by itself")
             directory.switch(os.path.basename(path), self.offer.index)
         except BaseException:
             store.close()
