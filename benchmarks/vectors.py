@@ -138,10 +138,10 @@ class Table:
 
 
 @contextlib.contextmanager
-def started(column: str, programs: Path | None) -> Iterator[Store]:
+def started(column: str, programs: Path | None, cache: str) -> Iterator[Store]:
     """Run the server of a column."""
     if column.startswith("BalsaDB"):
-        with LocalCluster(nodes=1) as cluster:
+        with LocalCluster(nodes=1, settings={"vector-cache-bytes": cache}) as cluster:
             yield Node(cluster, column.split()[-1])
         return
     settings = {"shared_buffers": "1GB", "maintenance_work_mem": "1GB"}
@@ -205,12 +205,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--vectors", type=int, default=100_000, help="others than 100,000 are only printed")
     parser.add_argument("--only", nargs="+", choices=columns, default=columns, help="these are only printed")
+    parser.add_argument("--vector-cache-bytes", default="1GiB", metavar="SIZE", help="of our node")
     parser.add_argument("--postgres", type=Path, metavar="FOLDER", help="its programs (default: Debian's)")
     options, results, excess = parser.parse_args(), Runs(), []
     vectors, queries = embeddings(options.vectors, QUERIES)
     for column in options.only:
         say(f"measuring {column}")
-        with started(column, options.postgres) as store:
+        with started(column, options.postgres, options.vector_cache_bytes) as store:
             rows = measure(store, vectors, queries)
         results.update({(row, column): [value] for row, value in rows.items()})
         if column.startswith("BalsaDB"):
