@@ -22,7 +22,7 @@ from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.key_encoding import generation_of, is_page
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
-from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.pages import SEARCH_INDEX, Collection
 from balsadb.kv.store.records import deadline_of
 from balsadb.kv.store.usage import key_bytes
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
@@ -105,12 +105,13 @@ class Machines:
         askers = [SelectedCaller(0, len(commands), DEFAULT, 0, step.database)] if step.database else []
         sequence = self._next_sequence()
         payload = encode_batch(1, 1, sequence, commands, askers, max(TYPES, self.warm.level))
+        index_bytes = _index_bytes(self.warm) if step.measured else 0
         replies, shown = _apply(self.warm, index, step.time_ms, payload)
         self._log.append((step.time_ms, payload, shown))
         if step.prefetch:
             self._prefetch(lambda needs: self.cold.cold.of_entry(payload, (), None, needs), step.time_ms)
         if step.measured:
-            self._follow_measured(index)
+            self._follow_measured(index, index_bytes)
         else:
             self._follow(index, step.lone_reads)
         require(
@@ -143,15 +144,18 @@ class Machines:
         for what, value in shown.items():
             require(value == expected[what], f"equal {what}", index, expected[what], value)
 
-    def _follow_measured(self, index: int) -> None:
-        """Do the same. It may hold some of the large values at a time, besides what it writes and returns."""
+    def _follow_measured(self, index: int, index_bytes: int) -> None:
+        """Do the same. It may hold some of the large values at a time, besides what it writes and returns.
+
+        Any change of a collection may also read pages of the search indexes, which can have long tags.
+        """
         tracemalloc.start()
         try:
             self._follow(index)
             held = tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()
-        allowed = len(LARGE_KEYS) * LARGE_BYTES * 3 // 4 + COPIES * self.cold.spent
+        allowed = len(LARGE_KEYS) * LARGE_BYTES * 3 // 4 + COPIES * self.cold.spent + 4 * index_bytes
         require(held <= allowed, "bounded memory", held, allowed)
 
     def _read(self, argv: list[bytes], step: Step) -> Reply:
@@ -233,6 +237,12 @@ class Machines:
         self.cold.scale_limits(LIMITS)
         for index in range(self.cold.applied_index + 1, len(self._log) + 1):
             self._follow(index)
+
+
+def _index_bytes(machine: StateMachine) -> int:
+    values = (record[0] for _, record in machine.store.sorted_items())
+    roots = [one for one in values if isinstance(one, Collection) and one.kind == SEARCH_INDEX]
+    return sum(key_bytes(b"", root) for root in roots)
 
 
 def recount(machine: StateMachine) -> tuple[tuple[int, ...], tuple[int, ...]]:
