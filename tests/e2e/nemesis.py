@@ -14,7 +14,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from itertools import combinations
 
 from balsadb.errors import BalsaError
@@ -324,16 +324,15 @@ class Nemesis:
         history = self.load.history
         final: dict[bytes, bytes | None] = {}
         for node in self.cluster.nodes.values():
-            connection = Connection(node.client_address)
-            for key in sorted({operation.key for operation in history}):
-                called = time.monotonic()
-                value = connection.call(b"GET", key)
-                assert isinstance(value, bytes | None), value
-                history.append(
-                    Operation(CLIENTS + node.id, Action.GET, key, b"", value, called, time.monotonic())
-                )
-                final[key] = value
-            connection.close()
+            with closing(Connection(node.client_address)) as connection:
+                for key in sorted({operation.key for operation in history}):
+                    called = time.monotonic()
+                    value = connection.call(b"GET", key)
+                    assert isinstance(value, bytes | None), value
+                    history.append(
+                        Operation(CLIENTS + node.id, Action.GET, key, b"", value, called, time.monotonic())
+                    )
+                    final[key] = value
         finding = check(history)
         assert finding.outcome is CheckResult.LINEARIZABLE, str(finding)
         only_appended = {key: value for key, value in final.items() if key in self.load.appended_only}

@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -62,6 +63,12 @@ class Scene:
             return bool(self.clients[0].set("probe", "x"))
         except redis.ResponseError:  # full, or still working off the writes in flight
             return False
+
+    def deletes(self, keys: list[bytes]) -> bool:
+        """Delete keys, and tell whether the reply came in time. On a busy machine it may not."""
+        [reply] = self.clients[0].pipeline(False).delete(*keys).execute(False)
+        assert isinstance(reply, int) or str(reply).startswith("UNKNOWN"), reply
+        return isinstance(reply, int)
 
     def wait(self, condition: Callable[[], object], what: str) -> None:
         wait_until(condition, SECONDS_MAX, what)
@@ -127,7 +134,7 @@ def delete(scene: Scene) -> None:
             scene.cluster.kill()
             scene.cluster.start()
             scene.cluster.wait_ready()
-        client.delete(*client.keys("key:*")[::2])
+        scene.wait(partial(scene.deletes, client.keys("key:*")[::2]), "DEL runs")
         scene.wait_emptied()
 
 

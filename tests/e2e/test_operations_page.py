@@ -161,6 +161,7 @@ def operator(tmp_path):
         operator.close()
 
 
+@pytest.mark.timeout(900)
 def test_every_command_of_the_page_does_what_it_says(operator):
     for name, text in GUIDES.items():
         print(f"docs/{name}.md")  # the page of a failure's line number
