@@ -50,9 +50,9 @@ def test_any_two_quorums_share_a_voter(halves, one, other):
 
 def test_both_halves_must_agree_while_joint_and_learners_never_count():
     joint = Configuration(voters=(1, 2, 3), outgoing=(3, 4, 5), learners=(6, 7))
-    assert not is_quorum_of(halves_of(joint), (1, 2, 3, 6, 7))
-    assert not is_quorum_of(halves_of(joint), (3, 4, 5, 6, 7))
-    assert is_quorum_of(halves_of(joint), (1, 3, 5))
+    for nodes, is_enough in ((1, 2, 3, 6, 7), False), ((3, 4, 5, 6, 7), False), ((1, 3, 5), True):
+        assert is_quorum_of(halves_of(joint), nodes) is is_enough
+        assert is_quorum(halves_of(joint), nodes.__contains__) is is_enough
 
 
 def test_the_lower_median_is_the_lesser_of_two():
