@@ -8,8 +8,8 @@ from balsadb.sim.commands.values import Values
 
 DATABASES = 0, 1, 5
 _TYPES = b"string hash list set sorted-set stream bitmap hyperloglog geo".split()
-_UNSTEADY = b"TTL EXPIRETIME RAND SPOP SCAN KEYS DUMP OBJECT CHANGES XINFO XPENDING".split()
-"""Parts of the names of the commands that are left out."""
+_UNSTEADY = b"TTL EXPIRETIME RAND SPOP SCAN KEYS DUMP OBJECT CHANGES XINFO XPENDING SLOTS.".split()
+"""Parts of the names of the commands that are left out. The last are internal, and the proxy refuses them."""
 _FORMS = [
     form
     for form in CALLABLE
