@@ -272,6 +272,6 @@ SHARD_BUGS = (
         "a sweep ends after its first batch",
         "D10",
         "kv/apply/test_spreading.py::test_foreign_keys_are_hidden_at_once_and_deleted_in_batches",
-        ("kv.apply.sweeping:sweep", "rest = () if then is None else", "rest = () if True else"),
+        ("kv.apply.sweeping:_delete_from", "return name", "return None"),
     ),
 )
