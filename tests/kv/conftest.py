@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -24,6 +25,7 @@ from balsadb.kv.protocol.reply import (
 )
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.types.btree import Tree
+from cycles import no_cycles
 from kv.delta_model import write
 
 
@@ -112,7 +114,9 @@ class Fed:
 
     def read(self, command: str | Sequence[bytes]) -> Any:
         """Answer a read between entries."""
-        return plain(self.machine.read(words(command)))
+        argv = words(command)
+        with no_cycles() if argv[0].startswith(b"FT.") else nullcontext():
+            return plain(self.machine.read(argv))
 
     def checkpoint(self) -> StateMetadata:
         """Write a checkpoint to the machine's backend, and return its metadata."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import tracemalloc
 from collections.abc import Callable
+from contextlib import nullcontext
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.blocking import awaited_by
@@ -31,6 +32,7 @@ from balsadb.resp.encode import encode_reply
 from balsadb.server.runtime.record_reader import read_rest
 from balsadb.sim.commands import is_repeatable
 from balsadb.storage.state.reading import KEYS_AT_ONCE
+from cycles import no_cycles
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
 LIMITS = dataclasses.replace(LEGACY, measured_keys=3)
@@ -165,7 +167,8 @@ class Machines:
         replies = []
         for machine in (self.warm, self.cold):
             machine.tell_time(step.time_ms)
-            replies.append(reply := machine.read(asked))
+            with nullcontext() if argv[0].upper().startswith((b"EVAL", b"FCALL")) else no_cycles():
+                replies.append(reply := machine.read(asked))
             machine.state.scripts.take_steps()
             machine.observed.messages.clear()
             if isinstance(reply, Blocked):

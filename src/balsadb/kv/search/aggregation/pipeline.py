@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.search.aggregation.cursors import COUNT, IDLE_MS_MAX, open_cursor, pack_row, page_of
@@ -27,6 +27,8 @@ STEPS_MAX: Final = 64
 _KEY: Final = b"__key"
 _SCORE: Final = b"__score"
 
+_Step: TypeAlias = Callable[[Rows], Rows]
+
 
 class Aggregation:
     """One FT.AGGREGATE."""
@@ -38,8 +40,9 @@ class Aggregation:
         self._index = index
         self._options = QueryOptions(index.schema)
         self._steps = Steps(space.meter)
-        self._plans: list[Callable[[], Callable[[Rows], Rows]]] = []
-        """Each makes a step, once the parameters and the query's distances are known."""
+        self._plans: list[Callable[[Aggregation], _Step]] = []
+        """Each makes a step, once the parameters and the query's distances are known. None may refer to this
+        object: a node never frees the reference cycles of a long read, and its read view would stay open."""
         self._loads: dict[bytes, bytes] = {}
         """What is read from each document, by property."""
         self._properties: set[bytes] = set()
@@ -54,22 +57,22 @@ class Aggregation:
             self._take_option(arguments.option(), arguments)
 
     def _take_option(self, option: bytes, arguments: Arguments) -> None:
-        steps = self._steps
         if option == b"LOAD":
             self._take_load(arguments)
         elif option == b"ADDSCORES":
             self._has_scores = True
         elif option == b"WITHCURSOR":
             chosen = {b"COUNT": COUNT, b"MAXIDLE": IDLE_MS_MAX}
-            while name := arguments.take(*chosen):
-                chosen[name] = arguments.count() or chosen[name]
+            while word := arguments.take(*chosen):
+                chosen[word] = arguments.count() or chosen[word]
             self._cursor = chosen[b"COUNT"], min(chosen[b"MAXIDLE"], IDLE_MS_MAX)
         elif option == b"APPLY":
             text = arguments.word()
-            self._plan(partial(self._apply, text, arguments.word() if arguments.take(b"AS") else text))
+            name = arguments.word() if arguments.take(b"AS") else text
+            self._plan(lambda this: this._apply(text, name))
         elif option == b"FILTER":
             text = arguments.word()
-            self._plan(lambda: partial(steps.filter, self._expression(text)))
+            self._plan(lambda this: partial(this._steps.filter, this._expression(text)))
         elif option == b"GROUPBY":
             self._take_group(arguments)
         elif option == b"SORTBY":
@@ -78,11 +81,11 @@ class Aggregation:
             offset, count = arguments.count(), arguments.count()
             if self._sort is not None and count:
                 self._sort[0] = min(offset + count, self._sort[0] or offset + count)
-            self._plan(lambda: partial(steps.limit, offset, count))
+            self._plan(lambda this: partial(this._steps.limit, offset, count))
         elif option != b"WITHCOUNT":
             self._options.take(option, arguments)
 
-    def _plan(self, plan: Callable[[], Callable[[Rows], Rows]]) -> None:
+    def _plan(self, plan: Callable[[Aggregation], _Step]) -> None:
         if len(self._plans) >= STEPS_MAX:
             raise search_error(b"ERR an aggregation may have %d steps" % STEPS_MAX)
         self._plans.append(plan)
@@ -103,17 +106,7 @@ class Aggregation:
             kind, words = arguments.option(), arguments.counted()
             generated = b"__generated_alias" + (kind + b",".join(words).replace(b"@", b"")).lower()
             reducers[arguments.word() if arguments.take(b"AS") else generated] = kind, words
-
-        def plan() -> Callable[[Rows], Rows]:
-            properties = [self._use(name) for name in names]
-            makers: dict[bytes, Maker] = {
-                name: parse_reducer(kind, Arguments(words), self._use)
-                for name, (kind, words) in reducers.items()
-            }
-            self._properties, self._is_grouped = {*properties, *makers}, True
-            return partial(self._steps.group, properties, makers)
-
-        self._plan(plan)
+        self._plan(lambda this: this._group(names, reducers))
 
     def _take_sort(self, arguments: Arguments) -> None:
         words, order = Arguments(arguments.counted()), []
@@ -121,7 +114,7 @@ class Aggregation:
             order.append((words.word(), words.take(b"ASC", b"DESC") == b"DESC"))
         most = [arguments.count() or None if arguments.take(b"MAX") else None]
         self._plan(
-            lambda: partial(self._steps.sort, [(self._use(name), down) for name, down in order], most[0])
+            lambda this: partial(this._steps.sort, [(this._use(name), down) for name, down in order], most[0])
         )
         self._sort = most
 
@@ -143,10 +136,18 @@ class Aggregation:
         scanner = Scanner(text, self._options.parameters, self._space.meter)
         return parse_expression(scanner, self._use, self._steps.memory)
 
-    def _apply(self, text: bytes, name: bytes) -> Callable[[Rows], Rows]:
+    def _apply(self, text: bytes, name: bytes) -> _Step:
         step = partial(self._steps.apply, name, self._expression(text))
         self._properties.add(name)
         return step
+
+    def _group(self, names: list[bytes], reducers: dict[bytes, tuple[bytes, list[bytes]]]) -> _Step:
+        properties = [self._use(name) for name in names]
+        makers: dict[bytes, Maker] = {
+            name: parse_reducer(kind, Arguments(words), self._use) for name, (kind, words) in reducers.items()
+        }
+        self._properties, self._is_grouped = {*properties, *makers}, True
+        return partial(self._steps.group, properties, makers)
 
     # ------------------------------------------------------------------ rows
 
@@ -155,7 +156,7 @@ class Aggregation:
         space = self._space
         query = parse_query(self._text, space, self._index, self._options)
         self._properties = {*self._loads, *query.distances, *[_SCORE] * self._has_scores}
-        steps = [plan() for plan in self._plans]
+        steps = [plan(self) for plan in self._plans]
         rows, packed = self._documents(query), []
         for step in steps:
             rows = step(rows)
