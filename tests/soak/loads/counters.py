@@ -7,6 +7,8 @@ from soak.loads.load import Load
 from soak.results import expect
 
 SCRIPT = "return redis.call('INCR', KEYS[1])"
+FILLING_STEPS = 450
+"""The second shard keeps some 4,000 log entries in memory. Extra writes fill its log during the warm-up."""
 
 
 class Counter(Load):
@@ -62,6 +64,8 @@ class SpreadCounters(Load):
         self._client.mset(self._values)
 
     def step(self) -> None:
+        for _ in range(10 if self.checked < FILLING_STEPS else 0):
+            self._client.set("a", self._values["a"])
         key = self.random.choice("abcdefgh")
         self._values[key] += 1
         with self.timed():
