@@ -115,7 +115,7 @@ class Fed:
     def read(self, command: str | Sequence[bytes]) -> Any:
         """Answer a read between entries."""
         argv = words(command)
-        with no_cycles() if argv[0].startswith(b"FT.") else nullcontext():
+        with no_cycles() if argv and argv[0].startswith(b"FT.") else nullcontext():
             return plain(self.machine.read(argv))
 
     def checkpoint(self) -> StateMetadata:
