@@ -6,7 +6,7 @@ from contextlib import closing
 from itertools import combinations
 
 from balsadb import testing
-from balsadb.testing import FREE_PORTS, PORT_SHARES, LocalCluster, _own_ports
+from balsadb.testing import FREE_PORTS, PORT_SHARES, LocalCluster, _own_ports, free_ports
 
 
 def test_no_two_workers_draw_from_the_same_ports():
@@ -18,6 +18,19 @@ def test_no_two_workers_draw_from_the_same_ports():
 
 def test_a_run_without_workers_has_all_ports():
     assert _own_ports("") == _own_ports("master") == FREE_PORTS
+
+
+def test_a_port_that_is_not_bound_yet_is_not_picked_twice():
+    ports = [port for _ in range(100) for port in free_ports(9)]
+    assert len(set(ports)) == 900
+
+
+def test_ports_are_picked_again_after_all_others(monkeypatch):
+    monkeypatch.setattr(testing, "_own_ports", lambda worker: range(5))
+    monkeypatch.setattr(testing, "is_free", lambda host, port: port != 3)
+    first = free_ports(3) + free_ports(1)
+    assert sorted(first) == [0, 1, 2, 4]
+    assert free_ports(9) == first
 
 
 def test_a_joining_node_takes_no_port_of_one_that_may_come_back(monkeypatch):

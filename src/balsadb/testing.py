@@ -13,6 +13,7 @@ parent closes, which the kernel does even if the parent is killed with SIGKILL.
 from __future__ import annotations
 
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -24,7 +25,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.util import find_spec
 from pathlib import Path
@@ -476,11 +477,20 @@ def _choose_ports(nodes: int, base_port: int | None, host: str) -> list[tuple[in
 
 
 def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
-    """Return random ports that are free now."""
-    # Use SystemRandom, so that tests that seed the global generator don't pick the same ports.
+    """Return random ports that are free now.
+
+    A port is returned again only after all others, because its first caller may not have bound it yet.
+    """
     ports = _own_ports(os.environ.get("PYTEST_XDIST_WORKER", ""))
-    drawn = random.SystemRandom().sample(ports, len(ports))
+    drawn = itertools.islice(_shuffled_cycle(ports, os.getpid()), len(ports))
     return list(itertools.islice((port for port in drawn if is_free(host, port)), count))
+
+
+@functools.cache
+def _shuffled_cycle(ports: range, pid: int) -> Iterator[int]:
+    """Return the order in which a process picks ports. `pid` gives a forked process an order of its own."""
+    # Use SystemRandom, so that tests that seed the global generator don't pick the same ports.
+    return itertools.cycle(random.SystemRandom().sample(ports, len(ports)))
 
 
 def _own_ports(worker: str) -> range:
