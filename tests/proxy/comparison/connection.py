@@ -3,6 +3,7 @@
 import contextlib
 import select
 import socket
+import time
 from collections import deque
 
 from balsadb.resp.frames import ReplyFramer, decode_frame
@@ -66,10 +67,12 @@ class Connection:
         return self._frames.popleft()
 
     def wait(self, condition):
-        """Read until a condition holds; return False if the connection ends or stays silent before."""
+        """Read until a condition holds; return False if the connection ends or the time is up before."""
         self._take_pushes()
+        # The socket's timeout is not enough: a monitor keeps receiving the PINGs of `Stalls`.
+        deadline = time.monotonic() + self.socket.gettimeout()
         while not condition():
-            if not self._receive():
+            if time.monotonic() > deadline or not self._receive():
                 return False
         return True
 
