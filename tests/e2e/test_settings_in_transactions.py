@@ -61,7 +61,8 @@ def test_our_client_can_do_it_too(cluster, client):
 
 def test_a_retry_gets_the_first_reply_and_the_change_feed_stays_on(client):
     session = client.execute_command("SESSION", "OPEN", "a nonce", 60_000)
-    connection = client.connection_pool.get_connection()
+    command_name = ["MULTI"] if redis.VERSION < (5, 3) else []  # required before 5.3, deprecated since
+    connection = client.connection_pool.get_connection(*command_name)
 
     def transaction(sequence: int, classes: str):
         commands = ["MULTI"], ["CONFIG", "SET", "notify-keyspace-events", classes], ["INCR", "n"]
