@@ -92,6 +92,17 @@ def test_a_long_vector_is_within_any_range_of_itself(fed):
     assert ask(fed, "@v:[VECTOR_RANGE 0 $q]=>{$YIELD_DISTANCE_AS: d}", [1.3] * 32_768) == {"0": 0}
 
 
+def test_a_hash_keeps_its_place_and_loses_only_the_expired_field_before_that_is_removed(fed):
+    create(fed, 1)
+    store(fed, [[1], [2], [3]])
+    fed.batch(*[f"SET early{number} x PXAT 9000" for number in range(2_000)])
+    fed.batch("HPEXPIREAT 0 9999 FIELDS 1 t", "HPEXPIREAT 1 9999 FIELDS 1 v")
+    fed.machine.apply_empty(fed.machine.applied_index + 1, 1, 10_000)
+    assert fed.read("DBSIZE") > 3, "expiry has not come to the hashes"
+    assert fed.read("FT.SEARCH i * NOCONTENT") == [3, b"0", b"1", b"2"]
+    assert ask(fed, "@v:[VECTOR_RANGE 99 $q]=>{$YIELD_DISTANCE_AS: d}", [0]) == {"0": 1, "2": 9}
+
+
 def test_vectors_that_are_no_numbers_come_last(fed):
     create(fed, 2, "COSINE")
     store(fed, [(np.nan, 1), (0, 0), (1e30, 1e30), (1e-30, 0), (-1, 0)])

@@ -71,16 +71,17 @@ class Matcher:
         """Yield the rows of the documents whose stored row is outdated, or that have none yet."""
         index, space = self._index, self._space
         for row in self._outdated.rows(index, space.look, space.meter):
-            yield from self._fresh(row.key)
+            yield from self._fresh(row.key, row.number)
         for key in () if index.unindexed is None else keys_from(space, index.schema, index.unindexed):
             yield from self._fresh(key)
 
-    def _fresh(self, key: bytes) -> Iterator[Row]:
+    def _fresh(self, key: bytes, number: int = 0) -> Iterator[Row]:
         self._space.meter.add(_CANDIDATE_UNITS)
         value = stored_document(self._space, key, self._index.schema)
         if value is None or (has_deadlines(value) and not Hash(self._space, value)):
             return
         if (row := row_of(self._space, key, self._index.schema, value)) is not None:
+            row.number = number  # keeps the document's place among the results
             yield row
 
     def _is_visible(self, key: bytes) -> bool:

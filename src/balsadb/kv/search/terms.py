@@ -74,7 +74,7 @@ class Row(msgspec.Struct, array_like=True, gc=False):
     vectors: dict[bytes, int | bytes]
     """By field number and digest: each vector's serial number, or its bytes until the row is stored."""
     number: int = 0
-    """0 until the row is stored."""
+    """The document's number in the index; 0 until it has a stored row."""
     digest: bytes = b""
     """Of the indexed values, if the index has a TEXT field. While it is the same, no text is read again."""
 
@@ -82,6 +82,11 @@ class Row(msgspec.Struct, array_like=True, gc=False):
     def length(self) -> int:
         """The number of words."""
         return len(self.words) - self.words.count(GAP)
+
+    @property
+    def has_stored_vectors(self) -> bool:
+        """Whether it has vectors, and those as serial numbers."""
+        return isinstance(next(iter(self.vectors.values()), None), int)
 
 
 def missing(field: int) -> bytes:

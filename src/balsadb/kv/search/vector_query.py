@@ -77,7 +77,9 @@ class Within(VectorClause, Source):
 
     def distance(self, row: Row) -> float | None:
         """Return the distance of a document within the radius."""
-        found = self._found.distance(row.number) if row.number else self.search.distance(row)
+        if not row.vectors:
+            return None
+        found = self._found.distance(row.number) if row.has_stored_vectors else self.search.distance(row)
         return found if found is not None and found <= self._radius else None
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
