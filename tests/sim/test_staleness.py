@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import bisect
+import functools
 
 import pytest
 
@@ -10,6 +11,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import TOO_OLD
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from balsadb.sim.faults import read_clock
 from balsadb.sim.world import World
 from sim.lab.cluster import LabCluster
 
@@ -21,7 +23,7 @@ class Watching(World):
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed, None)
-        self.acknowledged_ms: list[float] = []
+        self.acknowledged_us: list[int] = []
         self.acknowledged: list[int] = []
         """Newest index that any client was told is done, by then."""
         self.compared = 0
@@ -33,7 +35,7 @@ class Watching(World):
         done = not any(isinstance(reply, ErrorReply) for reply in request.replies or ())
         if request.kind is RequestKind.WRITE and done:
             newest = self.acknowledged[-1] if self.acknowledged else 0
-            self.acknowledged_ms.append(self.scheduler.now_us / 1_000)
+            self.acknowledged_us.append(self.scheduler.now_us)
             self.acknowledged.append(max(newest, server.replica.machine.applied_index))
         super().finished(server, request)
 
@@ -42,19 +44,23 @@ class Watching(World):
         self.compare()
 
     def compare(self) -> None:
-        now_ms = self.scheduler.now_us / 1_000
         for server in self.servers.values():
             replica = server.replica
             if replica is None or not self.acknowledged:
                 continue
             self.behind += replica.machine.applied_index < self.acknowledged[-1]
-            stale_ms = replica.stale_ms(self.scheduler.now_ms)
+            # The bound is on the server's own clock, which may drift.
+            clock = functools.partial(
+                read_clock, drift=self.plan.clock_drift, seed=self.seed, machine=server.id
+            )
+            now_ms = server.monotonic_ms()
+            stale_ms = replica.stale_ms(now_ms)
             if stale_ms is None:
                 continue
             self.compared += 1
             # What was acknowledged before that moment must be in the state. After a rollback, reads wait
             # until the state is back at `reached`.
-            count = bisect.bisect_left(self.acknowledged_ms, now_ms - stale_ms)
+            count = bisect.bisect_right(self.acknowledged_us, now_ms - stale_ms, key=clock)
             missed = count and self.acknowledged[count - 1] > replica.gate.reached
             assert not missed, f"server {server.id} says {stale_ms} ms and lacks what is older"
 
