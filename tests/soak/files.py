@@ -29,3 +29,16 @@ def deleted_bytes(pid: int) -> int:
         with contextlib.suppress(OSError):
             total += link.stat().st_size if os.readlink(link).endswith(" (deleted)") else 0
     return total
+
+
+def descriptors(pid: int) -> int:
+    """Count a process's file descriptors, except those of existing SST files; 0 without /proc.
+
+    RocksDB keeps all of these open, and with few writes they accumulate for half an hour before a compaction.
+    That deletes them, and from then on a leaked descriptor counts.
+    """
+    count = 0
+    for link in Path(f"/proc/{pid}/fd").glob("*"):
+        with contextlib.suppress(OSError):
+            count += not os.readlink(link).endswith(".sst")
+    return count

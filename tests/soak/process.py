@@ -11,6 +11,7 @@ from __future__ import annotations
 import functools
 import gc
 import os
+import re
 import runpy
 import sys
 import threading
@@ -19,6 +20,8 @@ import time
 KIB = 1024
 REPORT_SECONDS = 1.0
 COLLECTION_SECONDS = 60.0
+FREE_LIST_SIZES, FREE_LIST_TUPLES = range(1, 21), 2_000
+"""CPython keeps up to so many freed tuples of each of these sizes, and counts them as allocated."""
 NODE = "balsadb.cli.serve"
 
 
@@ -27,6 +30,7 @@ def scale_down() -> None:
     from balsadb.kv.apply import machine
     from balsadb.kv.store import headers
     from balsadb.replica.recovery import checksums
+    from balsadb.server.clients.services import slow_log
     from balsadb.server.peers import snapshots
     from balsadb.server.runtime import data
     from balsadb.server.status import history
@@ -42,16 +46,28 @@ def scale_down() -> None:
         (headers, "HEADERS_BYTES_MAX", 64 * KIB),
         (checksums, "KEPT", 256),
         (history, "HOUR_MAX", 12),
+        (slow_log, "ENTRIES_LIMIT", 8),
+        *[
+            (re, name, 32) for name in vars(re) if name.startswith("_MAXCACHE")
+        ],  # holds clients' glob patterns
     ]:
         getattr(module, name)  # fails if the limit was renamed
         setattr(module, name, value)
+
+
+def allocated_objects() -> int:
+    """Count the objects with the free lists of tuples full. These would otherwise fill over hours."""
+    for size in FREE_LIST_SIZES:
+        tuples = list(map(tuple, [[None] * size] * FREE_LIST_TUPLES))
+        del tuples
+    return sys.getallocatedblocks()
 
 
 def report_heap(path: str) -> None:
     """Overwrite the file with the number of allocated objects, forever."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
     while True:
-        os.pwrite(descriptor, b"%12d" % sys.getallocatedblocks(), 0)
+        os.pwrite(descriptor, b"%12d" % allocated_objects(), 0)
         time.sleep(REPORT_SECONDS)
 
 

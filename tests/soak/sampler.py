@@ -17,7 +17,7 @@ from balsadb.client.tools.ask import parse_info
 from balsadb.errors import ClientError
 from balsadb.testing import LocalNode
 from soak.deployment import STEADY, Deployment
-from soak.files import deleted_bytes, file_sizes
+from soak.files import deleted_bytes, descriptors, file_sizes
 from soak.growth import quantile
 from soak.loads.load import Load
 from soak.series import Name, Series
@@ -68,7 +68,7 @@ class Sampler:
             with contextlib.suppress(psutil.Error):
                 process = psutil.Process(pid)
                 yield Name("memory", owner), round(process.memory_info().rss / 2**20, 2)
-                yield Name("file descriptors", owner), process.num_fds()
+                yield Name("file descriptors", owner), descriptors(pid) or process.num_fds()
                 yield Name("threads", owner), process.num_threads()
                 yield from self._cpu_share(owner, pid, sum(process.cpu_times()[:4]))
             if (objects := deployment.heap_objects(pid)) is not None:

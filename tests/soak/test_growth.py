@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import gc
+import os
 import random
+import sys
 
 import pytest
 
-from soak.files import file_sizes
+from soak.files import descriptors, file_sizes
 from soak.growth import Tolerance, grows
+from soak.process import allocated_objects
 from soak.report import after, growing
 from soak.series import Name
 
@@ -74,3 +78,22 @@ def test_files_that_differ_only_in_numbers_are_one_series(tmp_path):
     for name, size in {"7/000012.sst": 5, "7/000013.sst": 6, "7/LOG": 3}.items():
         (tmp_path / name).write_bytes(bytes(size))
     assert file_sizes(tmp_path) == ({"N/N.sst": 11, "N/LOG": 3}, 3)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_an_open_sst_file_counts_as_a_descriptor_once_it_is_deleted(tmp_path):
+    table = tmp_path / "000012.sst"
+    with open(table, "wb"):
+        before = descriptors(os.getpid())
+        table.unlink()
+        assert descriptors(os.getpid()) == before + 1
+
+
+def test_kept_tuples_count_as_objects_and_freed_ones_do_not():
+    gc.collect()  # empties the free lists
+    before = allocated_objects()
+    # A tuple from a generator is resized, so it joins a free list from which it did not come.
+    tuples = [tuple(None for _ in range(16)) for _ in range(1_500)]
+    assert allocated_objects() - before > 1_000
+    del tuples
+    assert allocated_objects() - before < 500

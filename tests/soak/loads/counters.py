@@ -7,8 +7,8 @@ from soak.loads.load import Load
 from soak.results import expect
 
 SCRIPT = "return redis.call('INCR', KEYS[1])"
-FILLING_STEPS = 450
-"""The second shard keeps some 4,000 log entries in memory. Extra writes fill its log during the warm-up."""
+PADDING = bytes(16 * 1024)
+"""Written to the second shard in each step, so that its log fills and is compacted within minutes."""
 
 
 class Counter(Load):
@@ -64,8 +64,7 @@ class SpreadCounters(Load):
         self._client.mset(self._values)
 
     def step(self) -> None:
-        for _ in range(10 if self.checked < FILLING_STEPS else 0):
-            self._client.set("a", self._values["a"])
+        self._client.set("{a}padding", PADDING)
         key = self.random.choice("abcdefgh")
         self._values[key] += 1
         with self.timed():
