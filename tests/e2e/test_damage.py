@@ -27,6 +27,8 @@ from storage.damage import damage
 from tiers import few
 
 DAMAGES = int(os.environ.get("BALSADB_DAMAGES", "30"))
+EXTRA_DAMAGES_MAX = 30
+"""A run continues until it has seen two verdicts. The seed can't ensure that: the files depend on timing."""
 SEED = int(os.environ.get("BALSADB_DAMAGE_SEED", "1"))
 SETTINGS = {
     "election-timeout-ms": 300,
@@ -196,7 +198,7 @@ class Run:
 
 
 @pytest.mark.promise
-@pytest.mark.timeout(120 + 20 * DAMAGES)
+@pytest.mark.timeout(120 + 20 * (DAMAGES + EXTRA_DAMAGES_MAX))
 @pytest.mark.parametrize("damages", few([5, DAMAGES]))
 def test_clients_get_only_right_answers_while_a_node_is_damaged_again_and_again(damages, tmp_path):
     print(f"seed {SEED}")
@@ -205,11 +207,13 @@ def test_clients_get_only_right_answers_while_a_node_is_damaged_again_and_again(
         run.prepare()
         run.load.start()
         try:
-            for number in range(damages):
+            for number in range(damages + EXTRA_DAMAGES_MAX):
+                if number >= damages and len(run.counts) >= 2:
+                    break
                 run.round(number)
         finally:
             run.load.stop()
         run.judge()
     print(dict(run.counts), f"{len(run.load.history)} operations")
-    assert run.counts.total() == damages
+    assert run.counts.total() >= damages
     assert len(run.counts) >= 2, "one verdict only is no test"
