@@ -17,7 +17,8 @@ KINDS = {
     "data": Kind("KiB", Tolerance(64)),
     "memory": Kind("MiB", Tolerance(1)),
     "Python objects": Kind("", Tolerance(300)),
-    "file descriptors": Kind("", Tolerance(0.5)),
+    # Their floor varies by one, which together with a new leader's connections would be two rises.
+    "file descriptors": Kind("", Tolerance(1.5)),
     "threads": Kind("", Tolerance(0.5)),
     "sessions": Kind("", Tolerance(20)),
     "connections": Kind("", Tolerance(0.5)),

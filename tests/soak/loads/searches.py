@@ -7,12 +7,13 @@ import struct
 
 import redis
 
-from soak.loads.load import Load
+from soak.loads.load import Load, plain_client
 from soak.results import expect
 
 DATABASE = 5
 WINDOW = 300
 SCHEMA = "$.n AS n NUMERIC $.text AS text TEXT $.v AS v VECTOR HNSW 6 TYPE FLOAT64 DIM 2 DISTANCE_METRIC L2"
+NEAREST = ("window", "runs=>[KNN 2 @v $v]", "NOCONTENT", "PARAMS", 2, "v", struct.pack("<2d", 0, 1))
 
 
 class Searches(Load):
@@ -24,6 +25,10 @@ class Searches(Load):
         self._ask(f"FT.CREATE window ON JSON SCHEMA {SCHEMA}")
         for _ in range(WINDOW):
             self._slide()
+        # A node's first search imports libraries, which must happen during the warm-up.
+        for address in self.deployment.cluster.servers:
+            with plain_client(address, db=DATABASE, protocol=2) as node:
+                node.execute_command(b"FT.SEARCH", *NEAREST)
 
     def _ask(self, command: str, *more):
         name, *words = command.split()
@@ -40,10 +45,7 @@ class Searches(Load):
         self._slide()
         first, last = self._end - WINDOW, self._end - 1
         with self.timed():
-            point = struct.pack("<2d", 0, 1)
-            nearest = self._ask(
-                "FT.SEARCH window", "runs=>[KNN 2 @v $v]", "NOCONTENT", "PARAMS", 2, "v", point
-            )
+            nearest = self._ask("FT.SEARCH", *NEAREST)
         expect(nearest, [2, b"%d" % first, b"%d" % (first + 1)], "the nearest")
         expect(
             self._ask(f"FT.SEARCH window word{first - 1}|word{last} NOCONTENT"),
