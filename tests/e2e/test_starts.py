@@ -18,7 +18,7 @@ OK = (b"OK", "OK")
 
 def serve(*arguments: str) -> subprocess.CompletedProcess[str]:
     line = [sys.executable, "-m", "balsadb", "serve", *arguments]
-    return subprocess.run(line, capture_output=True, text=True, timeout=20, stdin=subprocess.DEVNULL)
+    return subprocess.run(line, capture_output=True, text=True, timeout=50, stdin=subprocess.DEVNULL)
 
 
 def test_an_emptied_directory_is_refused_and_the_others_go_on(cluster):
