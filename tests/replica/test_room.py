@@ -12,6 +12,7 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.messages import ApplyReport
+from balsadb.replica.requests.intake import Intake
 from balsadb.replica.requests.refusals import NO_ROOM_FOR_COMMAND
 from balsadb.replica.requests.request import Request
 from balsadb.replica.space.room import STUCK_TICKS, Room
@@ -52,6 +53,35 @@ def test_the_refusal_overtakes_the_writes_that_are_queued(rig):
     rig.replica.submit(queued)
     note(rig, True)
     assert queued.replies == [DISKS_FULL]
+
+
+def follower() -> Rig:
+    rig = Rig(2, (1, 2, 3))
+    rig.follow()
+    rig.replica.note_disk(False, MIB, MIB)
+    return rig
+
+
+def test_the_writes_in_flight_stay_within_a_step_and_small_ones_are_still_pipelined():
+    rig = follower()
+    for size in (10, 10, 900_000, 900_000):
+        rig.replica.submit(write_of("key", size * "v"))
+        rig.turn()
+    assert [len(payload) // 100_000 for _, payload in rig.proposed()] == [0, 0, 9]
+
+
+def test_queued_writes_that_only_add_data_do_not_enter_the_log_once_the_disks_are_full(monkeypatch):
+    monkeypatch.setattr(Intake, "is_too_stale", False)
+    rig = follower()
+    sent, queued, deletion = write_of("a", 900_000 * "v"), write_of("b"), write_of("c")
+    deletion.commands = [[b"DEL", b"c"]]
+    for request in (sent, queued, deletion):
+        rig.replica.submit(request)
+        rig.turn()
+    full = encode_batch(1, 1, 1, [[b"RAFT.FULL", b"1"]])
+    rig.append(encode_entry(1, 1, 1000, EntryKind.COMMANDS, full), commit=1)
+    rig.tick()
+    assert [request.replies for request in (sent, queued, deletion)] == [None, [DISKS_FULL], None]
 
 
 def test_the_refusal_is_part_of_a_checkpoint(rig):

@@ -411,7 +411,7 @@ class Replica:
         """Do the periodic work that reads the state."""
         self._own_entries.tick()
         self._evictor.has_ticked = True
-        self._intake.disks_full = self.machine.state.settings.disks_full
+        self._intake.follow_disks()
         self.node.use_leases(self.machine.state.settings.read_leases)
         if self.node.role is Role.LEADER:
             self._own_entries.say_full(self._room.is_exhausted())

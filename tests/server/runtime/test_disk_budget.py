@@ -61,6 +61,11 @@ def test_compaction_is_paused_while_its_output_might_not_fit():
     assert budget(256 * MIB, 100 * MIB, is_copied=True).compaction is Compaction.PAUSED
 
 
+def test_a_lagging_node_starts_no_compaction_that_its_backlog_would_outgrow():
+    assert budget(55 * MIB, 20 * MIB).compaction is Compaction.EAGER
+    assert budget(55 * MIB, 20 * MIB, unsaved=9 * MIB).compaction is Compaction.PAUSED
+
+
 def test_a_large_disk_changes_nothing():
     ample = budget(100 * GIB, 10 * GIB)
     assert (ample.state, ample.compaction, ample.is_tight) == ("ok", Compaction.LAZY, False)

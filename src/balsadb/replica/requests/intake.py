@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.errors import DISKS_FULL, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.node import Node
 from balsadb.replica.applying.phase import MachineStatus
@@ -14,6 +14,7 @@ from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX, ReplicaOptions
 from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.requests.deadlines import Deadlines
+from balsadb.replica.requests.interface import Ending
 from balsadb.replica.requests.queues import Queues
 from balsadb.replica.requests.refusals import (
     BEHIND_REFUSAL,
@@ -23,6 +24,7 @@ from balsadb.replica.requests.refusals import (
     LOADING,
     NOT_APPLIED,
     TOO_OLD,
+    UNKNOWN,
 )
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.replica.space.room import CHECKED_BYTES, Room
@@ -67,7 +69,7 @@ class Intake:
         self._repair = repair
         self._room = room
         self._small_bytes = min(CHECKED_BYTES, options.large_bytes)
-        self.disks_full = False
+        self._disks_full = False
         """Whether the state said at the last tick that the disks are full."""
 
     @property
@@ -156,10 +158,10 @@ class Intake:
         """Put a write into the queue of its class, or return the error for it."""
         queues, features = self._queues, self._machine.features
         is_small = request.size <= self._small_bytes and len(request.commands) <= self._options.large_commands
-        if is_small and not (request.scripts or self.disks_full or features.level < _NEEDED_MAX):
+        if is_small and not (request.scripts or self._disks_full or features.level < _NEEDED_MAX):
             queues.proposals.add(request)
             return None
-        if request.size > CHECKED_BYTES or self.disks_full:
+        if request.size > CHECKED_BYTES or self._disks_full:
             refusal = self.find_no_room(request, 0)
             if refusal is not None:
                 return refusal
@@ -179,6 +181,17 @@ class Intake:
     def find_no_room(self, request: Request, logged: int) -> ErrorReply | None:
         """Return the error for a write that the disks can't take, of which `logged` bytes are in the log."""
         return self._room.refusal(request, logged, self.is_too_stale)
+
+    def follow_disks(self) -> None:
+        """When the disks become full, refuse the writes that are already queued, before they fill the log."""
+        was_full, self._disks_full = self._disks_full, self._machine.state.settings.disks_full
+        if self._disks_full and not was_full:
+            for request, _ in self._queues.proposals.end(Ending(DISKS_FULL, UNKNOWN, self._is_refusable)):
+                self._requests.refuse(request, DISKS_FULL)
+
+    def _is_refusable(self, request: Request) -> bool:
+        is_new = request.progress is None and not (request.sent or request.waits)
+        return is_new and self.find_no_room(request, 0) is DISKS_FULL
 
     def _queue_other(self, request: Request) -> ErrorReply | None:
         if request.kind is _CHANGE:

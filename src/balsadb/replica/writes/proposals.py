@@ -121,8 +121,10 @@ class Proposals(RequestQueue):
         self._queue.sort(key=lambda request: request.number)
 
     def limit_window(self, size: int) -> None:
-        """Keep the payloads in flight below `size` bytes, if that is less than the options allow."""
-        self._window_bytes_max = min(size, self._options.window_bytes_max)
+        """Keep the payloads in flight to about `size` bytes, if that is less than the options allow."""
+        # A window that is not yet full takes a whole payload more. Small payloads must still be pipelined.
+        full = max(size - self._options.payload_bytes_max, size // 8)
+        self._window_bytes_max = min(full, self._options.window_bytes_max)
 
     def has_work(self) -> bool:
         """Tell whether requests are queued that are not yet in a payload."""

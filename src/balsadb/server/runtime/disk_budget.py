@@ -79,7 +79,7 @@ def plan(before: Budget, usage: Usage, log: int, unsaved: int, live: int | None,
     is_tight = room < usage.compaction_bytes() + 3 * margin
     budget = Budget(room, margin, is_low, is_full, is_tight)
     # A snapshot or a view keeps a compaction's input on disk, so the next compaction has less space.
-    needed = usage.compaction_bytes(live) * (2 if is_copied else 1) + unsaved
+    needed = usage.compaction_bytes(live) * (2 if is_copied else 1) + 2 * unsaved
     if usage.free < needed + (WRITTEN_STEPS + (before.compaction is Compaction.PAUSED)) * budget.step:
         return budget._replace(compaction=Compaction.PAUSED)
     if room < margin * (2 if before.compaction is Compaction.LAZY else 3):
