@@ -1,4 +1,4 @@
-"""Two shards on one small disk: `unshare -rm python shared_disk.py DIRECTORY`."""
+"""Two shards on one small disk: `unshare -rm python shared_disk.py DIRECTORY [early]`."""
 
 from __future__ import annotations
 
@@ -16,6 +16,13 @@ from e2e.shard_tools import split, status_of
 from e2e.small_disk import KIB, Disk
 
 SECONDS_MAX = 60.0
+WITHOUT_TIMER = """
+import runpy
+from balsadb.server.runtime import disk_guard
+disk_guard.LOOK_SECONDS = 3600.0
+runpy.run_module("balsadb.cli.serve", run_name="__main__")
+"""
+"""A node that gets or makes an offer before it has measured its disk again."""
 
 
 def fill(client: redis.Redis, count: int = 10**6) -> None:
@@ -24,9 +31,11 @@ def fill(client: redis.Redis, count: int = 10**6) -> None:
             client.set(b"key:%d" % number, os.urandom(50_000))
 
 
-def main(directory: Path) -> None:
+def main(directory: Path, is_early: bool) -> None:
     disk = Disk(directory / "disk", 256 * KIB)
-    with LocalCluster(1, directory=disk.path / "cluster", settings={"snapshot-log-bytes": "4MiB"}) as home:
+    command = [sys.executable, "-P", "-c", WITHOUT_TIMER] if is_early else None
+    settings = {"snapshot-log-bytes": "4MiB"}
+    with LocalCluster(1, directory=disk.path / "cluster", settings=settings, command=command) as home:
         first = redis.Redis.from_url(f"redis://{home.servers[0]}", socket_timeout=SECONDS_MAX)
         fill(first, 800)
         wait_until(lambda: status_of(home)["first_index"] > 1, SECONDS_MAX, "a compacted log")
@@ -39,6 +48,8 @@ def main(directory: Path) -> None:
         log = cache.nodes[1].log_path
         wait_until(lambda: "event=state-" in log.read_text(), SECONDS_MAX, "an offer")
         assert "for each of the 2 nodes on this disk" in log.read_text()
+        if is_early:
+            return
         disk.leave_room(200 * KIB)
         cache.wait_ready()
         split(home, "cache", 1)
@@ -59,4 +70,4 @@ def main(directory: Path) -> None:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main(Path(sys.argv[1]), sys.argv[2:] == ["early"])

@@ -191,3 +191,10 @@ def test_a_lone_node_that_is_started_again_and_again_on_a_full_disk_keeps_everyt
 def test_shards_and_newcomers_divide_a_small_disk(tmp_path):
     done = with_mounts(shared_disk.__file__, tmp_path)
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.long
+@pytest.mark.patches
+def test_a_newcomer_counts_the_sender_on_its_disk_however_early_the_offer_comes(tmp_path):
+    done = with_mounts(shared_disk.__file__, tmp_path, "early")
+    assert done.returncode == 0, done.stderr

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import secrets
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
@@ -111,8 +110,7 @@ class Node:
         self._started_ms = self._clock.monotonic_ms()
         protection.check(config)
         # Reserve descriptors for peer and HTTP connections. Each count is doubled: a peer has one connection
-        # per direction, and with TLS a port can have as many connections in their TLS handshake as its limit
-        # allows established ones.
+        # per direction, and a TLS port allows as many handshakes in progress as established connections.
         others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + UNAUTHENTICATED_MAX + HTTP_CONNECTIONS_MAX)
         clients_max = descriptors.clients_max(others, config.max_clients)
         self._load_credentials(stack)
@@ -123,9 +121,7 @@ class Node:
             found = await data.await_or_close(entering.find_cluster(config, ports))
             members = found.configuration, found.ever
         self.replica = data.make_replica(*members, self._clock.wall_ms())
-        beginning = f"{config.cluster_text}\0{data.directory.meta.restored.hex()}"
-        digest = hashlib.sha256(beginning.encode()).digest()[:16]
-        self._admission = Admission(self.replica, data.directory, digest, config.peer_address)
+        self._admission = Admission(self.replica, data.directory, data.cluster_digest, config.peer_address)
         self._logins.accounts.serve(self.replica, self._admission)
         self._make_driver(stack)
         self._registry = ClientRegistry(
@@ -190,6 +186,8 @@ class Node:
             self._driver.wake,
             self._data.count_sharers,
         )
+        # If both ends of a transfer share a disk, each must have counted the other by then.
+        self._sender.on_offer = receiver.on_offer = self._disk_guard.look
         self._disk_guard.start()
         stack.callback(self._disk_guard.stop)
 
@@ -204,8 +202,7 @@ class Node:
             self._driver, self._admission, self._book, receiver, trust, lambda: view.shards.map
         )
         outgoing = f"{data.directory.group_path}/outgoing"
-        # Delete the outgoing snapshots that a killed process left behind: their hard links keep obsolete
-        # RocksDB files on disk.
+        # A killed process leaves outgoing snapshots behind, whose hard links keep obsolete files on disk.
         await asyncio.to_thread(shutil.rmtree, outgoing, True)
         self._calls = Calls(self._admission.hello, self._book.known, trust)
         self._sender = SnapshotSender(

@@ -100,6 +100,8 @@ class SnapshotSender:
         """Snapshot bytes sent since startup."""
         self.begun = 0
         """Transfers begun since startup."""
+        self.on_offer: Callable[[], None] = lambda: None
+        """Called before a snapshot is offered."""
         self._copy: Outgoing | None = None
         """The newest snapshot."""
         self._copied: StateStore | None = None
@@ -143,6 +145,7 @@ class SnapshotSender:
             copy = await self._current_copy(follower, least)
             offer = copy.offer
             self.begun += 1
+            self.on_offer()
             event_log.say(
                 "state-sending", peer=follower, index=offer.index, term=offer.term, bytes=offer.length
             )
@@ -265,6 +268,8 @@ class SnapshotReceiver:
         self._checkpoints = checkpoints
         self._directory = directory
         self._begin_incoming = incoming
+        self.on_offer: Callable[[], None] = lambda: None
+        """Called before `incoming` decides whether an offered snapshot fits."""
         self._incoming: Incoming | None = None
         self._owner: Inbox | None = None
         self._files = asyncio.Lock()
@@ -296,6 +301,7 @@ class SnapshotReceiver:
         if self._owner is not None:
             self._owner.close()
         self._owner, self._incoming = owner, None
+        self.on_offer()
         async with self._files:
             incoming = await asyncio.to_thread(self._begin_incoming, offer)
         if self._owner is not owner:

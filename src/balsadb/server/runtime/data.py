@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import random
 import secrets
@@ -87,6 +88,12 @@ class NodeData:
         except BaseException:
             self.store.close()
             raise
+
+    @property
+    def cluster_digest(self) -> bytes:
+        """A hash of the initial members and the restored backup, which all founders of a cluster share."""
+        beginning = f"{self._config.cluster_text}\0{self.directory.meta.restored.hex()}"
+        return hashlib.sha256(beginning.encode()).digest()[:16]
 
     def count_sharers(self, shards: ShardMap) -> int:
         """Return the number of nodes that divide the free space. A cluster without shards takes no part."""
