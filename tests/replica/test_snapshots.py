@@ -210,6 +210,25 @@ def test_what_a_follower_is_being_sent_keeps_the_log_behind_it():
         assert rig.node.first_index == kept + 1
 
 
+@pytest.mark.parametrize(("room", "is_kept"), [(10**6, True), (10, False)])
+def test_the_log_is_kept_for_a_transfer_only_while_the_disk_has_room_for_it(room, is_kept):
+    rig = Rig(1, (1,))
+    rig.lead()
+    rig.submit(*"abcd")
+    rig.replica.take_snapshot()
+    rig.turn()
+    rig.write()
+    copy = rig.replica.snapshot_index
+    rig.replica.sending(2, copy, 10**9)
+    rig.submit(*"efghij")
+    rig.replica.note_disk(False, room, 2**20)
+    rig.replica.take_snapshot()
+    rig.turn()
+    rig.write()
+    assert rig.replica.snapshot_index > copy
+    assert rig.node.first_index == (copy if is_kept else rig.replica.snapshot_index) + 1
+
+
 def test_a_follower_that_needs_a_newer_state_than_there_is_waits_for_the_next_checkpoint():
     """A node that lost its state says where its log begins."""
     rig = Rig(1, (1, 2, 3))

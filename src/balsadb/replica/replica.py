@@ -312,7 +312,7 @@ class Replica:
         reports.wanted |= is_full != reports.disk_full
         reports.disk_full, reports.disk_room = is_full, max(1, room)
         self._room.step = step
-        self._checkpoints.limit(step)
+        self._checkpoints.limit(step, room)
         self.queues.proposals.limit_window(step)
 
     def checkpoint_written(self, checkpoint: Checkpoint, tail_first: Index) -> None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
-import shutil
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from types import TracebackType
@@ -175,7 +174,7 @@ class Node:
 
     def _guard_disk(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
         """Start to watch the free space, before anything is written."""
-        outgoing = f"{self._data.directory.group_path}/outgoing/backup"
+        outgoing = f"{self._data.directory.outgoing_path}/backup"
         self._backups = Backups(self._driver, self._checkpoints, outgoing, self.credentials)
         self._disk_guard = DiskGuard(
             self.replica,
@@ -183,6 +182,7 @@ class Node:
             self._checkpoints,
             lambda: self._backups.busy or bool(self._sender.progress) or receiver.progress is not None,
             self._sender.release,
+            self._sender.discard,
             self._driver.wake,
             self._data.count_sharers,
         )
@@ -201,16 +201,13 @@ class Node:
         self._peers = Peers(
             self._driver, self._admission, self._book, receiver, trust, lambda: view.shards.map
         )
-        outgoing = f"{data.directory.group_path}/outgoing"
-        # A killed process leaves outgoing snapshots behind, whose hard links keep obsolete files on disk.
-        await asyncio.to_thread(shutil.rmtree, outgoing, True)
         self._calls = Calls(self._admission.hello, self._book.known, trust)
         self._sender = SnapshotSender(
             self._driver,
             self._checkpoints,
             self._book.known,
             self._calls.call,
-            lambda store, index: Outgoing.make(store, f"{outgoing}/{index}"),
+            lambda store, index: Outgoing.make(store, f"{data.directory.outgoing_path}/{index}"),
             loop,
         )
         self._driver.on_snapshot = self._sender.send

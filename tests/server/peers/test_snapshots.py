@@ -548,6 +548,49 @@ def test_a_copy_is_released_on_request_unless_it_is_being_sent(tmp_path):
     between(tmp_path, act)
 
 
+def compact_away(sender) -> None:
+    """Replace every SST file of the sender's state."""
+    go_on(sender.store, StateMachine((), sender.store, sender.store.metadata), 50)
+    sender.store._database.compact_range(None, None)
+
+
+def test_a_transfer_is_aborted_on_request_only_if_its_snapshot_pins_obsolete_files(tmp_path):
+    async def act(sender, receiver):
+        receiver.replica.busy = 10**9
+        sender.sender.send(2, 0)
+        while 10**9 - receiver.replica.busy < 3:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        sender.sender.discard()
+        await asyncio.sleep(0.02)
+        assert (sender.copies, sender.replica.ended) == (["40"], [])
+        compact_away(sender)
+        sender.sender.discard()
+        await sender.send()
+        assert (sender.replica.ended, sender.replica.kept) == ([(2, 0)], {})
+        # The new snapshot takes the directory of the old one, while that may still be being deleted.
+        await sender.send(3)
+        assert sender.copies == ["40"]
+        assert sender.sender._copy.pinned_bytes() == 0
+        receiver.replica.busy = 0
+        await sender.send(2)
+        assert receiver.digest() == LOG.digest(50)
+
+    between(tmp_path, act)
+
+
+@pytest.mark.parametrize(("size", "installed"), [(10**6, 40), (1, 50)])
+def test_a_snapshot_is_not_offered_again_after_the_state_has_shrunk(tmp_path, monkeypatch, size, installed):
+    async def act(sender, receiver):
+        await sender.send(3)
+        compact_away(sender)
+        usage = sender.store.usage()._replace(state=size)
+        monkeypatch.setattr(StateStore, "usage", lambda store: usage)
+        await sender.send(2)
+        assert receiver.replica.installed == [installed]
+
+    between(tmp_path, act)
+
+
 def test_a_sending_that_is_under_way_is_not_begun_twice(tmp_path):
     async def act(sender, receiver):
         await sender.send(2, 2, 2)

@@ -26,7 +26,7 @@ def guard_of(rig: Rig, usage: Usage, sharers: int = 1) -> tuple[DiskGuard, Mock]
     checkpoints.store.oldest_view.return_value = None
     release = Mock()
     parts = rig.replica, Mock(bytes=0), checkpoints
-    return DiskGuard(*parts, lambda: False, release, lambda: None, lambda shards: sharers), release
+    return DiskGuard(*parts, lambda: False, release, Mock(), Mock(), lambda shards: sharers), release
 
 
 def look(guard: DiskGuard) -> Compaction:
@@ -55,6 +55,17 @@ def test_a_node_that_is_low_on_space_compacts_after_much_is_deleted(add, delete,
     assert look(guard) is Compaction.LAZY
     do(rig, delete)
     assert look(guard) is compaction
+
+
+@pytest.mark.parametrize(
+    ("state", "room", "is_discarded"), [(200, 20, False), (200, -1, True), (1, 5, True)], ids=str
+)
+def test_transfers_are_aborted_only_when_the_reserve_is_in_use(state, room, is_discarded):
+    usage = FULL._replace(state=state * MIB, upper=state * MIB)
+    guard, _ = guard_of(fresh(), usage._replace(free=usage.compaction_bytes() + room * MIB))
+    look(guard)
+    assert guard.budget.is_full
+    assert guard._discard_snapshot.called == is_discarded
 
 
 @pytest.mark.parametrize(("usage", "is_released"), [(ROOMY, False), (LOW, True)])

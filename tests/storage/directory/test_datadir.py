@@ -55,6 +55,19 @@ def test_an_empty_directory_gets_an_identity():
     assert directory.wal_path == "/d/group-0/wal"
 
 
+def test_leftover_snapshots_are_deleted_before_a_start_writes_anything(tmp_path, monkeypatch):
+    DataDirectory.open(str(tmp_path), OsFiles(), 1, CLUSTER).close()
+    leftover = tmp_path / "group-0" / "outgoing" / "7"
+    leftover.mkdir(parents=True)
+    with pytest.raises(UsageError):
+        DataDirectory.open(str(tmp_path), OsFiles(), 2, CLUSTER)
+    assert leftover.exists()
+    seen = []
+    monkeypatch.setattr(DataDirectory, "update_meta", lambda self, meta: seen.append(leftover.exists()))
+    DataDirectory.open(str(tmp_path), OsFiles(), 1, CLUSTER).close()
+    assert seen == [False]
+
+
 def test_every_start_raises_boot_and_keeps_the_identity(files):
     for boot in (2, 3, 4):
         directory = start(files, store=9)

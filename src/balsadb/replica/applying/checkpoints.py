@@ -61,11 +61,14 @@ class Checkpoints:
         if self._quiet_ticks >= QUIET_TICKS and self._node.core.now >= self._next_quiet_tick:
             self.wanted, self._next_quiet_tick = True, self._node.core.now + QUIET_INTERVAL_TICKS
 
-    def limit(self, size: int) -> None:
-        """Make a checkpoint after `size` bytes of changes or of log, if that is sooner than usual."""
+    def limit(self, size: int, room: int) -> None:
+        """Make a checkpoint after `size` bytes of changes or of log, if that is sooner than usual.
+
+        The log that is kept for a snapshot transfer must fit into `room` bytes.
+        """
         self._changed_bytes_max = min(size, self._options.checkpoint_bytes_max)
         self._release_bytes = min(size, self._options.release_bytes)
-        self._kept_bytes_max = KEPT_STEPS_MAX * size
+        self._kept_bytes_max = min(KEPT_STEPS_MAX * size, room)
 
     def logged(self, write: WriteBatch) -> int:
         """Return a WAL write's size, and add it to the logged bytes, whose growth triggers checkpoints."""

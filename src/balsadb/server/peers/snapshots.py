@@ -182,6 +182,9 @@ class SnapshotSender:
         """
         replica = self._driver.replica
         async with self._copying:
+            if self._copy is not None and not self._copies:
+                # After many deletions, a new snapshot may fit where the follower has refused this one.
+                self.discard(2 * self._checkpoints.store.usage().state)
             if self._removal is not None:
                 await self._removal
                 self._removal = None
@@ -214,6 +217,28 @@ class SnapshotSender:
         if not self._tasks and self._copy is not None:
             copy, self._copy = self._copy, None
             self._removal = self._loop.run_in_executor(None, copy.remove)
+
+    def discard(self, pinned_max: int = 0) -> None:
+        """Abort all transfers and delete the snapshot, if it pins over `pinned_max` bytes of obsolete files.
+
+        Raft then asks for new transfers, whose snapshot shares its files with the state.
+        """
+        if self._copy is None or (self._removal is not None and not self._removal.done()):
+            return
+        if max(copy.pinned_bytes() for copy in (self._copy, *self._copies.values())) <= pinned_max:
+            return
+        for follower in self._copies:
+            problem = "the transfer restarts, because its snapshot kept obsolete files on a full disk"
+            event_log.say("state-not-sent", "warning", peer=follower, message=problem)
+            self._tasks[follower].cancel()
+        aborted = [self._tasks[follower] for follower in self._copies]
+        self._removal = self._loop.create_task(self._remove_after(aborted), name="state-removal")
+
+    async def _remove_after(self, aborted: list[asyncio.Task[None]]) -> None:
+        await asyncio.gather(*aborted, return_exceptions=True)
+        copy, self._copy = self._copy, None
+        if copy is not None:
+            await asyncio.to_thread(copy.remove)
 
     async def _attempt(self, follower: NodeId, copy: Outgoing) -> Index:
         """Send the missing chunks over one connection; return the log index that the follower has reached."""

@@ -51,19 +51,22 @@ class DiskGuard:
         checkpoints: CheckpointWriter,
         is_copied: Callable[[], bool],
         release_snapshot: Callable[[], None],
+        discard_snapshot: Callable[[], None],
         wake: Callable[[], None],
         count_sharers: Callable[[ShardMap], int] = lambda shards: 1,
     ) -> None:
         """`is_copied` tells whether a snapshot of the state is being sent, received or backed up.
 
-        `release_snapshot` deletes the outgoing snapshot if no transfer uses it. `count_sharers` returns the
-        number of nodes on this disk, each of which plans with an equal part of the free space.
+        `release_snapshot` deletes the outgoing snapshot if no transfer uses it; `discard_snapshot` also
+        aborts transfers, if that frees space. `count_sharers` returns the number of nodes on this disk, each
+        of which plans with an equal part of the free space.
         """
         self._replica = replica
         self._wal = wal
         self._checkpoints = checkpoints
         self._is_copied = is_copied
         self._release_snapshot = release_snapshot
+        self._discard_snapshot = discard_snapshot
         self._wake = wake
         self._count_sharers = count_sharers
         self.sharers = 1
@@ -115,6 +118,8 @@ class DiskGuard:
         checkpoints.limit_tail(TAIL_STEPS * budget.step)
         if budget.is_low or budget.is_tight:
             self._release_snapshot()  # its hard links keep a compaction's input on disk
+        if budget.room < 0 or usage.free < budget.margin:
+            self._discard_snapshot()
         self._wal.save_space(budget.step, budget.is_tight)
         try:
             checkpoints.store.save_space(budget.compaction, budget.is_tight)

@@ -113,6 +113,7 @@ class DataDirectory:
         """The directory of the only Raft group."""
         self.wal_path = f"{self.group_path}/wal"
         self.state_path = f"{self.group_path}/state"
+        self.outgoing_path = f"{self.group_path}/outgoing"
         self.meta: Meta
         """The contents of `META` on disk."""
         self._files = files
@@ -140,6 +141,9 @@ class DataDirectory:
         try:
             directory._finish_split()
             meta = directory._read(node_id, cluster_text) or Meta(node_id, new_store_id(), cluster_text)
+            # A killed process leaves snapshots behind, which may hold the space that this start needs.
+            if files.exists(directory.outgoing_path):
+                shutil.rmtree(directory.outgoing_path, ignore_errors=True)
             directory.update_meta(msgspec.structs.replace(meta, boot=meta.boot + 1))
         except BaseException:
             directory.close()

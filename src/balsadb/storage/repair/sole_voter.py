@@ -64,9 +64,8 @@ def make_sole_voter(
     directory = DataDirectory.open(chosen.place, files, chosen.node, chosen.beginning)
     try:
         meta, states = directory.meta, StateDirectory(files, directory.state_path)
-        # Work in `outgoing/`, which a node empties at startup, so that a killed recovery leaves no garbage.
-        outgoing = f"{directory.group_path}/outgoing"
-        shutil.rmtree(outgoing, ignore_errors=True)
+        # Work in `outgoing/`, which `open` deletes, so that a killed recovery leaves no garbage.
+        outgoing = directory.outgoing_path
         files.make_directories(outgoing)
         work = f"{outgoing}/recovered"
         try:

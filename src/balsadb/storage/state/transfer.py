@@ -33,9 +33,11 @@ INCOMING = "incoming"
 class Outgoing:
     """A snapshot that is offered to followers."""
 
-    def __init__(self, path: str, offer: Offer) -> None:
+    def __init__(self, path: str, offer: Offer, origin: str = "") -> None:
+        """`origin` is the directory of the state that the snapshot was taken from."""
         self.path = path
         self.offer = offer
+        self._origin = origin
 
     @classmethod
     def make(cls, store: StateStore, directory: str) -> Outgoing:
@@ -51,13 +53,18 @@ class Outgoing:
         if metadata is None:
             raise StorageError(f"{directory}: there is no state to be sent yet")
         files = tuple(_describe(directory, name) for name in sorted(os.listdir(directory)) if _travels(name))
-        return cls(directory, Offer(metadata.index, metadata.term, files))
+        return cls(directory, Offer(metadata.index, metadata.term, files), store.path)
 
     def chunk(self, file: int, offset: int) -> Chunk:
         """Read the chunk of a file that begins at `offset`."""
         with open(f"{self.path}/{self.offer.files[file].name}", "rb") as source:
             source.seek(offset)
             return Chunk(file, offset, source.read(CHUNK_BYTES_MAX))
+
+    def pinned_bytes(self) -> int:
+        """Return the size of the snapshot's SST files that a compaction has removed from the state."""
+        tables = (file for file in self.offer.files if file.name.endswith(".sst"))
+        return sum(file.length for file in tables if not os.path.exists(f"{self._origin}/{file.name}"))
 
     def remove(self) -> None:
         """Delete the snapshot."""
