@@ -221,6 +221,14 @@ def between(tmp_path, act, *, sender=None, receiver=None) -> None:
 # ------------------------------------------------------------------------------- the whole way
 
 
+async def send_until_the_install(sender, receiver) -> None:
+    """Begin a transfer that the receiver can't finish until its replica's `busy` is reset."""
+    receiver.replica.busy = 10**9
+    sender.sender.send(2, 0)
+    while 10**9 - receiver.replica.busy < 3:  # noqa: ASYNC110
+        await asyncio.sleep(0.001)
+
+
 def test_a_state_arrives_is_installed_and_both_sides_say_so(tmp_path):
     async def act(sender, receiver):
         await sender.send(2)
@@ -489,10 +497,7 @@ def test_a_copy_that_the_log_does_not_continue_any_more_is_replaced(tmp_path):
 
 def test_a_copy_that_one_follower_is_being_sent_stays_when_another_one_needs_a_newer(tmp_path):
     async def act(sender, receiver):
-        receiver.replica.busy = 10**9
-        sender.sender.send(2, 0)
-        while 10**9 - receiver.replica.busy < 3:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await send_until_the_install(sender, receiver)
         machine = StateMachine((), sender.store, sender.store.metadata)
         go_on(sender.store, machine, 50)
         sender.replica.snapshot_index = 50
@@ -556,10 +561,7 @@ def compact_away(sender) -> None:
 
 def test_a_transfer_is_aborted_on_request_only_if_its_snapshot_pins_obsolete_files(tmp_path):
     async def act(sender, receiver):
-        receiver.replica.busy = 10**9
-        sender.sender.send(2, 0)
-        while 10**9 - receiver.replica.busy < 3:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await send_until_the_install(sender, receiver)
         sender.sender.discard()
         await asyncio.sleep(0.02)
         assert (sender.copies, sender.replica.ended) == (["40"], [])
@@ -726,10 +728,7 @@ def test_an_older_connection_does_not_install_what_a_newer_one_has_begun_to_repl
     monkeypatch.setattr(snapshots, "ATTEMPTS", 1)
 
     async def act(sender, receiver):
-        receiver.replica.busy = 10**9
-        sender.sender.send(2, 0)
-        while 10**9 - receiver.replica.busy < 3:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await send_until_the_install(sender, receiver)
         newer = SimpleNamespace(close=lambda: None)
         assert await receiver.receiver.begin(newer, OTHER) == Resume(0, 0)
         receiver.replica.busy = 0

@@ -182,7 +182,7 @@ class SnapshotSender:
         """
         replica = self._driver.replica
         async with self._copying:
-            if self._copy is not None and not self._copies:
+            if self._copy is not None and not self._copies and self._copy.pinned_bytes():
                 # After many deletions, a new snapshot may fit where the follower has refused this one.
                 self.discard(2 * self._checkpoints.store.usage().state)
             if self._removal is not None:
