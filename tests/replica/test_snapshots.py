@@ -188,8 +188,8 @@ def test_the_tail_for_slow_followers_is_kept():
     assert (rig.node.first_index, rig.replica.snapshot_index) == (4, rig.machine.applied_index)
 
 
-def test_what_a_follower_is_being_sent_keeps_the_log_behind_it():
-    """Rule C5: otherwise a follower fetches snapshots for ever."""
+def sending_a_snapshot() -> tuple[Rig, int]:
+    """Return a leader that is sending a snapshot to node 2, and the snapshot's index."""
     rig = Rig(1, (1,))
     rig.lead()
     rig.submit(*"abcd")
@@ -198,6 +198,12 @@ def test_what_a_follower_is_being_sent_keeps_the_log_behind_it():
     rig.write()
     copy = rig.replica.snapshot_index
     rig.replica.sending(2, copy, 10**9)
+    return rig, copy
+
+
+def test_what_a_follower_is_being_sent_keeps_the_log_behind_it():
+    """Rule C5: otherwise a follower fetches snapshots for ever."""
+    rig, copy = sending_a_snapshot()
     rig.replica.sending(3, copy + 2, 10**9)
     rig.submit(*"efghij")
     for gone in (None, 2, 3):
@@ -212,14 +218,7 @@ def test_what_a_follower_is_being_sent_keeps_the_log_behind_it():
 
 @pytest.mark.parametrize(("room", "is_kept"), [(10**6, True), (10, False)])
 def test_the_log_is_kept_for_a_transfer_only_while_the_disk_has_room_for_it(room, is_kept):
-    rig = Rig(1, (1,))
-    rig.lead()
-    rig.submit(*"abcd")
-    rig.replica.take_snapshot()
-    rig.turn()
-    rig.write()
-    copy = rig.replica.snapshot_index
-    rig.replica.sending(2, copy, 10**9)
+    rig, copy = sending_a_snapshot()
     rig.submit(*"efghij")
     rig.replica.note_disk(False, room, 2**20)
     rig.replica.take_snapshot()
