@@ -800,7 +800,7 @@ def test_a_frame_out_of_place_ends_the_connection(tmp_path):
 
 
 @pytest.mark.parametrize("offered", [False, True])
-def test_a_transfer_in_which_nothing_comes_any_more_is_given_up(tmp_path, monkeypatch, offered):
+def test_a_transfer_in_which_nothing_comes_any_more_is_given_up(tmp_path, monkeypatch, capfd, offered):
     """Bad input 42: a peer that begins and falls silent keeps neither the connection nor the receiver."""
     monkeypatch.setattr(snapshots, "RECEIVE_SECONDS_MAX", 0.05)
 
@@ -813,6 +813,19 @@ def test_a_transfer_in_which_nothing_comes_any_more_is_given_up(tmp_path, monkey
             writer.write(encode_transfer(OTHER))
         await reader.read()
         assert receiver.receiver.progress is None
+        assert "a snapshot transfer ended: timed out" in capfd.readouterr().err
         writer.close()
+
+    between(tmp_path, act)
+
+
+def test_a_sender_that_gets_no_answer_logs_the_timeout(tmp_path, monkeypatch, capfd):
+    monkeypatch.setattr(snapshots, "STEP_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(Inbox, "feed", lambda inbox, frame: None)
+
+    async def act(sender, receiver):
+        await sender.send(2)
+        assert sender.replica.ended == [(2, 0)]
+        assert "the snapshot could not be sent: timed out" in capfd.readouterr().err
 
     between(tmp_path, act)

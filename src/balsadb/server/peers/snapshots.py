@@ -158,7 +158,7 @@ class SnapshotSender:
                     event_log.say("state-sent", peer=follower, goes_on_from=index, seconds=seconds)
                     break
                 except (OSError, ProtocolError, TimeoutError) as error:
-                    problem = f"the snapshot could not be sent: {error or 'no answer'}"
+                    problem = f"the snapshot could not be sent: {str(error) or 'timed out'}"
                     event_log.say(
                         "state-not-sent", "warning", peer=follower, attempt=attempt + 1, message=problem
                     )
@@ -473,7 +473,7 @@ class Inbox:
                 if answer is not None:
                     self._answer(answer)
         except (LocalFault, ProtocolError, OSError) as error:
-            why = f"a snapshot transfer ended: {error or 'nothing came any more'}"
+            why = f"a snapshot transfer ended: {str(error) or 'timed out'}"
             event_log.say("state-not-received", "warning", message=why)
         finally:
             self._receiver.left(self)
