@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from balsadb.server.runtime import disk_guard
 from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.storage.state.rocksdb import Compaction
 from balsadb.storage.state.usage import MIB, Usage
@@ -66,6 +67,30 @@ def test_transfers_are_aborted_only_when_the_reserve_is_in_use(state, room, is_d
     look(guard)
     assert guard.budget.is_full
     assert guard._discard_snapshot.called == is_discarded
+
+
+@pytest.mark.parametrize(
+    ("copied_ago", "deleted", "is_checkpointed"),
+    [(0, 1, False), (2, 1, False), (6, 1, True), (0, 50, True)],
+    ids=["in a transfer", "between two transfers", "after the transfer", "many deletions"],
+)
+def test_a_few_deletions_on_a_full_disk_wait_for_a_transfer(
+    monkeypatch, copied_ago, deleted, is_checkpointed
+):
+    now = 100.0
+    monkeypatch.setattr(disk_guard, "monotonic", lambda: now)
+    rig = fresh()
+    do(rig, *(f"SET key{number} v" for number in range(100)))
+    rig.replica.take_snapshot = Mock()
+    guard, _ = guard_of(rig, FULL._replace(free=FULL.compaction_bytes() + 20 * MIB))
+    guard._is_copied = lambda: now <= 110
+    look(guard)
+    guard._checkpoints.store.is_writing.return_value = False
+    do(rig, *(f"DEL key{number}" for number in range(deleted)))
+    for now in (110, 110 + copied_ago):  # noqa: B007
+        look(guard)
+    assert guard.budget.is_full
+    assert rig.replica.take_snapshot.called == is_checkpointed
 
 
 @pytest.mark.parametrize(("usage", "is_released"), [(ROOMY, False), (LOW, True)])

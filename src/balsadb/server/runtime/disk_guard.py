@@ -24,6 +24,9 @@ RECLAIM_SECONDS: Final = 1.0
 PAUSED_RECLAIM_SECONDS: Final = 5.0
 """Interval between the checkpoints that make deletions take effect on a full disk. It is longer while no
 compaction merges their files."""
+AFTER_COPY_SECONDS: Final = 5.0
+"""Only a sweep forces checkpoints while a snapshot is copied, or this soon after, when a transfer may
+restart. Their compaction would make the snapshot's files obsolete, and abort every slow transfer."""
 SWEEP_SECONDS: Final = 30.0
 SWEPT_SHARE: Final = 0.1
 """A node that is low on space compacts eagerly for `SWEEP_SECONDS` once this share of its keys or records is
@@ -71,7 +74,7 @@ class DiskGuard:
         self._count_sharers = count_sharers
         self.sharers = 1
         self._is_refusing = False
-        self._reclaimed = self._sweep_end = 0.0
+        self._reclaimed = self._sweep_end = self._copy_end = 0.0
         self._keys_peak = self._records_peak = 0
         """The most keys and weighted records since the last sweep began."""
         self._dropped = replica.view.shards.dropped
@@ -123,7 +126,7 @@ class DiskGuard:
         self._wal.save_space(budget.step, budget.is_tight)
         try:
             checkpoints.store.save_space(budget.compaction, budget.is_tight)
-            self._reclaim(usage, budget.is_full or is_sweeping)
+            self._reclaim(usage, is_sweeping)
         except LocalFault as error:
             event_log.say("disk", "warning", state=budget.state, message=str(error))
         self._tell(before, usage)
@@ -156,11 +159,14 @@ class DiskGuard:
             self._is_for_shards = not self.budget.is_low
         return (self.budget.is_low or self._is_for_shards) and monotonic() < self._sweep_end
 
-    def _reclaim(self, usage: Usage, is_urgent: bool) -> None:
+    def _reclaim(self, usage: Usage, is_sweeping: bool) -> None:
         """Make deletions free their space, although few writes follow them."""
         replica, store, compaction = self._replica, self._checkpoints.store, self.budget.compaction
         if compaction is Compaction.PAUSED and not self._checkpoints.waiting:
             self._live.advance(self._checkpoints.written_bytes, usage.free)
+        if self._is_copied():
+            self._copy_end = monotonic() + AFTER_COPY_SECONDS
+        is_urgent = is_sweeping or (self.budget.is_full and monotonic() >= self._copy_end)
         seconds = PAUSED_RECLAIM_SECONDS if compaction is Compaction.PAUSED else RECLAIM_SECONDS
         if compaction is Compaction.LAZY or monotonic() - self._reclaimed < seconds or store.is_writing():
             return
