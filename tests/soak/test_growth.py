@@ -73,6 +73,13 @@ def test_growth_counts_after_the_warm_up_and_not_in_a_process_that_is_restarted(
     assert growing(after(found, 1800)) == leaks
 
 
+@pytest.mark.parametrize("file", ["LOG", "LOG.old.N"])
+def test_the_info_log_of_rocksdb_grows_only_beyond_its_limit(file):
+    name = Name("file size", "node 3", f"group-N/state/N/{file}")
+    assert growing({name: series(lambda at: 256 * at / SAMPLES)}) == []
+    assert growing({name: series(lambda at: 512 * at / SAMPLES)}) == [name]
+
+
 def test_files_that_differ_only_in_numbers_are_one_series(tmp_path):
     (tmp_path / "7").mkdir()
     for name, size in {"7/000012.sst": 5, "7/000013.sst": 6, "7/LOG": 3}.items():
