@@ -573,7 +573,9 @@ def test_a_transfer_is_aborted_on_request_only_if_its_snapshot_pins_obsolete_fil
         await sender.send(3)
         assert sender.copies == ["40"]
         assert sender.sender._copy.pinned_bytes() == 0
+        # The aborted transfer had arrived completely, and offers are refused while it is installed.
         receiver.replica.busy = 0
+        await receiver.inboxes[0]._task
         await sender.send(2)
         assert receiver.digest() == LOG.digest(50)
 
@@ -671,6 +673,23 @@ def test_a_late_write_of_a_transfer_that_was_given_up_does_not_reach_the_next_on
         assert not begun.done()
         go.set()
         await asyncio.gather(late, return_exceptions=True)
+        assert await begun == Resume(0, 0)
+
+    between(tmp_path, act)
+
+
+def test_a_transfer_waits_until_the_previous_install_has_removed_the_old_state(tmp_path, monkeypatch):
+    """The removal would otherwise delete the directory of the next state too."""
+    entered, go = threading.Event(), threading.Event()
+
+    async def act(sender, receiver):
+        monkeypatch.setattr(receiver.states, "clean", lambda: (entered.set(), go.wait(10)))
+        sender.sender.send(2, 0)
+        await asyncio.to_thread(entered.wait, 10)
+        begun = asyncio.ensure_future(receiver.receiver.begin(SimpleNamespace(), OTHER))
+        await asyncio.wait([begun], timeout=0.1)
+        assert not begun.done()
+        go.set()
         assert await begun == Resume(0, 0)
 
     between(tmp_path, act)

@@ -299,7 +299,7 @@ class SnapshotReceiver:
         self._owner: Inbox | None = None
         self._files = asyncio.Lock()
         """Held while a thread works on the received files. A new transfer must wait for it, because the
-        thread of an abandoned transfer may still be writing."""
+        thread of an abandoned transfer may still be writing, or an install be removing all other states."""
         self._installing = False
         self._ended = 0
         """Transfers ended since startup."""
@@ -375,8 +375,9 @@ class SnapshotReceiver:
         self._installing = False
         offer = incoming.offer
         event_log.say("state-installed", index=offer.index, term=offer.term, bytes=offer.length)
-        await asyncio.to_thread(old.close)
-        await asyncio.to_thread(self._directory.clean)
+        async with self._files:
+            await asyncio.to_thread(old.close)
+            await asyncio.to_thread(self._directory.clean)
         return Installed(offer.index)
 
     def _has(self, offer: Offer) -> bool:
