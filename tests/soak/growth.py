@@ -2,6 +2,7 @@
 
 A series is cut into thirds. It grows if its floor rises from the first third to the second, and again to the
 last, each time by more than a tolerance. The same test on the later half finds a leak that starts late.
+The floor of a series with dips depends on how many fall into a third, so its peak must rise too.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ class Tolerance(NamedTuple):
 
     absolute: float
     relative: float = 0.0
+    has_dips: bool = False
+    """Whether the series falls far below its usual level now and then, as when a cache is emptied."""
 
 
 def quantile(values: Sequence[float], share: float) -> float:
@@ -50,5 +53,6 @@ def _rises(parts: list[list[float]], tolerance: Tolerance) -> bool:
     noise = min(quantile(part, PEAK) - quantile(part, FLOOR) for part in parts)
     return all(
         later - earlier > tolerance.absolute + tolerance.relative * earlier + NOISE_SHARE * noise
-        for earlier, later in pairwise(quantile(part, FLOOR) for part in parts)
+        for level in ((FLOOR, PEAK) if tolerance.has_dips else (FLOOR,))
+        for earlier, later in pairwise(quantile(part, level) for part in parts)
     )

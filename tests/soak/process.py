@@ -22,7 +22,6 @@ REPORT_SECONDS = 1.0
 COLLECTION_SECONDS = 60.0
 FREE_LIST_SIZES, FREE_LIST_TUPLES = range(1, 21), 2_000
 """CPython keeps up to so many freed tuples of each of these sizes, and counts them as allocated."""
-INFO_LOG_BYTES_MAX = 256 * 1024
 NODE = "balsadb.cli.serve"
 
 
@@ -40,7 +39,7 @@ def scale_down() -> None:
     options = functools.partial(data.ReplicaOptions, checkpoint_bytes_max=256 * KIB, long_read_units=1024)
     for module, name, value in [
         (data, "ReplicaOptions", options),
-        (rocksdb, "INFO_LOG_BYTES_MAX", INFO_LOG_BYTES_MAX),
+        (rocksdb, "INFO_LOG_BYTES_MAX", 256 * KIB),
         (rocksdb, "MANIFEST_BYTES_MAX", 32 * KIB),
         (snapshots, "KEEP_SECONDS", 20.0),
         (machine, "ChangeFeed", functools.partial(machine.ChangeFeed, 2048 * KIB)),

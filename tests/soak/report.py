@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from soak.deployment import MORTAL
-from soak.growth import FLOOR, PEAK, Points, grows, quantile, thirds
+from soak.growth import FLOOR, grows, quantile, thirds
 from soak.loads.load import Load
-from soak.process import INFO_LOG_BYTES_MAX
 from soak.series import KINDS, Name, Series
 
 WARM_UP_SHARE = 0.25
@@ -28,16 +27,13 @@ def after(series: Series, seconds: float) -> Series:
 
 def growing(series: Series) -> list[Name]:
     """Return the names of the series that grow."""
-    return [name for name, points in sorted(series.items()) if _grows(name, points)]
-
-
-def _grows(name: Name, points: Points) -> bool:
-    if name.part.endswith(("/LOG", "/LOG.old.N")):
-        # RocksDB rotates its info log at a size limit and at every start, so the floor is arbitrary.
-        return 1024 * quantile(thirds(points)[-1], PEAK) > 1.5 * INFO_LOG_BYTES_MAX
-    tolerance = KINDS[name.kind].tolerance
-    is_reset = name.owner == f"node {MORTAL}" and name.kind in _RESET_BY_RESTARTS
-    return tolerance is not None and not is_reset and grows(points, tolerance)
+    return [
+        name
+        for name, points in sorted(series.items())
+        if (tolerance := KINDS[name.kind].tolerance) is not None
+        and not (name.owner == f"node {MORTAL}" and name.kind in _RESET_BY_RESTARTS)
+        and grows(points, tolerance)
+    ]
 
 
 def table(rows: Iterable[Sequence[object]]) -> str:

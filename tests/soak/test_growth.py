@@ -46,9 +46,10 @@ HARMLESS = {
 }
 
 
+@pytest.mark.parametrize("has_dips", [False, True])
 @pytest.mark.parametrize("name", LEAKS)
-def test_a_leak_is_flagged(name):
-    assert grows(series(LEAKS[name]), Tolerance(1))
+def test_a_leak_is_flagged(name, has_dips):
+    assert grows(series(LEAKS[name]), Tolerance(1, has_dips=has_dips))
 
 
 @pytest.mark.parametrize("name", HARMLESS)
@@ -62,6 +63,21 @@ def test_a_sawtooth_is_not_flagged_at_any_phase(period):
         assert not grows(series(lambda at, phase=phase: (at + phase) % period), Tolerance(1)), phase
 
 
+@pytest.mark.parametrize("kind", ["memory", "Python objects", "file size"])
+def test_dips_that_become_rarer_are_no_growth_and_hide_no_leak(kind):
+    def refilling(at):
+        return min(20_000, 1_000 * (at % [50, 100, 300][at // 300]))
+
+    name = Name(kind, "node 2")
+    assert growing({name: series(refilling)}) == []
+    assert growing({name: series(lambda at: refilling(at) + 10 * at)}) == [name]
+
+
+def test_spikes_hide_no_leak_of_file_descriptors():
+    name = Name("file descriptors", "node 1")
+    assert growing({name: series(lambda at: at // 100 + 20 * (at < 50))}) == [name]
+
+
 def test_growth_counts_after_the_warm_up_and_not_in_a_process_that_is_restarted():
     rising, settled = series(lambda at: at), series(lambda at: min(at, 600))
     leaks = [Name("file size", "node 3", "LOG"), Name("memory", "node 1")]
@@ -71,13 +87,6 @@ def test_growth_counts_after_the_warm_up_and_not_in_a_process_that_is_restarted(
         Name("memory", "proxy"): settled,
     }
     assert growing(after(found, 1800)) == leaks
-
-
-@pytest.mark.parametrize("file", ["LOG", "LOG.old.N"])
-def test_the_info_log_of_rocksdb_grows_only_beyond_its_limit(file):
-    name = Name("file size", "node 3", f"group-N/state/N/{file}")
-    assert growing({name: series(lambda at: 256 * at / SAMPLES)}) == []
-    assert growing({name: series(lambda at: 512 * at / SAMPLES)}) == [name]
 
 
 def test_files_that_differ_only_in_numbers_are_one_series(tmp_path):
