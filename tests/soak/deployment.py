@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
@@ -84,6 +85,11 @@ def balsadb(*arguments: object) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=2 * PATIENCE_SECONDS)
 
 
+def _own_host() -> str:
+    """Return a loopback address for this process alone, so that no other test takes a stopped node's port."""
+    return str(IPv4Address("127.1.0.0") + os.getpid())
+
+
 @contextlib.contextmanager
 def deployed(scratch: Path, logs: Path) -> Iterator[Deployment]:
     """Start the cluster and the proxy. In the end their logs are copied to `logs`."""
@@ -92,6 +98,7 @@ def deployed(scratch: Path, logs: Path) -> Iterator[Deployment]:
     python = [sys.executable, "-P", process.__file__, os.fspath(scratch / "heaps")]
     options = {
         "directory": scratch,
+        "host": _own_host(),
         "settings": {**SETTINGS, "backup-dir": os.fspath(scratch / "backups")},
         "command": [*python, "-m", process.NODE],
     }
