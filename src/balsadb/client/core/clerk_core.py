@@ -54,7 +54,7 @@ from balsadb.client.core.call import (
 )
 from balsadb.client.core.lane_queue import LaneQueue
 from balsadb.client.core.link import Link
-from balsadb.client.core.route import WRONG_SHARD, Route
+from balsadb.client.core.route import WRONG_CLUSTER, WRONG_SHARD, Route
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.topology import Topology
 from balsadb.client.core.waiting import INTERRUPT, NULLS
@@ -360,9 +360,9 @@ class ClerkCore:
             tag, members, link.user, shards = read_hello(self._decoded(reply))
             link.tag = tag + b" " if isinstance(tag, bytes) else b""
             # A subscribed connection can't ask for the members later.
-            shard = self.topology.directory.take_hello(members, shards, self.topology, self.listening)
-            if not self._change_shard() and shard is not self.topology:
-                self._not_let_in(link, greeting, WRONG_SHARD)
+            shard = self.route.take_greeting(link.address, members, shards, self.topology, self.listening)
+            if shard is None or (not self._change_shard() and shard is not self.topology):
+                self._not_let_in(link, greeting, WRONG_CLUSTER if shard is None else WRONG_SHARD)
         elif greeting == ASK_FOR_HEARTBEATS:
             text = self._decoded(reply)
             link.heartbeat = text if isinstance(text, bytes) else b""
@@ -508,7 +508,7 @@ class ClerkCore:
             link.has_served = True
         else:
             link.has_failed = True
-            self.topology.directory.take_refusal(error.text)
+            self.route.take_refusal(link.address, error.text, self.topology)
             if link.heartbeat and CUT_OFF in error.text:
                 # The server may not receive anything, so its idle connections would only be silent.
                 self.topology.fell_silent(link.address, self._now)

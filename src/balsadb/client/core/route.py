@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from balsadb.client.core.call import Address
 from balsadb.client.core.call_queue import CallQueue
+from balsadb.client.core.foreign_servers import FOREIGN
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.session import Session
 from balsadb.client.core.topology import Topology
@@ -14,6 +15,8 @@ from balsadb.client.protocol.handshake import Handshake, read_hello
 from balsadb.kv.protocol.reply import ErrorReply
 
 WRONG_SHARD: Final = ErrorReply(b"ELSEWHERE it belongs to another shard")
+WRONG_CLUSTER: Final = ErrorReply(FOREIGN.encode())
+_REMOVED: Final = b"was removed from this cluster"
 
 
 class Route:
@@ -62,6 +65,21 @@ class Route:
             self._sessions[current], other = session, self._sessions.pop(wanted, None)
             self._calls.session = None if other is None or other.is_over else other
         return wanted
+
+    def take_greeting(
+        self, address: Address, members: object, shards: object, current: Topology, refresh: bool
+    ) -> Topology | None:
+        """Learn from a handshake, and return its server's shard; None if that is refused as foreign."""
+        selector, directory = self._selector, current.directory
+        if not selector.foreign.admit(address, directory.is_foreign(shards), selector.servers):
+            return None
+        return directory.take_hello(members, shards, current, refresh)
+
+    def take_refusal(self, address: Address, text: bytes, current: Topology) -> None:
+        """Learn from a node's error that says to try another one."""
+        if _REMOVED in text:  # after a recovery, such a node still has the old cluster id
+            self._selector.foreign.gone.add(address)
+        current.directory.take_refusal(text)
 
     def take_members(self, reply: Any, has_tag: bool, current: Topology, is_current: bool) -> None:
         """Learn from the reply to a core's own query. An older connection may belong to another shard."""

@@ -13,6 +13,7 @@ from math import inf
 from typing import Final
 
 from balsadb.client.core.call import Address, ClerkOptions, Random
+from balsadb.client.core.foreign_servers import FOREIGN, ForeignServers
 from balsadb.client.core.topology import Topology
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
@@ -61,6 +62,7 @@ class ServerSelector:
         self._answering: set[Address] = set()  # servers that have replied, even if only with an error
         # Servers that failed to connect since the last successful connection.
         self._tried: set[Address] = set()
+        self.foreign = ForeignServers()
         self._topology = topology
         self._silences = 0  # failures since `succeeded` in which a server did not answer
         self._failures = 0  # failed attempts on any server since `succeeded`; determines the backoff
@@ -99,6 +101,8 @@ class ServerSelector:
 
     def may_move_to(self, leader: Address, now: float) -> bool:
         """Tell whether the leader is one of the servers, and is not silent."""
+        if self.has_failed_round and leader in self._unreachable:
+            return False  # a node that keeps naming a dead leader would keep the later servers from a turn
         return leader in self.servers and not self.is_suspect(leader, now)
 
     def take_leader(self, leader: Address) -> bool:
@@ -138,6 +142,8 @@ class ServerSelector:
     def succeeded(self) -> None:
         """Reset the backoff, because a command got a final reply."""
         self._failures = self._silences = 0
+        if self.foreign.found:
+            self.foreign.found.clear()
         if self._answering:
             self._answering.clear()
             self._unreachable.clear()
@@ -148,12 +154,17 @@ class ServerSelector:
         """Record a failure to connect. `lasting` marks one likely to persist, such as a wrong port."""
         self._unreachable[address] = Failure(reason, lasting)
         self._answering.discard(address)
-        self._tried.add(address)
+        self.foreign.gone.add(address)
+        if reason == FOREIGN:
+            self._tried.discard(address)  # the next round may use it, so no call may fail fast
+        else:
+            self._tried.add(address)
 
     def reached(self, address: Address) -> None:
         """Record a successful connection to a server."""
         self._topology.reached(address)
         self._unreachable.pop(address, None)
+        self.foreign.gone.discard(address)
         self._tried.clear()
 
     def heard(self, address: Address) -> None:

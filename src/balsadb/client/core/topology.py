@@ -131,6 +131,10 @@ class Directory:
         """Return a shard that is not failing, preferably this one; this one if there is none."""
         return next((one for one in (topology, *self._shards.values()) if not one.is_failing), topology)
 
+    def is_foreign(self, shards: object) -> bool:
+        """Tell whether a reply to CLERK HELLO has another cluster id than the known one, or an empty one."""
+        return bool(self._family) and isinstance(shards, list) and shards[:1] != [self._family]
+
     def take_hello(self, members: object, shards: object, asked: Topology, refresh: bool) -> Topology:
         """Learn from the reply to CLERK HELLO, and return the shard of its sender, usually `asked`.
 

@@ -1,0 +1,107 @@
+"""A core skips a node of another cluster, and still follows a restore or a recovery."""
+
+import random
+from itertools import permutations
+
+import pytest
+
+from balsadb.client.core.call import ClerkOptions, Connect, Send
+from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.protocol import operations
+from balsadb.errors import NoServer, NotApplied
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.replica.requests.refusals import NOT_APPLIED, NOT_YET, removed_refusal
+from balsadb.resp.encode import encode_reply
+from balsadb.resp.parser import CommandParser
+
+NODES = {
+    "own": (b"one", b"own"),
+    "leaderless": (b"one", NOT_APPLIED),
+    "removed": (b"one", removed_refusal(1)),
+    "other": (b"two", b"other"),
+    "forming": (b"", b"forming"),
+    "joining": (b"", NOT_YET),
+}
+"""For each kind of node, its cluster id and its reply to a GET."""
+SERVERS = [("a", 1), ("b", 1), ("c", 1)]
+
+
+class Network:
+    """A core that has used its cluster, and three addresses whose nodes change."""
+
+    def __init__(self, **options):
+        self.core = ClerkCore(SERVERS, ClerkOptions(**options), random.Random(1))
+        self.now, self.links = 1.0, {}
+        assert self.get("own", "own", "own").reply == b"own"
+
+    def get(self, *kinds):
+        """Break all connections, put these nodes at the addresses, and return a finished GET."""
+        for number in self.links:
+            self.core.lost(number, "reset", self.now)
+        nodes = dict(zip(SERVERS, kinds, strict=True))
+        call = self.core.submit(operations.get("k").command, self.now + 10)
+        while not call.done:
+            self.now += 0.01
+            self.core.tick(self.now)
+            for action in self.core.actions(self.now):
+                match action:
+                    case Connect(number, address) if nodes[address] == "down":
+                        self.core.connect_failed(number, "refused", self.now, lasting=True)
+                    case Connect(number, address):
+                        self.links[number] = address
+                        self.core.connected(number, self.now)
+                    case Send(number, data):
+                        for argv in CommandParser().feed(data):
+                            reply = answer(self.links[number], nodes[self.links[number]], argv[0])
+                            self.core.received(number, encode_reply(reply, False), self.now)
+        return call
+
+
+def answer(address, kind, name):
+    cluster_id, reply = NODES[kind]
+    if name == b"CLERK":
+        members = [[host.encode(), port] for host, port in ([address] if kind == "forming" else SERVERS)]
+        return [b"tag", [[0, 16383, *members]], 0, [cluster_id, b"home@0", []]]
+    if name == b"HEARTBEAT":
+        return b"HEARTBEAT x"
+    return ErrorReply(b"tag " + reply.text) if isinstance(reply, ErrorReply) else reply
+
+
+def orders(*lines):
+    return sorted({order for line in lines for order in permutations(line.split())})
+
+
+@pytest.mark.parametrize("kinds", orders("other own own", "other down own", "forming other own"))
+def test_a_node_of_the_own_cluster_is_preferred(kinds):
+    network = Network()
+    assert [network.get(*kinds).reply for _ in range(3)] == [b"own"] * 3
+    assert network.core.server_selector.servers == SERVERS
+
+
+@pytest.mark.parametrize("kinds", orders("other down leaderless", "other other leaderless"))
+def test_a_cluster_without_a_majority_is_not_left(kinds):
+    error = Network().get(*kinds).error
+    assert isinstance(error, NotApplied)
+    assert "does not belong to this cluster" in str(error)
+
+
+@pytest.mark.parametrize("fail_fast", [None, True])
+@pytest.mark.parametrize(
+    "kinds", orders("other other other", "other down down", "other down removed", "other down joining")
+)
+def test_a_restored_or_recovered_cluster_is_followed(kinds, fail_fast):
+    network = Network(fail_fast=fail_fast)
+    assert network.get(*kinds).reply == b"other"
+    assert network.get("own", "own", "other").reply == b"other"
+
+
+@pytest.mark.parametrize("kinds", orders("other own own"))
+def test_servers_that_were_down_earlier_are_tried_again_first(kinds):
+    network = Network(fail_fast=True)
+    assert isinstance(network.get("down", "down", "down").error, NoServer)
+    assert network.get(*kinds).reply == b"own"
+
+
+@pytest.mark.parametrize("kinds", orders("down removed own", "down leaderless own", "other leaderless own"))
+def test_a_node_that_names_a_former_leader_hides_no_other_server(kinds):
+    assert Network().get(*kinds).reply == b"own"
