@@ -24,21 +24,25 @@ NODES = {
 }
 """For each kind of node, its cluster id and its reply to a GET."""
 SERVERS = [("a", 1), ("b", 1), ("c", 1)]
+CACHE = [("cache", port) for port in range(1, 41)]
+"""The nodes of a second shard."""
+CACHE_ROW = [b"cache@9", [1], ",".join(f"{host}:{port}" for host, port in CACHE).encode(), 0, 0]
 
 
 class Network:
     """A core that has used its cluster, and three addresses whose nodes change."""
 
-    def __init__(self, **options):
+    def __init__(self, shards=(), **options):
+        self.shards = list(shards)
         self.core = ClerkCore(SERVERS, ClerkOptions(**options), random.Random(1))
         self.now, self.links = 1.0, {}
         assert self.get("own", "own", "own").reply == b"own"
 
-    def get(self, *kinds):
+    def get(self, *kinds, cache="down"):
         """Break all connections, put these nodes at the addresses, and return a finished GET."""
         for number in self.links:
             self.core.lost(number, "reset", self.now)
-        nodes = dict(zip(SERVERS, kinds, strict=True))
+        nodes = dict(zip(SERVERS, kinds, strict=True)) | dict.fromkeys(CACHE, "down") | {CACHE[0]: cache}
         call = self.core.submit(operations.get("k").command, self.now + 10)
         while not call.done:
             self.now += 0.01
@@ -52,16 +56,18 @@ class Network:
                         self.core.connected(number, self.now)
                     case Send(number, data):
                         for argv in CommandParser().feed(data):
-                            reply = answer(self.links[number], nodes[self.links[number]], argv[0])
+                            address = self.links[number]
+                            reply = answer(address, nodes[address], argv[0], self.shards)
                             self.core.received(number, encode_reply(reply, False), self.now)
         return call
 
 
-def answer(address, kind, name):
+def answer(address, kind, name, shards):
     cluster_id, reply = NODES[kind]
     if name == b"CLERK":
         members = [[host.encode(), port] for host, port in ([address] if kind == "forming" else SERVERS)]
-        return [b"tag", [[0, 16383, *members]], 0, [cluster_id, b"home@0", []]]
+        own, rows = b"cache@9" if address in CACHE else b"home@0", shards if cluster_id == b"one" else []
+        return [b"tag", [[0, 16383, *members]], 0, [cluster_id, own, rows]]
     if name == b"HEARTBEAT":
         return b"HEARTBEAT x"
     return ErrorReply(b"tag " + reply.text) if isinstance(reply, ErrorReply) else reply
@@ -105,3 +111,12 @@ def test_servers_that_were_down_earlier_are_tried_again_first(kinds):
 @pytest.mark.parametrize("kinds", orders("down removed own", "down leaderless own", "other leaderless own"))
 def test_a_node_that_names_a_former_leader_hides_no_other_server(kinds):
     assert Network().get(*kinds).reply == b"own"
+
+
+@pytest.mark.parametrize("kinds", orders("other down down", "other other other"))
+def test_a_cluster_is_not_left_while_another_shard_has_a_node(kinds):
+    network = Network([CACHE_ROW])
+    assert isinstance(network.get(*kinds, cache="own").error, NotApplied)
+    assert len(network.links) < 100, "it must back off"
+    assert network.get(*kinds).reply == b"other"
+    assert Network([CACHE_ROW]).get(*kinds).reply == b"other"

@@ -12,7 +12,8 @@ from typing import Final
 from balsadb.client.core.call import Address
 
 FOREIGN: Final = "ELSEWHERE it does not belong to this cluster"
-"""Why a foreign server is not used."""
+OTHER_SHARD: Final = "ELSEWHERE it belongs to another shard"
+"""Why a core ends a handshake."""
 
 
 class ForeignServers:
@@ -22,13 +23,22 @@ class ForeignServers:
         self.found: set[Address] = set()
         self.gone: set[Address] = set()
         """The servers whose latest attempt found them unreachable or removed."""
+        self.to_check: list[Address] = []
+        """Servers of other shards to try next, since one of them may show that the cluster still exists."""
 
-    def admit(self, address: Address, is_foreign: bool, servers: Sequence[Address]) -> bool:
-        """Record a handshake, and tell whether its server may be used."""
-        if not is_foreign:
-            self.found.discard(address)
-            return True
+    def note_own(self, address: Address) -> None:
+        """Record a handshake with the known cluster id."""
+        self.found.discard(address)
+        self.gone.discard(address)
+        self.to_check = []
+
+    def admit(self, address: Address, servers: Sequence[Address], elsewhere: Sequence[Address]) -> bool:
+        """Record a foreign server, and tell whether it may be used. `elsewhere` are other shards' servers."""
         if not self.found:
             self.gone.clear()  # a server that failed earlier may be back
         self.found.add(address)
-        return all(one in self.found or one in self.gone for one in servers)
+        lost = self.found | self.gone
+        if not lost.issuperset(servers):
+            return False
+        self.to_check = [one for one in elsewhere if one not in lost]
+        return not self.to_check

@@ -7,14 +7,14 @@ from typing import Any, Final
 
 from balsadb.client.core.call import Address
 from balsadb.client.core.call_queue import CallQueue
-from balsadb.client.core.foreign_servers import FOREIGN
+from balsadb.client.core.foreign_servers import FOREIGN, OTHER_SHARD
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.session import Session
 from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.handshake import Handshake, read_hello
 from balsadb.kv.protocol.reply import ErrorReply
 
-WRONG_SHARD: Final = ErrorReply(b"ELSEWHERE it belongs to another shard")
+WRONG_SHARD: Final = ErrorReply(OTHER_SHARD.encode())
 WRONG_CLUSTER: Final = ErrorReply(FOREIGN.encode())
 _REMOVED: Final = b"was removed from this cluster"
 
@@ -71,8 +71,12 @@ class Route:
     ) -> Topology | None:
         """Learn from a handshake, and return its server's shard; None if that is refused as foreign."""
         selector, directory = self._selector, current.directory
-        if not selector.foreign.admit(address, directory.is_foreign(shards), selector.servers):
-            return None
+        if directory.is_foreign(shards):
+            elsewhere = directory.members_outside(current) if self._calls.options.discover else []
+            if not selector.foreign.admit(address, selector.servers, elsewhere):
+                return None
+        else:
+            selector.foreign.note_own(address)
         return directory.take_hello(members, shards, current, refresh)
 
     def take_refusal(self, address: Address, text: bytes, current: Topology) -> None:

@@ -13,7 +13,7 @@ from math import inf
 from typing import Final
 
 from balsadb.client.core.call import Address, ClerkOptions, Random
-from balsadb.client.core.foreign_servers import FOREIGN, ForeignServers
+from balsadb.client.core.foreign_servers import FOREIGN, OTHER_SHARD, ForeignServers
 from balsadb.client.core.topology import Topology
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
@@ -75,6 +75,8 @@ class ServerSelector:
             self.candidate = address
         elif address in servers:
             self.candidate = servers[(servers.index(address) + 1) % len(servers)]
+        elif self.foreign.to_check:
+            return  # the other shards' servers are tried without a backoff between them
         self._failures += 1
         rounds, rest = divmod(self._failures, len(servers))
         if rest == 0:
@@ -92,6 +94,8 @@ class ServerSelector:
 
     def choose(self, now: float) -> Address:
         """Return the server to connect to. Those found silent come last, until all have failed in turn."""
+        if self.foreign.to_check:
+            return self.foreign.to_check.pop()
         guide, self._guide = self._guide, None
         if guide is not None:
             return guide
@@ -154,7 +158,8 @@ class ServerSelector:
         """Record a failure to connect. `lasting` marks one likely to persist, such as a wrong port."""
         self._unreachable[address] = Failure(reason, lasting)
         self._answering.discard(address)
-        self.foreign.gone.add(address)
+        if reason != OTHER_SHARD:
+            self.foreign.gone.add(address)
         if reason == FOREIGN:
             self._tried.discard(address)  # the next round may use it, so no call may fail fast
         else:

@@ -131,6 +131,12 @@ class Directory:
         """Return a shard that is not failing, preferably this one; this one if there is none."""
         return next((one for one in (topology, *self._shards.values()) if not one.is_failing), topology)
 
+    def members_outside(self, topology: Topology) -> list[Address]:
+        """Return the members of all other shards."""
+        return [
+            one for shard in list(self._shards.values()) if shard is not topology for one in shard.members
+        ]
+
     def is_foreign(self, shards: object) -> bool:
         """Tell whether a reply to CLERK HELLO has another cluster id than the known one, or an empty one."""
         return bool(self._family) and isinstance(shards, list) and shards[:1] != [self._family]
