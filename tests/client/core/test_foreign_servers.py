@@ -2,6 +2,7 @@
 
 import random
 from itertools import permutations
+from math import inf
 
 import pytest
 
@@ -17,6 +18,7 @@ from balsadb.resp.parser import CommandParser
 NODES = {
     "own": (b"one", b"own"),
     "leaderless": (b"one", NOT_APPLIED),
+    "blocking": (b"one", None),
     "removed": (b"one", removed_refusal(1)),
     "other": (b"two", b"other"),
     "forming": (b"", b"forming"),
@@ -40,11 +42,15 @@ class Network:
 
     def get(self, *kinds, cache="down"):
         """Break all connections, put these nodes at the addresses, and return a finished GET."""
+        return self.run(self.core.submit(operations.get("k").command, self.now + 10), kinds, cache)
+
+    def run(self, call, kinds, cache="down", seconds=inf):
+        """Do the same for a submitted call, and return it after `seconds` at the latest."""
         for number in self.links:
             self.core.lost(number, "reset", self.now)
         nodes = dict(zip(SERVERS, kinds, strict=True)) | dict.fromkeys(CACHE, "down") | {CACHE[0]: cache}
-        call = self.core.submit(operations.get("k").command, self.now + 10)
-        while not call.done:
+        end = self.now + seconds
+        while not call.done and self.now < end:
             self.now += 0.01
             self.core.tick(self.now)
             for action in self.core.actions(self.now):
@@ -58,7 +64,8 @@ class Network:
                         for argv in CommandParser().feed(data):
                             address = self.links[number]
                             reply = answer(address, nodes[address], argv[0], self.shards)
-                            self.core.received(number, encode_reply(reply, False), self.now)
+                            if reply is not None:
+                                self.core.received(number, encode_reply(reply, False), self.now)
         return call
 
 
@@ -106,6 +113,21 @@ def test_servers_that_were_down_earlier_are_tried_again_first(kinds):
     network = Network(fail_fast=True)
     assert isinstance(network.get("down", "down", "down").error, NoServer)
     assert network.get(*kinds).reply == b"own"
+
+
+@pytest.mark.parametrize("kinds", orders("other down blocking"))
+def test_a_server_that_returns_while_a_call_blocks_is_tried_again(kinds):
+    network = Network()
+    call = network.core.submit(operations.get("k").command, network.now + 10)
+    assert not network.run(call, kinds, seconds=0.5).done
+    later = [{"down": "own", "blocking": "down"}.get(kind, kind) for kind in kinds]
+    assert network.run(call, later).reply == b"own"
+
+
+def test_failures_are_not_recorded_without_a_foreign_server():
+    network = Network()
+    assert network.get("down", "removed", "own").reply == b"own"
+    assert not network.core.server_selector.foreign.gone
 
 
 @pytest.mark.parametrize("kinds", orders("down removed own", "down leaderless own", "other leaderless own"))

@@ -23,19 +23,30 @@ class ForeignServers:
         self.found: set[Address] = set()
         self.gone: set[Address] = set()
         """The servers whose latest attempt found them unreachable or removed."""
+        self._own: set[Address] = set()  # those that have reported the known id, and were not removed
         self.to_check: list[Address] = []
         """Servers of other shards to try next, since one of them may show that the cluster still exists."""
 
     def note_own(self, address: Address) -> None:
         """Record a handshake with the known cluster id."""
-        self.found.discard(address)
-        self.gone.discard(address)
+        if self.found:
+            self._own.add(address)
         self.to_check = []
+
+    def note_gone(self, address: Address, is_removed: bool = False) -> None:
+        """Record that a server is unreachable, or no longer a member."""
+        if self.found:
+            self.gone.add(address)
+        if is_removed:
+            self._own.discard(address)
 
     def admit(self, address: Address, servers: Sequence[Address], elsewhere: Sequence[Address]) -> bool:
         """Record a foreign server, and tell whether it may be used. `elsewhere` are other shards' servers."""
-        if not self.found:
-            self.gone.clear()  # a server that failed earlier may be back
+        if self._own or not self.found:
+            # The cluster has answered since the earlier failures, if only by blocking: try all servers again.
+            self.found.clear()
+            self.gone.clear()
+            self._own.clear()
         self.found.add(address)
         lost = self.found | self.gone
         if not lost.issuperset(servers):

@@ -82,7 +82,7 @@ class Route:
     def take_refusal(self, address: Address, text: bytes, current: Topology) -> None:
         """Learn from a node's error that says to try another one."""
         if _REMOVED in text:  # after a recovery, such a node still has the old cluster id
-            self._selector.foreign.gone.add(address)
+            self._selector.foreign.note_gone(address, is_removed=True)
         current.directory.take_refusal(text)
 
     def take_members(self, reply: Any, has_tag: bool, current: Topology, is_current: bool) -> None:

@@ -159,7 +159,7 @@ class ServerSelector:
         self._unreachable[address] = Failure(reason, lasting)
         self._answering.discard(address)
         if reason != OTHER_SHARD:
-            self.foreign.gone.add(address)
+            self.foreign.note_gone(address)
         if reason == FOREIGN:
             self._tried.discard(address)  # the next round may use it, so no call may fail fast
         else:
