@@ -108,6 +108,13 @@ def test_a_restored_or_recovered_cluster_is_followed(kinds, fail_fast):
     assert network.get("own", "own", "other").reply == b"other"
 
 
+@pytest.mark.parametrize("kinds", orders("forming down down", "forming forming forming"))
+def test_a_server_without_a_cluster_id_is_not_used(kinds):
+    network = Network()
+    assert isinstance(network.get(*kinds).error, NotApplied)
+    assert network.get("other", "other", "other").reply == b"other"
+
+
 @pytest.mark.parametrize("kinds", orders("other own own"))
 def test_servers_that_were_down_earlier_are_tried_again_first(kinds):
     network = Network(fail_fast=True)

@@ -8,7 +8,7 @@ from typing import Any, Generic, NamedTuple
 
 from balsadb.client.commands.methods import Method, Scan
 from balsadb.client.front import Text
-from balsadb.client.protocol.encoding import Kind, Word, command, to_bytes, to_python
+from balsadb.client.protocol.encoding import ClusterPin, Kind, Word, command, to_bytes, to_python
 from balsadb.client.protocol.operations import Operation, Wait
 
 
@@ -45,9 +45,10 @@ class Changes(Generic[Text]):
         """Iterate forever over the changes to keys that start with `prefix`, after revision `since`.
 
         Without `since`, only new changes are yielded. The iterator survives server failures without gaps. If
-        the changes are no longer retained, it raises a `CommandError` with the code COMPACTED: get a new
-        `revision`, read the keys again, and watch from there.
+        the changes are no longer retained, or the cluster was restored, it raises a `CommandError` with the
+        code COMPACTED: get a new `revision`, read the keys again, and watch from there.
         """
+        pin = ClusterPin()
 
         def part(reached: int) -> Operation[tuple[int, Iterable[Change[Text]]]]:
             behind = reached or since
@@ -56,6 +57,7 @@ class Changes(Generic[Text]):
             words = [b"CHANGES", b"BLOCK", b"0", to_bytes(prefix), to_bytes(behind)]
             operation = Operation(command(Kind.READ, *words), _read)
             operation.wait = Wait(Kind.READ, words, 2, 1000, inf)
+            operation.wait.pin = pin
             return operation
 
         return part

@@ -219,7 +219,7 @@ class Call:
         self.is_open = False
         """True if an attempt ended with an unknown outcome (rule S3)."""
         self.losses = 0
-        """Number of attempts whose connection was lost."""
+        """Number of attempts whose connection was lost, or left because it rejected the call's login."""
         self.wait = Waiting(command, kind) if command.seconds else None
         """The progress of a command that may block."""
         self.done = False

@@ -143,7 +143,7 @@ class CallQueue:
         """Fail the queued calls: all of them if `endless` is True, otherwise only those with a deadline."""
         for call in self.queued():
             if not call.done and (endless or call.deadline < inf):
-                self._fail(call, self._gave_up(call, why))
+                self.fail(call, self._gave_up(call, why))
         self._drop_ended()
 
     def _drop_ended(self) -> None:
@@ -156,7 +156,7 @@ class CallQueue:
         for call in self.queued():
             if not call.done:
                 may_have_run = call.is_open and call.command.kind is not Kind.READ
-                self._fail(call, self._unanswered(call, text) if may_have_run else type(refusal)(text))
+                self.fail(call, self._unanswered(call, text) if may_have_run else type(refusal)(text))
         self._waiting.clear()
         self._held.clear()
         if self.session is not None and self.session.is_idle:
@@ -188,10 +188,10 @@ class CallQueue:
             # writes time out.
             for call, where in list(in_flight()):
                 if not call.done and now >= call.deadline:
-                    self._fail(call, self._unanswered(call, f"{where} did not answer in time"))
+                    self.fail(call, self._unanswered(call, f"{where} did not answer in time"))
             for call in self.queued():
                 if not call.done and now >= call.deadline:
-                    self._fail(call, self._gave_up(call))
+                    self.fail(call, self._gave_up(call))
             self._drop_ended()
             open_calls = [*self.queued(), *(call for call, _ in in_flight() if not call.done)]
             self.first_deadline = min((call.deadline for call in open_calls), default=inf)
@@ -260,7 +260,7 @@ class CallQueue:
                     waiting.kind = waiting.command.kind
                     self._waiting.append(waiting)
                 elif not waiting.done:
-                    self._fail(waiting, type(call.error)(str(call.error)))
+                    self.fail(waiting, type(call.error)(str(call.error)))
 
     def _expired(self, session: Session) -> None:
         """Record that a session has expired. Nothing sent in it can run from now on."""
@@ -275,7 +275,7 @@ class CallQueue:
         """
         if call.is_open:
             text = "the session ended before the outcome could be learned; the write may have happened"
-            self._fail(call, SessionExpired(f"{text}: {call.reason}"))
+            self.fail(call, SessionExpired(f"{text}: {call.reason}"))
             return False
         call.session, call.sequence = None, 0
         return True
@@ -333,7 +333,8 @@ class CallQueue:
             session.note_large(call.sequence, self._now)
         self._end(call)
 
-    def _fail(self, call: Call, error: ClientError) -> None:
+    def fail(self, call: Call, error: ClientError) -> None:
+        """Complete a call with an error."""
         call.error = error
         self._end(call)
 
@@ -394,7 +395,7 @@ class CallQueue:
             case ErrorClass.NOT_APPLIED:
                 return
             case ErrorClass.OPEN if call.kind is Kind.PLAIN:
-                self._fail(call, OutcomeUnknown(words))
+                self.fail(call, OutcomeUnknown(words))
                 return
             case ErrorClass.OPEN:
                 call.is_open = True
@@ -404,16 +405,14 @@ class CallQueue:
                 self._detach_from_session(call)
                 return
         if error_class is ErrorClass.DONE:
-            self._fail(call, ReplyLost(words))
+            self.fail(call, ReplyLost(words))
         elif error_class in _REJECTED_UNRUN and call.is_open and call.command.kind is not Kind.READ:
             # This attempt was rejected, but an earlier one may have taken effect (rule S3).
-            self._fail(
-                call, OutcomeUnknown(f"an attempt got no answer, and a later one was refused: {words}")
-            )
+            self.fail(call, OutcomeUnknown(f"an attempt got no answer, and a later one was refused: {words}"))
         elif error_class is ErrorClass.NOT_LOGGED_IN:
-            self._fail(call, AuthenticationError(words))
+            self.fail(call, AuthenticationError(words))
         else:
-            self._fail(call, CommandError(words))
+            self.fail(call, CommandError(words))
 
     def take_before(self, call: Call, reply: Any) -> bool:
         """Handle a reply that is not a call's last. Return False if a transaction never gets such a reply."""
@@ -426,7 +425,7 @@ class CallQueue:
             return True
         if not call.done:
             # After an unexpected reply, the commands may have run outside the transaction and its session.
-            self._fail(call, OutcomeUnknown(f"the server answered {reply!r} inside a transaction"))
+            self.fail(call, OutcomeUnknown(f"the server answered {reply!r} inside a transaction"))
         return False
 
     def unanswered(self, calls: Iterable[Call], reason: str) -> None:
@@ -442,7 +441,7 @@ class CallQueue:
                 credit = self.busy_until
                 call.deadline = max(call.deadline, credit)
             if call.kind is Kind.PLAIN or self.closed:
-                self._fail(call, self._unanswered(call, reason))
+                self.fail(call, self._unanswered(call, reason))
             else:
                 again.append(call)
         for call in self.queued() if credit > -inf else []:

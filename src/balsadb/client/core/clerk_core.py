@@ -375,9 +375,8 @@ class ClerkCore:
         words = refusal.text.decode(errors="replace")
         if judge(refusal.text) not in _TRY_ELSEWHERE:
             # Try the other servers before failing: during a password rotation, some may accept this password.
-            self._shut_out[link.address] = (AuthenticationError if is_login(greeting) else CommandError)(
-                words
-            )
+            error_type = AuthenticationError if is_login(greeting) else CommandError
+            self._shut_out[link.address] = error_type(words)
         self._actions.append(Close(link.number))
         self.connect_failed(link.number, words, self._now)
 
@@ -503,6 +502,7 @@ class ClerkCore:
             self.call_queue.succeed(what, reply if what.then is None else self._decoded(reply))
 
     def _refused(self, link: Link, call: Call, error: ErrorReply, again: list[Call]) -> None:
+        error = self.route.doubt_login(call, error) if link.is_anonymous else error
         error_class = self.call_queue.refused(call, error, bool(link.tag), again)
         if error_class not in _TRY_ELSEWHERE:
             link.has_served = True
@@ -702,6 +702,8 @@ class ClerkCore:
             if now < self.server_selector.paused_until or self._draining is not None:
                 return
             link = self._current = self._link_to(self.server_selector.choose(now))
+        if self.call_queue.blocked:
+            self.route.check_pins(self.topology)
         if not link.is_open or self.call_queue.is_empty:
             return
         parts: list[bytes] = []
@@ -711,10 +713,8 @@ class ClerkCore:
                 link.heard_at = now
         calls = self.call_queue.take(now)
         options = self.options
-        wants_members = (options.prefer_leader or options.discover) and not (
-            self.listening or link.is_anonymous
-        )
-        if calls and wants_members and now >= self.topology.asked_at + options.leader_interval:
+        may_ask = (options.prefer_leader or options.discover) and not (self.listening or link.is_anonymous)
+        if calls and may_ask and now >= self.topology.asked_at + options.leader_interval:
             self.topology.asked_at = now
             parts.append(ASK_FOR_TAG if link.tag else ASK_FOR_MEMBERS)
             link.sent.append(None)
@@ -821,11 +821,8 @@ class ClerkCore:
         if not self._members or not self.options.prefer_leader or self.pinned or self.listening:
             return None
         leader = self._members[0]
-        return (
-            leader
-            if leader not in self._shut_out and self.server_selector.may_move_to(leader, self._now)
-            else None
-        )
+        may_move = leader not in self._shut_out and self.server_selector.may_move_to(leader, self._now)
+        return leader if may_move else None
 
     def _change_shard(self) -> bool:
         """Leave a shard that does not have the database, once the calls in flight there have ended."""

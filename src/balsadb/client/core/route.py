@@ -5,18 +5,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from balsadb.client.core.call import Address
+from balsadb.client.core.call import Address, Call
 from balsadb.client.core.call_queue import CallQueue
 from balsadb.client.core.foreign_servers import FOREIGN, OTHER_SHARD
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.session import Session
 from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.handshake import Handshake, read_hello
+from balsadb.errors import CommandError
 from balsadb.kv.protocol.reply import ErrorReply
 
 WRONG_SHARD: Final = ErrorReply(OTHER_SHARD.encode())
 WRONG_CLUSTER: Final = ErrorReply(FOREIGN.encode())
+_WRONG_LOGIN: Final = ErrorReply(b"ELSEWHERE it has rejected the password")
 _REMOVED: Final = b"was removed from this cluster"
+_REPLACED: Final = "COMPACTED the cluster was restored or replaced: read the keys, and take a new revision"
 
 
 class Route:
@@ -75,6 +78,8 @@ class Route:
             elsewhere = directory.members_outside(current) if self._calls.options.discover else []
             if not selector.foreign.admit(address, selector.servers, elsewhere):
                 return None
+            if isinstance(shards, list) and shards[:1] == [b""]:
+                return None  # its cluster is still forming, and would get its id unnoticed
         else:
             selector.foreign.note_own(address)
         return directory.take_hello(members, shards, current, refresh)
@@ -84,6 +89,25 @@ class Route:
         if _REMOVED in text:  # after a recovery, such a node still has the old cluster id
             self._selector.foreign.note_gone(address, is_removed=True)
         current.directory.take_refusal(text)
+
+    def doubt_login(self, call: Call, error: ErrorReply) -> ErrorReply:
+        """Return how to treat an error of a server that shows its cluster id only after a login.
+
+        It may be foreign, so a wrong password is final only after as many attempts as there are servers.
+        """
+        if not error.text.startswith(b"WRONGPASS") or call.losses + 1 >= len(self._selector.servers):
+            return error
+        call.losses += 1
+        return _WRONG_LOGIN
+
+    def check_pins(self, current: Topology) -> None:
+        """Fail the queued calls that are pinned to another cluster than the present one."""
+        cluster_id = current.directory.cluster_id
+        for call in self._calls.queued():
+            if (pin := call.command.pin) is not None and not call.done:
+                pin.cluster_id = pin.cluster_id or cluster_id
+                if pin.cluster_id != cluster_id:
+                    self._calls.fail(call, CommandError(_REPLACED))
 
     def take_members(self, reply: Any, has_tag: bool, current: Topology, is_current: bool) -> None:
         """Learn from the reply to a core's own query. An older connection may belong to another shard."""

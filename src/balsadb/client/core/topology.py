@@ -107,7 +107,8 @@ class Directory:
     def __init__(self, root: Topology) -> None:
         self.root = root
         """The shard at the addresses that the program was given."""
-        self._family = b""
+        self.cluster_id = b""
+        """The id that all shards share; empty until a server has reported it."""
         self._shards: dict[bytes, Topology] = {}
         """By key, such as `cache@1234`, whose number is the log index of the shard's birth."""
         self._owners: dict[tuple[int, int], tuple[int, Topology]] = {}
@@ -139,7 +140,7 @@ class Directory:
 
     def is_foreign(self, shards: object) -> bool:
         """Tell whether a reply to CLERK HELLO has another cluster id than the known one, or an empty one."""
-        return bool(self._family) and isinstance(shards, list) and shards[:1] != [self._family]
+        return bool(self.cluster_id) and isinstance(shards, list) and shards[:1] != [self.cluster_id]
 
     def take_hello(self, members: object, shards: object, asked: Topology, refresh: bool) -> Topology:
         """Learn from the reply to CLERK HELLO, and return the shard of its sender, usually `asked`.
@@ -148,8 +149,8 @@ class Directory:
         """
         match shards:
             case [bytes(family), bytes(own), list(rows)] if family:
-                if family != self._family:  # the first contact, or the cluster was restored from a backup
-                    self._family, self._shards, self._dividing = family, {own: self.root}, set()
+                if family != self.cluster_id:  # the first contact, or the cluster was restored from a backup
+                    self.cluster_id, self._shards, self._dividing = family, {own: self.root}, set()
                     self._set_owners({})
                 asked = self._find(own)
                 for row in rows:

@@ -15,6 +15,7 @@ from balsadb.client.protocol.encoding import (
     READS,
     TIMEOUT_AFTER_BLOCK,
     TIMEOUT_AT,
+    ClusterPin,
     Command,
     Kind,
     classify,
@@ -38,7 +39,7 @@ _OPTIONS = {b"BLOCK": 1, b"CLAIM": 1, b"COUNT": 1, b"GROUP": 2, b"NOACK": 0}
 class Wait:
     """A blocking command and its timeout."""
 
-    __slots__ = ("_kind", "_per_second", "_place", "seconds", "words")
+    __slots__ = ("_kind", "_per_second", "_place", "pin", "seconds", "words")
 
     def __init__(self, kind: Kind, words: list[bytes], place: int, per_second: int, seconds: float) -> None:
         self._kind = kind
@@ -48,11 +49,12 @@ class Wait:
         self._per_second = per_second
         self.seconds = seconds
         """The timeout; infinity to block forever."""
+        self.pin: ClusterPin | None = None
 
     def command(self, words: list[bytes] | None = None) -> Command:
         """Return the command; `words` may replace its arguments, except for the timeout."""
         made = unchecked(self._kind, words or self.words)
-        made.seconds = self.seconds
+        made.seconds, made.pin = self.seconds, self.pin
         if self._kind is Kind.READ:
             made.brief = self.briefly(words)
         return made
