@@ -145,7 +145,7 @@ def test_a_state_with_patches_is_among_them(tmp_path):
         state.close()
 
 
-@pytest.mark.parametrize(("name", "level", "version"), [("v0.4.0", 4, 7), ("level-5", 5, 8)])
+@pytest.mark.parametrize(("name", "level", "version"), [("v0.4.0", 4, 7), ("v0.5.0", 5, 8)])
 def test_a_state_with_a_checksum_and_appliers_is_among_them(tmp_path, name, level, version):
     held = inspect(str(unpack(HERE / name, tmp_path))).state.bookkeeping
     assert (held.version, held.level) == (version, level)

@@ -212,7 +212,7 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.4.0"])
 def test_the_release_refuses_the_data_and_the_backup_of_level_5(release, tmp_path):
-    fixture = Path(__file__).parent / "level-5"
+    fixture = Path(__file__).parent / "v0.5.0"
     unpack(fixture / "node.tar.xz", tmp_path)
     start = f"import sys; sys.path.insert(0, {str(release)!r}); from balsadb.cli.main import main; main()"
     for words, said in (
