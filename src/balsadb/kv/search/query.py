@@ -47,12 +47,13 @@ from balsadb.kv.search.vector_query import (
     parse_within,
 )
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.util.repetition import Repetition
 
 VECTOR_CLAUSES_MAX: Final = 16
 
 _COMPARISON: Final = re.compile(rb"[=!<>]=|[<>]")
-_PUNCTUATION: Final = re.compile(
-    rb"(?:[\s,.!#&+/<>?^`\x00-\x1f\x7f]|=(?!>)|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'|AND(?=\s+[-@(~]))*+"
+_PUNCTUATION: Final = Repetition(
+    rb"[\s,.!#&+/<>?^`\x00-\x1f\x7f]+|=(?!>)|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'|AND(?=\s+[-@(~])"
 )
 """What separates words and means nothing. Clients write AND, which Redis skips as a stop word."""
 _END: Final = re.compile(rb"\)|=>\s*\[|\Z")
@@ -242,7 +243,7 @@ class _Parser:
         is_prefix = scanner.take_adjacent(b"*")
         if marks or is_prefix:
             return expansion.containing(word, not is_prefix) if marks else expansion.prefixed(word)
-        if is_parameter and not WORD.fullmatch(text):
+        if is_parameter and not (text and WORD.end(text) == len(text)):
             return self._phrase(expansion, text) if text else self._empty(expansion, fields)
         if word in self._options.stop_words:
             return NOTHING if is_parameter else None

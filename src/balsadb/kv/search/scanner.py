@@ -10,6 +10,7 @@ from typing import Final, NoReturn
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.text import unescaped
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.util.repetition import Repetition
 
 QUERY_BYTES_MAX: Final = 1024 * 1024
 """The limit on a query or expression, with each use of a parameter."""
@@ -17,7 +18,7 @@ NESTING_MAX: Final = 128
 
 QUOTED: Final = re.compile(rb""""[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'""", re.DOTALL)
 PARAMETER: Final = re.compile(rb"\$\w+")
-_NAME: Final = re.compile(rb"[\w\x80-\xff]*(?:\\.[\w\x80-\xff]*)*", re.DOTALL)
+_NAME: Final = Repetition(rb"[\w\x80-\xff]+|\\.")
 _SPACE: Final = re.compile(rb"\s*")
 
 
@@ -54,13 +55,15 @@ class Scanner:
         self._skip_space()
         return pattern.match(self._text, self._at) is not None
 
-    def peek(self, pattern: re.Pattern[bytes]) -> bytes:
+    def peek(self, pattern: re.Pattern[bytes] | Repetition) -> bytes:
         """Return what matches a pattern, which may be nothing."""
         self._skip_space()
+        if isinstance(pattern, Repetition):
+            return self._text[self._at : pattern.end(self._text, self._at)]
         found = pattern.match(self._text, self._at)
         return b"" if found is None else found[0]
 
-    def match(self, pattern: re.Pattern[bytes]) -> bytes:
+    def match(self, pattern: re.Pattern[bytes] | Repetition) -> bytes:
         """Like `peek`, and take it."""
         found = self.peek(pattern)
         self._at += len(found)
@@ -98,7 +101,7 @@ class Scanner:
             raise search_error(b"ERR No such parameter `%b`", word[1:])
         return self._count(value)
 
-    def value(self, pattern: re.Pattern[bytes]) -> bytes:
+    def value(self, pattern: re.Pattern[bytes] | Repetition) -> bytes:
         """Take a parameter and return its value, or else take what must match a pattern."""
         return self.parameter(word) if (word := self.match(PARAMETER)) else self.match(pattern) or self.fail()
 

@@ -8,7 +8,9 @@ from functools import cache
 from typing import Final
 from unicodedata import ucd_3_2_0
 
-WORD: Final = re.compile(rb"(?:[\w\x80-\xff]+|\\[^\0])++")
+from balsadb.util.repetition import Repetition
+
+WORD: Final = Repetition(rb"[\w\x80-\xff]+|\\[^\0]")
 """ASCII punctuation, white space and control characters end a word, unless a backslash escapes them."""
 WORD_BYTES_MAX: Final = 64 * 1024
 """Only this much of a word counts, in documents and in queries."""
@@ -16,6 +18,8 @@ STOP_WORDS: Final = tuple(
     b"a is the an and are as at be but by for if in into it no not of on or such that their then there these "
     b"they this to was will with".split()
 )
+_PLAIN_WORD: Final = re.compile(rb"[\w\x80-\xff]+")
+"""`WORD` in a text without backslashes, which is quicker."""
 _ESCAPE: Final = re.compile(rb"\\(.)", re.DOTALL)
 
 
@@ -47,4 +51,6 @@ def normal_word(word: bytes) -> bytes:
 
 def words_of(text: bytes) -> Iterator[bytes]:
     """Yield the words of a text as they are indexed, with its stop words."""
-    return (normal_word(found[0]) for found in WORD.finditer(text))
+    if b"\\" in text:
+        return map(normal_word, WORD.find_all(text))
+    return (normal_word(found[0]) for found in _PLAIN_WORD.finditer(text))

@@ -9,6 +9,7 @@ from balsadb.lua.compiler.pacer import Pacer
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.numbers import parse_number
 from balsadb.lua.runtime.values import Value
+from balsadb.util.repetition import Repetition
 
 KEYWORDS: Final = frozenset(
     b"and break do else elseif end false for function if in local nil not or repeat return then true until"
@@ -39,12 +40,12 @@ _TOKEN: Final = re.compile(
     rb"""(?P<space>[ \t\v\f]+)
     |(?P<line>\r\n|\n\r|[\r\n])
     |(?P<name>[A-Za-z_][A-Za-z0-9_]*)
-    |(?P<string>"(?:[^"\\\r\n]|\\(?:\r\n|\n\r|.))*+"|'(?:[^'\\\r\n]|\\(?:\r\n|\n\r|.))*+')
+    |(?P<quote>["'])
     |(?P<number>\.?[0-9][0-9.]*(?:[Ee][+-]?)?[A-Za-z0-9_]*)
     |(?P<comment>--(?!\[=*\[)[^\r\n]*)
     |(?P<long>(?:--)?\[(?P<level>=*)\[(?P<text>.*?)\](?P=level)\])
     |(?P<open>(?:--)?\[=*\[)
-    |(?P<bad>\[=+|["'])
+    |(?P<bad>\[=+)
     |(?P<sign>\.\.\.|\.\.|==|~=|<=|>=|.)""",
     re.VERBOSE | re.DOTALL,
 )
@@ -53,7 +54,7 @@ _ESCAPE: Final = re.compile(rb"\\([0-9]{1,3}|\r\n|\n\r|.)", re.DOTALL)
 _ESCAPES: Final = dict(
     zip(b"abfnrtv\r", (b"\a", b"\b", b"\f", b"\n", b"\r", b"\t", b"\v", b"\n"), strict=True)
 )
-_UNFINISHED: Final = re.compile(rb"""["'](?:[^\\\r\n]|\\(?:\r\n|\n\r|.))*+""", re.DOTALL)
+_IN_QUOTES: Final = {quote: Repetition(rb"[^%b\\\r\n]+|\\(?:\r\n|\n\r|.)" % quote) for quote in (b'"', b"'")}
 
 
 class _InvalidToken(Exception):
@@ -64,9 +65,13 @@ def tokens(source: bytes, chunk: bytes, pacer: Pacer) -> list[Token]:
     """Return the tokens of a script, up to and including the first invalid one."""
     found: list[Token] = []
     line = 1
-    for match in _TOKEN.finditer(source):
+    at = 0
+    while (match := _TOKEN.match(source, at)) is not None:
         pacer.tick()
         kind, text = match.lastgroup, match[0]
+        if kind == "quote":
+            kind, text = _quoted(source, at)
+        at += len(text)
         if kind == "space" or kind == "comment":
             continue
         if kind == "line":
@@ -108,6 +113,8 @@ def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token
         if b"\\" in value:
             value = _ESCAPE.sub(_unescaped, text)[1:-1]
         return Token(STRING, line, text[:1] + value + text[:1], value)
+    if kind == "unfinished":
+        raise _unfinished(match.string, match.start())
     if kind == "long":
         level, value = match["level"], match["text"]
         if not level and b"[[" in value:
@@ -120,12 +127,21 @@ def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token
     if kind == "open":
         what = b"comment" if text.startswith(b"-") else b"string"
         raise _InvalidToken(b"unfinished long " + what, END)
-    if text.startswith(b"["):
-        raise _InvalidToken(b"invalid long string delimiter", text)
-    rest = _UNFINISHED.match(match.string, match.start())
-    assert rest is not None
-    at_end = rest.end() >= len(match.string) or match.string[rest.end() :] == b"\\"
-    raise _InvalidToken(b"unfinished string", END if at_end else _ESCAPE.sub(_unescaped, rest[0]))
+    raise _InvalidToken(b"invalid long string delimiter", text)
+
+
+def _quoted(source: bytes, start: int) -> tuple[str, bytes]:
+    """Return the kind and text of the token at an opening quote. An unfinished string is just the quote."""
+    quote = source[start : start + 1]
+    end = _IN_QUOTES[quote].end(source, start + 1)
+    return ("string", source[start : end + 1]) if source.startswith(quote, end) else ("unfinished", quote)
+
+
+def _unfinished(source: bytes, start: int) -> _InvalidToken:
+    """Return the error for a string without a closing quote on its line."""
+    end = _IN_QUOTES[source[start : start + 1]].end(source, start + 1)
+    at_end = source[end:] in (b"", b"\\")
+    return _InvalidToken(b"unfinished string", END if at_end else _ESCAPE.sub(_unescaped, source[start:end]))
 
 
 def _unescaped(escape: re.Match[bytes]) -> bytes:
