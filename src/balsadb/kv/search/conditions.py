@@ -11,6 +11,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.terms import Row
 from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.util.doubles import plain_sum
 
 if TYPE_CHECKING:
     from balsadb.kv.search.scoring import Scorer
@@ -185,7 +186,7 @@ class AllOf(Condition):
 
     def score(self, row: Row, scorer: Scorer) -> float:
         """Return the weighted sum."""
-        return self.weight * sum(part.score(row, scorer) for part in self.parts)
+        return self.weight * plain_sum(part.score(row, scorer) for part in self.parts)
 
     def word_places(self, row: Row, meter: WorkMeter) -> set[int] | None:
         """Return those of the only part."""

@@ -9,6 +9,7 @@ from typing import Final
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.terms import GAP, Row, field_of
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.util.doubles import plain_sum
 
 BM25: Final = b"BM25STD"
 SCORERS: Final = BM25, b"BM25", b"TFIDF", b"TFIDF.DOCNORM", b"DISMAX", b"DOCSCORE"
@@ -35,7 +36,7 @@ class Scorer:
 
     def union(self, scores: list[float]) -> float:
         """Return the score of a union."""
-        return max(scores, default=0.0) if self._name == b"DISMAX" else sum(scores)
+        return max(scores, default=0.0) if self._name == b"DISMAX" else plain_sum(scores)
 
     def word(self, row: Row, places: set[int], documents: int) -> float:
         """Return the score for a word that is in some documents, and at some places in a row's terms."""
@@ -44,7 +45,7 @@ class Scorer:
             self._length = len(row.words) - self._counts.pop(GAP, 0)
             self.meter.add(1 + len(row.words) // 64)
         fields, counts, length = self.index.schema.fields, self._counts, self._length
-        frequency = sum(fields[field_of(row.terms[at])].weight * counts[at] for at in places)
+        frequency = plain_sum(fields[field_of(row.terms[at])].weight * counts[at] for at in places)
         if not frequency or self._name == b"DISMAX":
             return frequency
         having = min(max(1, documents), self._documents)
