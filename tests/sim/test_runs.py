@@ -9,6 +9,8 @@ import pytest
 from typer.testing import CliRunner
 
 from balsadb.cli.main import app
+from balsadb.kv.state.faults import Fault
+from balsadb.replica.recovery.incidents import Unresolved
 from balsadb.sim import runs
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.env.scheduler import Scheduler
@@ -41,6 +43,14 @@ def test_a_fresh_process_with_another_hash_seed_gives_the_same_run():
         return subprocess.run(line, env=environment, capture_output=True, check=True, timeout=60).stdout
 
     assert run("1") == run("2")
+
+
+def test_a_fault_is_traced_without_its_address():
+    world = World(1, BUSY)
+    world.note(str(Unresolved(Fault(7, 2, "SET", KeyError("a user's key")))))
+    assert world.events[-1].what == "Unresolved(fault=Fault(7, 2, 'SET', 'KeyError'))"
+    with pytest.raises(AssertionError, match="an address"):
+        world.note(str(object()))
 
 
 @pytest.mark.extra

@@ -6,6 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
+import google_crc32c
+
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
@@ -43,6 +45,13 @@ class Event(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.at_us} {self.what}"
+
+
+def extend_hash(trace_hash: int, now_us: int, what: str) -> int:
+    """Add an event to the hash of a trace, which must be the same in every run of a seed."""
+    assert " object at 0x" not in what, f"an address differs between runs: {what}"
+    extended: int = google_crc32c.extend(trace_hash, f"{now_us} {what}".encode())
+    return extended
 
 
 def explaining(events: Sequence[Event], failure: Exception) -> list[str]:

@@ -41,7 +41,7 @@ from balsadb.sim.nemesis import Nemesis
 from balsadb.sim.repairs import Repairs
 from balsadb.sim.scaling import draw_limits
 from balsadb.sim.server import Server
-from balsadb.sim.trace import Event, message_event
+from balsadb.sim.trace import Event, extend_hash, message_event
 from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.any_command import AnyCommandClient
 from balsadb.sim.workloads.background import keep_leases, pad
@@ -313,7 +313,7 @@ class World:
     ) -> None:
         """Add an event to the trace, with the servers and log entries that it concerns."""
         now = self.scheduler.now_us
-        self._hash = google_crc32c.extend(self._hash, f"{now} {what}".encode())
+        self._hash = extend_hash(self._hash, now, what)
         self._events.append(Event(now, what, servers, first, last, routine))
 
     @property

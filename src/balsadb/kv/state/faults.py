@@ -35,6 +35,9 @@ class Fault:
         """The name of the exception's class; empty if there was no exception (`is_forced`)."""
         self.traceback = "" if error is None else _traceback(error)
 
+    def __repr__(self) -> str:
+        return f"Fault({self.index}, {self.position}, {self.command!r}, {self.error!r})"
+
     @property
     def is_forced(self) -> bool:
         """Tell whether an operator said to skip the entry, rather than a command raising an exception."""
