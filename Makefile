@@ -42,7 +42,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
+	test-same-results test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -113,7 +113,7 @@ test-all:
 	@.ci/install
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-alone mutants ci test-native-alone \
-		test-native-long test-oldest-libraries test-newest-python test-properties sim
+		test-native-long test-oldest-libraries test-newest-python test-same-results test-properties sim
 
 # The Hypothesis tests with 100 examples each instead of 20.
 test-properties: $(TOOLS)
@@ -131,9 +131,13 @@ test-native-long: $(NATIVE_READY)
 test-native-alone: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
 
-# `make test` on the newest Python of this machine, and on the oldest with the lowest versions of all libraries.
+# `make test` on the newest supported Python, and on the oldest with the lowest versions of all libraries.
 test-newest-python test-oldest-libraries: $(TOOLS)
 	.ci/other-pythons $(BIN)/uv $(@:test-%=%)
+
+# The fuzzer's inputs must give equal replies and checksums on the oldest and the newest Python.
+test-same-results: $(TOOLS)
+	.ci/other-pythons $(BIN)/uv same-results $(if $(RUNS),--seeds $(RUNS)) $(if $(SEED),--seed $(SEED))
 
 # What follows other projects' newest releases, and may fail without a change of ours.
 test-ecosystem:

@@ -1,7 +1,8 @@
 """Print the path of a Python that the server supports.
 
     python3 .ci/python.py          this one, or the newest on the PATH or in pyenv, or one that uv fetches
-    python3 .ci/python.py --all    all of this machine, the oldest first
+    python3 .ci/python.py --all    all of this machine, the oldest first, by their full versions
+    python3 .ci/python.py --newest one of the newest supported version, which uv fetches if need be
 
 It runs on unsupported versions too, from 3.8 on.
 """
@@ -21,17 +22,18 @@ UV_PREFERENCES = ("UV_PYTHON_PREFERENCE", "UV_MANAGED_PYTHON", "UV_NO_MANAGED_PY
 """uv refuses to start with more than one of these, or with one and the option of another."""
 ROOT = Path(__file__).resolve().parents[1]
 # Debian ships ensurepip, which `venv` needs, in a package of its own.
-PROBE = "import ensurepip, sys; print('%d.%d' % sys.version_info[:2], sys.executable)"
+PROBE = "import ensurepip, sys; print('%d.%d.%d' % sys.version_info[:3], sys.executable)"
 
 
-def probe(*command: str) -> dict[str, str]:
+def probe(*command: str) -> dict[tuple[int, ...], str]:
     """Return {version: path} if a command starts a supported Python that can create environments."""
     try:
         output = subprocess.run([*command, "-c", PROBE], capture_output=True, text=True).stdout
     except OSError:
         return {}
     version, _, path = output.strip().partition(" ")
-    return {version: path} if version in SUPPORTED else {}
+    numbers = version.split(".")
+    return {tuple(map(int, numbers)): path} if ".".join(numbers[:2]) in SUPPORTED else {}
 
 
 def on_path() -> list[str]:
@@ -48,17 +50,23 @@ def of_pyenv() -> list[str]:
 
 
 def supported(programs: list[str]) -> list[str]:
-    """Return the first of the programs for each supported version, the oldest version first."""
-    found: dict[str, str] = {}
+    """Return the first of the programs for each supported release, such as 3.11.2, the oldest first."""
+    found: dict[tuple[int, ...], str] = {}
     for program in programs:
         found = {**probe(program), **found}
-    return [found[version] for version in SUPPORTED if version in found]
+    return [found[version] for version in sorted(found)]
 
 
-def fetch() -> str:
+def newest() -> str:
+    """Return a Python of the newest supported version."""
+    found = supported([sys.executable, *on_path(), *of_pyenv()])[-1:]
+    versions = ["{}.{}".format(*version) for path in found for version in probe(path)]
+    return found[0] if versions == [SUPPORTED[-1]] else fetch(SUPPORTED[-1], f"Python {SUPPORTED[-1]}")
+
+
+def fetch(version: str = FETCHED, wanted: str = f"Python {SUPPORTED[0]} to {SUPPORTED[-1]}") -> str:
     """Have uv download a Python. If the PATH has no uv that starts, it is installed into .venv-uv."""
-    wanted = f"Python {SUPPORTED[0]} to {SUPPORTED[-1]}"
-    print(f"BalsaDB needs {wanted}, and the PATH has none: fetching {FETCHED} with uv", file=sys.stderr)
+    print(f"BalsaDB needs {wanted}, and the PATH has none: fetching {version} with uv", file=sys.stderr)
     uv = shutil.which("uv")
     try:
         if uv is None or subprocess.run([uv, "--version"], capture_output=True).returncode:
@@ -70,7 +78,7 @@ def fetch() -> str:
         environment = dict(os.environ)
         if not any(name in environment for name in UV_PREFERENCES):
             environment["UV_PYTHON_PREFERENCE"] = "only-managed"
-        run = [uv, "run", "--no-project", "--python", FETCHED, "python", "-c", PROBE]
+        run = [uv, "run", "--no-project", "--python", version, "python", "-c", PROBE]
         return subprocess.check_output(run, env=environment, text=True).strip().partition(" ")[2]
     except subprocess.CalledProcessError:
         sys.exit(f"That failed. Install {wanted}, and put it on the PATH or run `make PYTHON=/its/path`.")
@@ -79,6 +87,8 @@ def fetch() -> str:
 def main() -> None:
     if sys.argv[1:] == ["--all"]:
         print(*supported([sys.executable, *on_path(), *of_pyenv()]), sep="\n")
+    elif sys.argv[1:] == ["--newest"]:
+        print(newest())
     elif "{}.{}".format(*sys.version_info) in SUPPORTED:
         print(sys.executable)
     else:

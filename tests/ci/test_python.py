@@ -96,3 +96,29 @@ def test_a_uv_that_does_not_start_is_replaced(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "executable", str(own / "python"))
     monkeypatch.setenv("PATH", str(tmp_path))
     assert fetch() == "/fetched"
+
+
+def listed(path: Path, option: str) -> list[str]:
+    """Run the script as if the Python that runs it were not supported."""
+    code = AS_3_15.replace("runpy.run_path", "sys.executable = '/none'; runpy.run_path")
+    environment = {"PATH": str(path), "HOME": str(path)}
+    return subprocess.check_output([sys.executable, "-c", code, option], env=environment, text=True).split()
+
+
+@pytest.mark.slow
+def test_the_oldest_is_chosen_by_its_full_version(tmp_path):
+    program(tmp_path / "python3", "echo 3.11.10 /first/on/the/path")
+    program(tmp_path / "python3.11", "echo 3.11.2 /of/debian")
+    program(tmp_path / "python3.12", "echo 3.12.0 /newer")
+    assert listed(tmp_path, "--all") == ["/of/debian", "/first/on/the/path", "/newer"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("present", "chosen"), [("3.13.9", "/fetched"), ("3.14.0", "/present")])
+def test_the_newest_is_the_newest_supported_one_and_not_that_of_the_machine(tmp_path, present, chosen):
+    present_one = tmp_path / "present"
+    program(tmp_path / "python3", f"echo {present} {present_one}")
+    program(present_one, f"echo {present} {present_one}")
+    uv(tmp_path, 'case "$*" in *"--python 3.14 "*) echo 3.14.1 /fetched;; *) exit 2;; esac')
+    (found,) = listed(tmp_path, "--newest")
+    assert found.removeprefix(str(tmp_path)) == chosen

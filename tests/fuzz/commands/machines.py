@@ -173,7 +173,7 @@ class Machines:
             machine.observed.messages.clear()
             if isinstance(reply, Blocked):
                 _check_waits(machine, argv, step.database, reply)
-        warm, cold = map(_encoded, replies)
+        warm, cold = map(encoded, replies)
         if is_repeatable(argv):
             require(warm == cold, "equal replies", warm, cold)
         return replies[0]
@@ -215,7 +215,7 @@ class Machines:
         size = len(encode_reply(content, True))
         require(usage >= value_bytes(content) // 2, "MEMORY USAGE counts the elements", key, usage, size)
         if kind == b"stream":
-            size = len(_encoded(self._read([b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"], step)))
+            size = len(encoded(self._read([b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"], step)))
         require(usage <= 64 * size + 2**16, "MEMORY USAGE counts only what is there", key, usage, size)
 
     # --------------------------------------------------------------- checkpoints
@@ -271,7 +271,7 @@ def _apply(
     require(outcome.ran, "an entry runs")
     steps, messages = machine.state.scripts.take_steps(), machine.observed.messages
     shown = {
-        "replies": [_encoded(reply) for reply in outcome.replies],
+        "replies": [encoded(reply) for reply in outcome.replies],
         "messages": [
             (one.channel, one.content) for one in messages if b"keymiss" not in one.channel + one.content
         ],
@@ -284,14 +284,14 @@ def _apply(
     return outcome.replies, shown
 
 
-def _encoded(reply: Reply) -> bytes:
+def encoded(reply: Reply) -> bytes:
     """Return a reply as clients of both protocols get it."""
     if isinstance(reply, Blocked):
-        return b"waits %d ms for %r, or: %b" % (reply.timeout_ms, reply.argv, _encoded(reply.otherwise))
-    encoded = encode_reply(reply, True)
-    require(len(encoded) <= 2 * LEGACY.reply_bytes, "bounded replies", len(encoded))
-    require(b"interpreter has failed" not in encoded, "no exception in a script", encoded)
-    return encoded + encode_reply(reply, False)
+        return b"waits %d ms for %r, or: %b" % (reply.timeout_ms, reply.argv, encoded(reply.otherwise))
+    resp3 = encode_reply(reply, True)
+    require(len(resp3) <= 2 * LEGACY.reply_bytes, "bounded replies", len(resp3))
+    require(b"interpreter has failed" not in resp3, "no exception in a script", resp3)
+    return resp3 + encode_reply(reply, False)
 
 
 def _check_waits(machine: StateMachine, argv: list[bytes], database: int, reply: Blocked) -> None:

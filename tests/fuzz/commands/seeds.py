@@ -16,6 +16,8 @@ REPLAYS_MAX = 400
 """Tries to make a failure smaller."""
 _COUNT_PLACE = {EXEC: 1, ONCE_EXEC: 4}
 """Where the header of a transaction has the number of its commands."""
+Watcher = Callable[[Machines, Step, list[Reply]], None]
+"""Is called after each step, with the replies to its commands."""
 
 
 @dataclass
@@ -38,7 +40,7 @@ class Result:
         return type(self.error.__cause__ or self.error).__name__
 
 
-def run_steps(steps: Iterable[Step], tell: Callable[[Step, list[Reply]], None] | None = None) -> Result:
+def run_steps(steps: Iterable[Step], tell: Watcher | None = None) -> Result:
     """Run steps on new machines, up to the first that fails."""
     machines, result = Machines(), Result([])
     try:
@@ -47,17 +49,19 @@ def run_steps(steps: Iterable[Step], tell: Callable[[Step, list[Reply]], None] |
                 result.steps.append(step)
                 replies = machines.run(step)
                 if tell is not None:
-                    tell(step, replies)
+                    tell(machines, step, replies)
     except (Exception, Hang) as error:
         result.error = error
     return result
 
 
-def run_seed(seed: int) -> Result:
+def run_seed(seed: int, watch: Watcher | None = None) -> Result:
     """Run a seed."""
     plan = Plan(seed)
 
-    def tell(step: Step, replies: list[Reply]) -> None:
+    def tell(machines: Machines, step: Step, replies: list[Reply]) -> None:
+        if watch is not None:
+            watch(machines, step, replies)
         for (argv, *_), reply in zip(_requests(step), replies, strict=False):
             plan.generator.learn(argv, reply)
 

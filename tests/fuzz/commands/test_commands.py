@@ -99,8 +99,8 @@ def test_a_seed_draws_the_same_steps_each_time():
 
 
 def test_a_failure_is_cut_down_to_the_commands_that_it_needs(monkeypatch):
-    encoded = machines._encoded
-    monkeypatch.setattr(machines, "_encoded", lambda reply: 1 / 0 if reply == b"bad" else encoded(reply))
+    encoded = machines.encoded
+    monkeypatch.setattr(machines, "encoded", lambda reply: 1 / 0 if reply == b"bad" else encoded(reply))
 
     def entry(*lines):
         return Step(Do.ENTRY, tuple(line.encode().split() for line in lines), 0, START_MS)
