@@ -42,7 +42,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-same-results test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
+	test-without-linux test-same-results test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -113,7 +113,12 @@ test-all:
 	@.ci/install
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-alone mutants ci test-native-alone \
-		test-native-long test-oldest-libraries test-newest-python test-same-results test-properties sim
+		test-native-long test-oldest-libraries test-newest-python test-same-results test-without-linux test-properties sim
+
+# `make test` with Linux's own files and calls hidden, as a stand-in for macOS.
+test-without-linux: $(TEST)
+	PYTHONPATH="$(CURDIR)/tests/without_linux$${PYTHONPATH:+:$$PYTHONPATH}" \
+		$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-without-linux
 
 # The Hypothesis tests with 100 examples each instead of 20.
 test-properties: $(TOOLS)
