@@ -212,6 +212,20 @@ def test_a_write_whose_last_attempt_is_under_way_at_the_deadline_is_unknown():
     assert type(call.error) is OutcomeUnknown
 
 
+@pytest.mark.parametrize("data", [READ, WRITE])
+def test_a_deadline_that_comes_during_a_retry_does_not_hide_why_the_call_was_retried(data):
+    play = Play()
+    call = play.sent(data, timeout=1.0)
+    play.reply(b"-LOADING the log is being replayed\r\n")
+    play.actions()
+    play.connected()
+    play.actions()
+    play.wait(1.0)
+    assert str(call.error).endswith(
+        "b:2 did not answer in time. The attempt before: LOADING the log is being replayed"
+    )
+
+
 def test_a_refused_write_whose_deadline_comes_in_a_pause_is_certainly_not_applied():
     play = Play(servers=SERVERS[:1], backoff_min=5.0, backoff_max=5.0)
     call = play.sent(timeout=1.0)

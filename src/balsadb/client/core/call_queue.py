@@ -188,7 +188,7 @@ class CallQueue:
             # writes time out.
             for call, where in list(in_flight()):
                 if not call.done and now >= call.deadline:
-                    self.fail(call, self._unanswered(call, f"{where} did not answer in time"))
+                    self.fail(call, self._unanswered(call, _too_late(call, where)))
             for call in self.queued():
                 if not call.done and now >= call.deadline:
                     self.fail(call, self._gave_up(call))
@@ -491,6 +491,12 @@ class CallQueue:
         if not minority or minority in reason:
             return reason
         return f"{minority}. Last attempt: {reason}" if reason else minority
+
+
+def _too_late(call: Call, where: str) -> str:
+    """Explain a timeout in flight. The attempt may have had only a moment, so name the previous failure."""
+    late = f"{where} did not answer in time"
+    return f"{late}. The attempt before: {call.reason}" if call.reason else late
 
 
 def _judge_untagged(call: Call, text: bytes) -> ErrorClass:
