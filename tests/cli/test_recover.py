@@ -238,7 +238,12 @@ def test_half_of_four_needs_a_recovery_that_loses_nothing(run, tmp_path):
 
 
 @pytest.mark.parametrize("used", [0, 1])
-def test_a_directory_that_a_process_uses_is_refused_chosen_or_not(run, two, used):
+@pytest.mark.parametrize("locks_are_listed", [True, False])
+def test_a_directory_that_a_process_uses_is_refused_chosen_or_not(
+    run, two, used, locks_are_listed, monkeypatch
+):
+    if not locks_are_listed:
+        monkeypatch.setattr("balsadb.storage.repair.inspect._holder", lambda path: None)
     lock = OsFiles().lock(str(two[used].path / "LOCK"))
     before = all_of(two)
     try:

@@ -23,7 +23,7 @@ from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageErro
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.storage.io.files import OsFiles
-from balsadb.storage.repair.inspect import Report, inspect
+from balsadb.storage.repair.inspect import Report, at_rest, inspect
 from balsadb.storage.repair.sole_voter import make_sole_voter
 from balsadb.storage.repair.survivors import NEVER_ADMITTED, Judgement, Survivor, judge, survivor
 from balsadb.storage.repair.view import StoredEntryFailed, committed_machine
@@ -184,11 +184,13 @@ def _check_confirmed(
             "ends; read it again, without --confirm"
         )
     for one in judgement.survivors:
-        if one.process is not None:
-            raise UsageError(
-                f"nothing is recovered: process {one.process} uses {one.place}; stop every node of the "
-                "cluster, and never start another one than the recovered one again"
-            )
+        with at_rest(one.place) as unused:  # only Linux names the process, and only within one container
+            if one.process is not None or not unused:
+                user = "a process" if one.process is None else f"process {one.process}"
+                raise UsageError(
+                    f"nothing is recovered: {user} uses {one.place}; stop every node of the "
+                    "cluster, and never start another one than the recovered one again"
+                )
 
 
 def _recovered(judgement: Judgement) -> int:
