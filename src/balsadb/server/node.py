@@ -92,7 +92,7 @@ class Node:
     # ------------------------------------------------------------------- start
 
     async def __aenter__(self) -> Self:
-        """Open the data directory and start to serve.
+        """Open the data directory and start to serve. This raises the process's soft limit on open files.
 
         Raises DataError when the directory can't be trusted, UsageError when it does not fit the
         configuration or an address is taken.
@@ -111,7 +111,7 @@ class Node:
         # Reserve descriptors for peer and HTTP connections. Each count is doubled: a peer has one connection
         # per direction, and a TLS port allows as many handshakes in progress as established connections.
         others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + UNAUTHENTICATED_MAX + HTTP_CONNECTIONS_MAX)
-        clients_max = descriptors.clients_max(others, config.max_clients)
+        clients_max = descriptors.make_room(others, config.max_clients)
         self._load_credentials(stack)
         self._data = data = NodeData(config, stack)
         turn_on_peer_tls(self.credentials.trust, data.directory, data.files)

@@ -15,7 +15,6 @@ from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.node import Node
 from balsadb.server.peers import names
 from balsadb.server.peers.joining import RemovedError
-from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.watchdog import Watchdog
 from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log, forward_logging
@@ -126,7 +125,6 @@ def run(config: ServeConfig) -> None:
         raise UsageError("BalsaDB does not run under python -O: its assertions are part of its safety")
     if os.name == "nt":
         raise UsageError("BalsaDB servers run on Linux and macOS; Windows has no way to sync a file range")
-    descriptors.raise_limit(config.max_clients)
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # or a vector search would take the event loop's core
     if config.http_listen is not None:
         import aiohttp.web  # noqa: F401  # takes 0.3 s, which a running node would spend without heartbeats

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import resource
 
 import pytest
@@ -10,6 +11,7 @@ from balsadb.errors import UsageError
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.descriptors import CLIENTS_WANTED, OTHER_FILES_MAX, clients_max, raise_limit
 from balsadb.storage.state.rocksdb import files_max
+from server.lone_node import lone_node, redis
 
 
 @pytest.fixture
@@ -44,6 +46,28 @@ def test_a_process_takes_files_for_as_many_clients_as_are_wanted(limits):
     limits[1] = 10**6
     raise_limit(clients=100_000)
     assert limits == [200_000, 10**6]
+
+
+def test_a_system_that_refuses_the_limit_is_asked_for_a_lower_one(limits, monkeypatch):
+    def set_limit(which, both):
+        if both[0] > descriptors.OPEN_MAX:
+            raise ValueError("current limit exceeds maximum limit")
+        limits[:] = both
+
+    limits[:] = 256, resource.RLIM_INFINITY
+    monkeypatch.setattr(resource, "setrlimit", set_limit)
+    raise_limit()
+    assert limits[0] == descriptors.OPEN_MAX
+
+
+def test_an_embedded_node_starts_with_the_soft_limit_of_macos(limits, tmp_path):
+    async def run():
+        async with lone_node(tmp_path) as node:
+            return await redis(node, b"PING")
+
+    limits[:] = 256, 1024
+    assert asyncio.run(run()) == [b"+PONG"]
+    assert limits == [1024, 1024]
 
 
 def test_a_limit_that_leaves_no_clients_is_told_at_the_start(limits):
