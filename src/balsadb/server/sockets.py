@@ -89,6 +89,7 @@ def keep_alive(
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (
         ("TCP_KEEPIDLE", idle_s),
+        ("TCP_KEEPALIVE", idle_s),  # its name on macOS
         ("TCP_KEEPINTVL", interval_s),
         ("TCP_KEEPCNT", KEEPALIVE_PROBES),
     ):
