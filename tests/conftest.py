@@ -4,17 +4,23 @@ from __future__ import annotations
 
 import gc
 import os
+import tempfile
 import zlib
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from balsadb.server.runtime.descriptors import raise_limit
 from balsadb.version import is_compiled
+from clocks import clock_of_pauses, redis_clock
 from failed_logs import FailedLogs
-from installed import LACKS
+from installed import LACKS, require_ability
 from real_redis import real_redis
+
+__all__ = ["clock_of_pauses", "redis_clock"]
 
 # No test may depend on the clock, and Hypothesis by default fails one whose examples take long.
 settings.register_profile("full", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -23,6 +29,8 @@ settings.load_profile("full")
 
 # Tests start hundreds of servers. Each would compile all modules again, and take three times as long.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+
+raise_limit()  # macOS starts with 256 open files
 
 ID_LENGTH_MAX = 200
 LAST = ("tests/client/recipes/", "tests/proxy/", "tests/redis_py/")
@@ -53,6 +61,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "needs(*abilities): uses these ABILITIES of tests/installed.py")
     config.pluginmanager.register(FailedLogs(config.rootpath / config.getoption("--failed-logs")))
 
 
@@ -78,6 +87,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("patches") and is_compiled():
         pytest.skip("patches a compiled class")
+    for marker in item.iter_markers("needs"):
+        for ability in marker.args:
+            require_ability(ability)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
@@ -91,6 +103,13 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.section("tests left out, and what they need")
         for what, count in Counter(lacking.values()).most_common():
             terminalreporter.write_line(f"{count:5} {what}")
+
+
+@pytest.fixture
+def socket_path() -> Iterator[Path]:
+    """Return a path for a Unix socket. macOS allows 103 bytes, which its `tmp_path` may exceed."""
+    with tempfile.TemporaryDirectory() as directory:
+        yield Path(directory, "socket")
 
 
 @pytest.fixture(scope="session")

@@ -1,4 +1,4 @@
-"""Programs, packages and permissions that some tests need beside Python.
+"""Programs, packages, permissions and abilities of the system that some tests need beside Python.
 
 A test that lacks one is skipped, and the run's last lines say what was left out. With
 BALSADB_TEST_EVERYTHING=1 it fails instead. `python tests/installed.py` prints the missing Debian packages.
@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import importlib.util
 import os
+import resource
 import shutil
+import socket
 import sys
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -51,6 +53,27 @@ LACKS: Final = "needs "
 """Begins the reason of a test that is skipped for lack of something."""
 
 
+def _can_bind(host: str) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind((host, 0))
+        except OSError:
+            return False
+    return True
+
+
+ABILITIES: Final[Mapping[str, Callable[[], bool]]] = {
+    "/dev/full": lambda: os.path.exists("/dev/full"),
+    "/proc": lambda: os.path.exists("/proc/self"),
+    "127.0.0.2": lambda: _can_bind("127.0.0.2"),  # and the rest of 127.0.0.0/8
+    "fdatasync": lambda: hasattr(os, "fdatasync"),
+    "Linux": lambda: sys.platform == "linux",  # for what can't be probed, or what BalsaDB does only there
+    "posix_fallocate": lambda: hasattr(os, "posix_fallocate"),
+    "prlimit": lambda: hasattr(resource, "prlimit"),
+}
+"""What Linux has and macOS lacks. A test names them in its marker `needs`."""
+
+
 def find(name: str) -> str | None:
     """Return where a program is, or None."""
     return next(filter(None, map(shutil.which, (name, *ALSO.get(name, ())))), None)
@@ -68,6 +91,12 @@ def require_package(name: str) -> None:
     """Skip the test unless a Python package of the extra `dev` is installed."""
     if name not in sys.modules and importlib.util.find_spec(name) is None:
         lacks(f"the Python package {name} (make setup-all)")
+
+
+def require_ability(name: str) -> None:
+    """Skip the test unless the system has one of ABILITIES. Only Linux is expected to have them all."""
+    if not ABILITIES[name]():
+        (lacks if sys.platform == "linux" else leave_out)(name)
 
 
 def lacks(what: str) -> NoReturn:

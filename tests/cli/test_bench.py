@@ -11,6 +11,7 @@ import pytest
 from fake_node import FakeNode
 from scripted_server import close_after_doing, keep_silent, refuse_data, say, serve
 
+from balsadb.cli.bench.loops import Load
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.resp.parser import CommandParser
@@ -48,6 +49,19 @@ def server():
     with FakeNode() as node:
         node.leader = node.address
         yield node
+
+
+@pytest.fixture
+def until_all_succeed(monkeypatch):
+    """Prolong a measurement until a command of each kind has succeeded."""
+    wait = Load._wait
+
+    async def prolonged(load, *arguments):
+        await wait(load, *arguments)
+        while not all(tally.total.count or tally.latest.count for tally in load.tallies):
+            await wait(load, *arguments)
+
+    monkeypatch.setattr(Load, "_wait", prolonged)
 
 
 def begin(server, *arguments):
@@ -91,6 +105,7 @@ def test_by_default_it_measures_set_and_get(run, server):
     assert list(rows(run(server.server)[1])) == ["set", "get"]
 
 
+@pytest.mark.usefixtures("until_all_succeed")
 def test_mixed_is_set_and_get_at_the_same_time(run, server):
     status, out, _ = run(server.server, "--operation", "mixed", "--json")
     (measured,) = json.loads(out)["runs"]
@@ -165,6 +180,7 @@ def test_refused_commands_are_errors_by_their_first_word_and_the_status_is_one(r
     assert " errors (CLUSTERDOWN), the first of them: CLUSTERDOWN no leader\n" in out
 
 
+@pytest.mark.usefixtures("until_all_succeed")
 def test_what_a_broken_connection_leaves_open_is_an_error_and_the_client_comes_back(run, server):
     server.acts = (*LOOKS, *[close_after_doing] * 4, serve)
     status, out, _ = run(server.server, "--operation", "set", "--json")

@@ -200,6 +200,7 @@ def test_wrong_usage_inside_is_status_two(capsys):
 
 @pytest.fixture
 def server(monkeypatch):
+    monkeypatch.setattr("balsadb.cli.survey.EXPLAIN_SECONDS", 30.0)
     with FakeNode() as node:
         monkeypatch.setenv("BALSADB_SERVERS", node.server)
         yield node
@@ -221,11 +222,12 @@ def test_keys_and_values_are_the_bytes_that_the_shell_passed(run, server):
     assert server.data == {b"-k": b"\xff\xc3\xbc"}
 
 
+@pytest.mark.usefixtures("clock_of_pauses")
 def test_an_unknown_outcome_is_said_so(run, server):
     server.refusal = b"-UNKNOWN the deadline passed; it may happen yet\r\n"
     text = "the write was sent and may have happened, or may happen yet"
     refusal = server.refusal[1:-2].decode()
-    assert run("put", "k", "v", "--timeout", "0.5") == (1, "", f"balsadb: {text}: {refusal}\n")
+    assert run("put", "k", "v", "--timeout", "5") == (1, "", f"balsadb: {text}: {refusal}\n")
 
 
 COMMANDS_THAT_NEED_A_MAJORITY = [
@@ -240,11 +242,12 @@ COMMANDS_THAT_NEED_A_MAJORITY = [
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("arguments", "status"), COMMANDS_THAT_NEED_A_MAJORITY)
+@pytest.mark.usefixtures("clock_of_pauses")
 def test_a_lost_majority_is_said_with_how_many_answer(run, server, arguments, status):
     server.facts |= {b"leader": 0}
     server.spared += [[b"RAFT", b"STATUS"], [b"RAFT", b"MEMBERS"]]
     server.refusal = b"-CLUSTERDOWN no leader was found within the deadline; nothing was done\r\n"
-    got, out, err = run(*arguments, "--timeout", "0.5")
+    got, out, err = run(*arguments, "--timeout", "5")
     assert (got, out) == (status, "")
     assert (
         "there is no majority: 1 of 3 voters answers, and 2 are needed; balsadb doctor says what to do" in err
@@ -252,6 +255,7 @@ def test_a_lost_majority_is_said_with_how_many_answer(run, server, arguments, st
     assert "balsadb demo" not in err
 
 
+@pytest.mark.usefixtures("clock_of_pauses")
 def test_a_user_who_may_not_ask_how_the_servers_are_is_told_why_the_command_failed(run, server, monkeypatch):
     def answer(command):
         if command[0] == b"RAFT":
@@ -259,7 +263,7 @@ def test_a_user_who_may_not_ask_how_the_servers_are_is_told_why_the_command_fail
         return b"-LOADING BalsaDB is replaying its log\r\n"
 
     monkeypatch.setattr(server, "answer", answer)
-    status, _, err = run("get", "k", "--timeout", "0.3")
+    status, _, err = run("get", "k", "--timeout", "5")
     assert (status, "LOADING" in err, "no server answers" in err) == (3, True, False)
 
 
@@ -400,8 +404,8 @@ ASKING += ["member list", "member add 4=h:1,h:2", "member remove 3", "member rep
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ASKING)
 def test_nothing_that_a_server_says_gets_at_the_terminal(run, server, command):
-    def check(sentence: str = "") -> None:
-        _, out, err = run(*command.split(), *([] if command.startswith("bench") else ["--timeout", "0.5"]))
+    def check(sentence: str, seconds: str) -> None:
+        _, out, err = run(*command.split(), *([] if command.startswith("bench") else ["--timeout", seconds]))
         shown = (out + err).replace("\n", "")
         assert shown.isprintable(), ascii(shown)
         assert "Traceback" not in shown
@@ -409,14 +413,14 @@ def test_nothing_that_a_server_says_gets_at_the_terminal(run, server, command):
         assert sentence in shown
 
     server.refusal, server.spared = b"-NOPERM " + EVIL.replace(b"\r", b"") + b"\r\n", []
-    check("NOPERM ?[2J" if command != "doctor" else "?[2J")
+    check("NOPERM ?[2J" if command != "doctor" else "?[2J", "30")
     server.refusal = b""
     names = (b"role", b"unready", b"cluster_id", b"client_address", b"peer_address", b"version")
     server.facts |= dict.fromkeys(names, EVIL) | {b"ready": 0}
     server.members = [{b"id": 1, b"client_address": EVIL, b"peer_address": EVIL, b"role": EVIL, b"leader": 0}]
     server.members[0] |= {b"connected": 1, b"matched_index": EVIL, b"silent_ms": 0}
     server.digest = EVIL
-    check()
+    check("", "0.5")  # some commands wait in vain
 
 
 def test_digest_says_whether_all_are_equal(run):

@@ -74,6 +74,7 @@ def test_a_dead_server_is_passed_over(make_clerk, dead_server):
         assert clerk.get("k") == b"v"
 
 
+@pytest.mark.usefixtures("clock_of_pauses")
 def test_when_no_server_answers_the_error_says_where_and_why(make_clerk, dead_server):
     with pytest.raises(NoServer) as failed:
         make_clerk([dead_server], timeout=0.2).put("k", "v")
@@ -270,6 +271,7 @@ def test_a_server_that_recovers_is_asked_again(make_clerk):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("clock_of_pauses")
 def test_a_write_refused_until_the_deadline_certainly_did_not_happen(make_clerk):
     with ScriptedServer(say(b"-CLUSTERDOWN no leader\r\n")) as server:
         clerk = make_clerk([server.server], timeout=0.5, backoff_min=2.0, backoff_max=2.0)

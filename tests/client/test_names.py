@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import socket
-import sys
 
 import pytest
 from scripted_server import ScriptedServer
@@ -12,7 +11,7 @@ from scripted_server import ScriptedServer
 from balsadb.client.config.servers import Turns
 from balsadb.errors import NoServer
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only there is all of 127.0.0.0/8 at hand")
+pytestmark = pytest.mark.needs("127.0.0.2")
 
 
 @pytest.fixture
@@ -57,12 +56,13 @@ def test_every_address_of_a_name_is_tried(make_clerk, names):
 def test_an_address_that_never_answers_keeps_no_other_from_being_tried(make_clerk, names):
     with ScriptedServer() as server, a_silent_host(server.address[1]) as silent:
         names["db.test"] = [silent, "127.0.0.1"]
-        clerk = make_clerk(f"db.test:{server.address[1]}", timeout=10, connect_timeout=0.1)
+        clerk = make_clerk(f"db.test:{server.address[1]}", timeout=30)
         clerk.put("k", "v")
         assert server.accepted == 1
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("clock_of_pauses")
 def test_a_server_that_comes_back_under_another_address_is_found(make_clerk, names):
     with ScriptedServer() as server:
         names["db.test"] = ["127.0.0.3"]

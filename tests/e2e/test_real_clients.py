@@ -125,10 +125,10 @@ def test_keys_expire_in_an_idle_cluster_and_ttl_counts_down(shared_cluster):
     """Rule S6: no client writes, and still every node agrees on what is there."""
     writer, *others = [client(address) for address in shared_cluster.servers]
     try:
-        writer.set("short", "v", px=600)
         writer.set("long", "v", px=60_000)
         first = others[0].pttl("long")
         assert 0 < first <= 60_000
+        writer.set("short", "v", px=600)
         deadline = time.monotonic() + 20
         while any(reader.exists("short") for reader in (writer, *others)):
             assert time.monotonic() < deadline

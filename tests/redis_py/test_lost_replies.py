@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 import socket
 import threading
 import time
@@ -185,7 +186,9 @@ def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
     command_name = ["BLPOP"] if redis.VERSION < (5, 3) else []  # required before 5.3, deprecated since
     connection = r.connection_pool.get_connection(*command_name)
     connection.send_command("BLPOP", "queue", 1)
-    time.sleep(0.2)
+    arrived = connection._sock
+    while not (select.select([arrived], [], [], 0)[0] and b"one" in arrived.recv(65536, socket.MSG_PEEK)):
+        time.sleep(0.01)
     for module in failover, sockets:
         monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + 3600)
     assert connection.read_response() == [b"queue", b"one"]

@@ -94,10 +94,13 @@ def test_a_cancelled_read_keeps_the_subscription(url):
     assert asyncio.run(listen()) == b"yes"
 
 
-def test_a_quiet_subscriber_outlasts_its_socket_timeout(url):
+def test_a_quiet_subscriber_outlasts_its_socket_timeout(url, redis_clock):
     other, client = Redis.from_url(url), Redis.from_url(url, socket_timeout=1)
     with other, client, client.pubsub(ignore_subscribe_messages=True) as messages:
         messages.subscribe("news")
+        while not other.pubsub_numsub("news")[0][1]:
+            messages.get_message(timeout=0.001)
+        redis_clock.run_at(1)
         with later(1.5, other.publish, "news", "late"):
             assert next(messages.listen())["data"] == b"late"
 
@@ -134,11 +137,12 @@ def test_a_monitor_goes_on(cluster, url):
         assert any(one["command"] == "ECHO seen" for one in monitor.listen())
 
 
-def test_a_subscriber_without_any_server_gets_an_error():
+def test_a_subscriber_without_any_server_gets_an_error(redis_clock):
     with LocalCluster(1) as cluster, Redis(host=cluster.servers[0], socket_timeout=1) as client:
         messages = client.pubsub()
         messages.subscribe("news")
         cluster.kill()
+        redis_clock.run_at(1)
         with pytest.raises(NotApplied):
             list(messages.listen())
 

@@ -9,8 +9,10 @@ import pytest
 import redis
 from redis.utils import HIREDIS_AVAILABLE
 
+from balsadb.client.tools.ask import ask
 from balsadb.redis import NotApplied, OutcomeUnknown, Redis
 from balsadb.testing import LocalCluster
+from balsadb.util.address import parse_address
 
 pytestmark = pytest.mark.slow
 
@@ -35,23 +37,32 @@ def test_a_reply_that_hiredis_rejects_does_not_break_the_connection(url):
         assert r.incr("n") == 1
 
 
-def test_not_applied_holds_for_the_whole_pipeline():
+def test_not_applied_holds_for_the_whole_pipeline(redis_clock):
+    def kill_when_blocked():
+        while not ask(parse_address(cluster.servers[0]), ["INFO", "clients"], 30).count(b"blocked_clients:1"):
+            time.sleep(0.01)
+        cluster.kill()
+        redis_clock.run_at(redis_clock.FAST)
+
     with LocalCluster(nodes=1) as cluster, Redis(host=cluster.servers[0], socket_timeout=1) as r:
         r.set("n", 0)
-        threading.Timer(0.5, cluster.kill).start()
+        killer = threading.Thread(target=kill_when_blocked)
+        killer.start()
         with pytest.raises(OutcomeUnknown, match="a part of the pipeline"):
-            r.pipeline(transaction=False).incr("n").xread({"s": "0"}, block=1500).execute()
+            r.pipeline(transaction=False).incr("n").xread({"s": "0"}, block=30_000).execute()
+        killer.join()
         with pytest.raises(NotApplied):
             r.pipeline(transaction=False).incr("n").incr("n").execute()
 
 
-def test_a_sessions_renewal_does_not_prolong_a_call():
+def test_a_sessions_renewal_does_not_prolong_a_call(redis_clock):
     with LocalCluster(nodes=1) as cluster, Redis(host=cluster.servers[0], socket_timeout=1) as r:
         connection = r.connection_pool.make_connection()
         connection.send_command("SET", "k", "v")
         connection.read_response()
         connection._core.call_queue.session.renewed_at -= 21  # the renewal is due
         cluster.kill()
+        redis_clock.run_at(1)
         began = time.monotonic()
         connection.send_packed_command(connection.pack_commands([("KEYS", "*"), ("INCR", "n")]))
         with pytest.raises(NotApplied):

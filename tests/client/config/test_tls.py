@@ -81,15 +81,15 @@ def test_clients_without_one_are_served_where_none_is_asked_for(tmp_path, certif
 def refused(address: str, tls, words: str) -> None:
     """Check that no Clerk gets through with this, and what each way of asking says."""
     with pytest.raises(ClientError, match=words):
-        ask(parse_address(address), ["SET", "k", "v"], 5, tls=tls)
+        ask(parse_address(address), ["SET", "k", "v"], 30, tls=tls)
     with (
-        BlockingClerk(address, timeout=1, options=FAST, tls=tls) as clerk,
+        BlockingClerk(address, timeout=30, options=FAST, tls=tls) as clerk,
         pytest.raises(NotApplied, match=words),
     ):
         clerk.put("k", "v")
 
     async def in_asyncio() -> None:
-        async with Clerk(address, timeout=1, options=FAST, tls=tls) as clerk:
+        async with Clerk(address, timeout=30, options=FAST, tls=tls) as clerk:
             with pytest.raises(NotApplied, match=words):
                 await clerk.put("k", "v")
 

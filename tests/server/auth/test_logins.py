@@ -195,7 +195,9 @@ def test_few_passwords_wait_and_more_are_told_to_come_again(threads):
             asyncio.ensure_future(answer(gate, password=b"%d" % n, address=f"10.0.{n}.1"))
             for n in range(room)
         ]
-        await asyncio.sleep(0.01)
+        while len(threads.checked) < logins.CHECKS_MAX:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        await asyncio.sleep(0.01)  # and no more begin
         assert len(threads.checked) == logins.CHECKS_MAX
         late = await answer(gate, password=b"late", address="10.1.0.1")
         assert late == b"TRYAGAIN too many passwords are being checked; nothing was done"

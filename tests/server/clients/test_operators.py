@@ -146,8 +146,8 @@ def test_paused_clients_wait_and_lose_nothing(tmp_path):
             await admin("CLIENT UNPAUSE")
             async with asyncio.timeout(SECONDS):
                 assert await writing == [2, b"2", b"+PONG"]
-            await admin("CLIENT PAUSE 150")
             begin = asyncio.get_running_loop().time()
+            await admin("CLIENT PAUSE 150")
             assert await client("GET a") == b"2"
             assert asyncio.get_running_loop().time() - begin > 0.1
             await admin("CLIENT PAUSE 60000")

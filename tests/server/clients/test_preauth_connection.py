@@ -178,8 +178,6 @@ def test_what_follows_the_password_in_the_same_segment_has_no_small_limits(play)
 
 @pytest.mark.slow
 def test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read(play, monkeypatch):
-    monkeypatch.setattr(preauth_connection, "LOGIN_SECONDS_MAX", 1.0)
-
     async def test(node):
         held = []
         monkeypatch.setattr(
@@ -197,6 +195,8 @@ def test_commands_behind_a_password_wait_while_it_is_checked_and_are_not_read(pl
             assert len(stranger._data) <= preauth_connection.PIECE_BYTES_MAX
             drained.cancel()
             writer.transport.abort()
+        assert not stranger._timer.cancelled()
+        stranger.drop()  # as that timer does
         await until(lambda: not len(node._registry.preauth))
         held[0][-1](None)  # a late answer finds the connection gone
 
@@ -382,8 +382,6 @@ def test_reset_logs_out(play):
 
 
 def test_after_a_reset_the_limits_are_those_of_a_stranger(play, monkeypatch):
-    monkeypatch.setattr(preauth_connection, "LOGIN_SECONDS_MAX", 1.0)
-
     async def test(node):
         begun = b"AUTH secret\r\nINCR n\r\nRESET\r\n"
         for sent in (b"*11\r\n", b"GET" + b" a" * 10 + b"\r\n", b"*2\r\n$3\r\nGET\r\n$16385\r\nabc"):
@@ -391,8 +389,13 @@ def test_after_a_reset_the_limits_are_those_of_a_stranger(play, monkeypatch):
             assert LONG in answer
         async with client(node) as (reader, writer):
             writer.write(begun)
+            await reader.readuntil(b"+RESET\r\n")
             await until(lambda: len(node._registry.preauth) == 1 and not node._registry._connections)
-            assert (await reader.read()).endswith(b"+RESET\r\n"), "after a while it is closed"
+            writer.write(b"AUTH secret\r\n")
+            assert await reader.readline() == b"+OK\r\n"
+            monkeypatch.setattr(preauth_connection, "LOGIN_SECONDS_MAX", 0.05)
+            writer.write(b"RESET\r\n")
+            assert await reader.read() == b"+RESET\r\n", "after a while it is closed"
 
     play(test)
 

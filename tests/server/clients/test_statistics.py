@@ -105,9 +105,10 @@ def test_every_byte_is_counted_once(server, client):
 
 @pytest.mark.slow
 def test_the_run_id_and_the_last_save_are_those_of_the_start(client):
+    before = time.time()
     info = client.info()
     assert len(str(info["run_id"])) == 40
-    assert client.lastsave().timestamp() == pytest.approx(time.time() - info["uptime_in_seconds"], abs=3)
+    assert before - 3 <= client.lastsave().timestamp() + info["uptime_in_seconds"] <= time.time() + 3
 
 
 @pytest.mark.slow

@@ -98,13 +98,25 @@ def test_a_scan_may_begin_at_any_key(tmp_path):
     with_node(tmp_path, test)
 
 
-def test_one_may_listen_for_a_while(tmp_path):
+def test_one_may_listen_for_a_while(tmp_path, monkeypatch):
     async def test(node, page) -> None:
-        sent = {"commands": [["MONITOR"]], "listen_seconds": 0.5}
+        sent = {"commands": [["MONITOR"]], "listen_seconds": 9.5}
+        loop = asyncio.get_running_loop()
+        call_later = loop.call_later
+        ends = []
+
+        def note_the_end(seconds, call, *arguments, **options):
+            if seconds == sent["listen_seconds"]:
+                ends.append(call)
+            return call_later(seconds, call, *arguments, **options)
+
+        monkeypatch.setattr(loop, "call_later", note_the_end)
         listening = asyncio.ensure_future(page.post("commands", sent))
         while not any(client.monitoring for client in node.registry.clients()):  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         assert await redis(node, b"SET k v") == [b"+OK"]
+        (end,) = ends
+        call_later(0.01, end)  # the time is up
         status, heard = await listening
         assert status == 200
         assert heard.startswith(b"+OK\r\n+")

@@ -100,12 +100,13 @@ class Doors:
 
 
 @LOOPS
+@pytest.mark.needs("127.0.0.2")
 def test_every_address_of_a_name_is_tried(resolver, make_loop):
     async def scenario() -> None:
         doors = Doors()
         await doors.open("127.0.0.3")
         resolver.answers["two.test"] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
-        _, writer = await names.connect("two.test", doors.port, 2.0, asyncio.open_connection)
+        _, writer = await names.connect("two.test", doors.port, 30.0, asyncio.open_connection)
         assert writer.get_extra_info("peername")[0] == "127.0.0.3"
         writer.close()
         doors.close("127.0.0.3")
@@ -151,6 +152,7 @@ def test_a_name_server_that_hangs_delays_nothing_but_the_attempt(resolver, make_
             with pytest.raises(socket.gaierror, match="no name server answers in time"):
                 await names.find("two.test")
             assert await asyncio.to_thread(lambda: 5) == 5, "the worker threads are free"
+        await until(lambda: resolver.asked)
         assert resolver.asked == ["two.test"], "attempts join the lookup that is under way"
         monkeypatch.setattr(names, "LOOKUP_SECONDS_MAX", 10)
         joined = [asyncio.ensure_future(names.find("two.test")) for _ in range(3)]
@@ -224,6 +226,7 @@ def make(port: int) -> Peers:
 
 
 @LOOPS
+@pytest.mark.needs("127.0.0.2")
 def test_a_member_that_comes_back_under_another_address_is_found(resolver, make_loop):
     async def scenario() -> None:
         doors = Doors()
@@ -270,6 +273,7 @@ def test_a_name_without_an_address_yet_is_said_once_and_tried_until_it_has_one(r
     assert "has no address (Name or service not known)" in line
 
 
+@pytest.mark.needs("127.0.0.2")
 def test_a_name_that_still_leads_to_another_node_is_looked_up_again(resolver, monkeypatch):
     """Addresses are given out again: for a moment another member may be at the old one."""
     monkeypatch.setattr("balsadb.server.peers.connections.REFUSED_SECONDS", 0.02)

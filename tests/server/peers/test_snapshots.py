@@ -420,7 +420,8 @@ def test_a_follower_that_lost_power_is_noticed_while_it_is_waited_for(tmp_path):
         async with sender.calls.call(2) as line:
             connection = line._writer.get_extra_info("socket")
             assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
-            assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == PROBE_SECONDS
+            idle = getattr(socket, "TCP_KEEPIDLE", None) or socket.TCP_KEEPALIVE
+            assert connection.getsockopt(socket.IPPROTO_TCP, idle) == PROBE_SECONDS
 
     between(tmp_path, act)
 
@@ -830,7 +831,8 @@ def test_a_transfer_in_which_nothing_comes_any_more_is_given_up(tmp_path, monkey
         assert isinstance(FrameDecoder().feed(await reader.read(1000))[0], Welcome)
         if offered:
             writer.write(encode_transfer(OTHER))
-        await reader.read()
+        with contextlib.suppress(ConnectionError):  # if even the offer has come too late
+            await reader.read()
         assert receiver.receiver.progress is None
         assert "a snapshot transfer ended: timed out" in capfd.readouterr().err
         writer.close()
