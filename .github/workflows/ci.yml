@@ -1,4 +1,4 @@
-# Runs .ci/run on every pull request and every push to main, and for a release.
+# Runs .ci/run, and `make test` on macOS, on every pull request and every push to main, and for a release.
 name: ci
 
 on:
@@ -32,4 +32,22 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: logs
+          path: build/
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: make test
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-macos
           path: build/

@@ -46,6 +46,7 @@ def test_every_family_of_data_commands_has_a_row():
 @pytest.mark.parametrize(
     "rows", [pytest.param("SETBIT", marks=pytest.mark.slow), pytest.param("", marks=pytest.mark.long)]
 )
+@pytest.mark.needs("/proc", "posix_fallocate")
 def test_both_servers_are_measured_at_both_sizes(tmp_path, rows):
     require("redis-server")
     report = tmp_path / "report.json"

@@ -24,6 +24,7 @@ def test_a_command_does_its_work_without_them(closed, out, err):
     assert (done.returncode, done.stdout[: len(out)], done.stderr) == (0, out, err)
 
 
+@pytest.mark.needs("/dev/full")
 def test_a_full_standard_error_does_not_change_the_status():
     line = [sys.executable, "-m", "balsadb", "get", "k", "--servers", "127.0.0.1:1"]
     with open("/dev/full", "w") as full:

@@ -14,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from balsadb.server.telemetry.counters import OUTCOMES
 from deploy.promql import PromqlError, parse
-from installed import require
+from installed import require, require_ability
 from server.lone_node import get, lone_node, redis
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -65,6 +65,8 @@ def scraped(tmp_path_factory) -> dict[str, set[str]]:
 def test_an_expression_parses_and_names_only_what_a_scrape_has(expression, scraped):
     selectors, grouped = parse(expression)
     assert selectors
+    if any(selector.name.startswith("process_") for selector in selectors):
+        require_ability("/proc")
     labels = set(OURS)
     for selector in selectors:
         if selector.name not in BY_PROMETHEUS:

@@ -22,7 +22,7 @@ from balsadb.server.runtime.failure import EXIT_FAULT
 from balsadb.server.telemetry import systemd
 from balsadb.testing import free_ports
 from balsadb.util.address import parse_address
-from installed import require
+from installed import require, require_ability
 from operations_page import GUIDES, settings
 
 FOLDER = Path(__file__).parents[2] / "deploy/systemd"
@@ -73,8 +73,7 @@ def test_it_stops_by_the_signal_that_drains_and_has_the_time_for_it():
 @pytest.fixture
 def manager(monkeypatch):
     """The socket at which systemd waits for messages."""
-    if sys.platform != "linux":
-        pytest.skip("abstract sockets are Linux's")
+    require_ability("Linux")  # for an abstract socket
     name = f"balsadb-{secrets.token_hex(8)}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(f"\0{name}")

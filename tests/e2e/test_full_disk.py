@@ -41,7 +41,7 @@ runpy.run_module("balsadb.cli.serve", run_name="__main__")
 """
 """A node whose syncs fail as soon as the file exists that the first argument names."""
 
-pytestmark = pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="Linux only")
+pytestmark = pytest.mark.needs("prlimit")
 
 
 @pytest.fixture

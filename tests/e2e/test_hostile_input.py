@@ -56,6 +56,7 @@ def receive_all(connection: socket.socket) -> bytes:
 
 @pytest.mark.alone
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.needs("/proc")
 def test_bad_input_gets_its_error_and_a_closed_connection(shared_cluster, name):
     data, error = CASES[name]
     address = shared_cluster.servers[0]
@@ -111,6 +112,7 @@ def test_a_client_that_vanishes_in_the_middle_does_not_disturb_other_clients(sha
     connection.close()
 
 
+@pytest.mark.needs("/proc")
 def test_a_client_that_never_reads_costs_bounded_memory(shared_cluster):
     """Pipelined GETs of a large value would be gigabytes of replies."""
     writer = Connection(shared_cluster.servers[0])

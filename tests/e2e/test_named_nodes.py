@@ -16,7 +16,7 @@ from balsadb.testing import EXIT_WITH_STDIN, free_ports
 from e2e.load import wait_until
 
 pytestmark = [
-    pytest.mark.skipif(sys.platform != "linux", reason="binds several loopback addresses"),
+    pytest.mark.needs("127.0.0.2"),
     pytest.mark.extra,
 ]
 A, B, C, D = (f"127.0.0.{number}" for number in range(2, 6))

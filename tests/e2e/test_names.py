@@ -21,7 +21,7 @@ from installed import lacks
 
 pytestmark = [
     pytest.mark.long,
-    pytest.mark.skipif(sys.platform != "linux", reason="only there is all of 127.0.0.0/8 at hand"),
+    pytest.mark.needs("127.0.0.2"),
 ]
 
 

@@ -90,8 +90,8 @@ def test_it_takes_no_password_of_its_own():
     assert "its own password" in start(["redis://:secret@127.0.0.1:1"]).stderr
 
 
-def test_a_unix_socket_a_limit_on_clients_and_a_clean_stop(cluster, tmp_path_factory):
-    path = tmp_path_factory.mktemp("s") / "s"
+def test_a_unix_socket_a_limit_on_clients_and_a_clean_stop(cluster, socket_path):
+    path = socket_path
     with local_proxy(cluster.servers, "--listen", str(path), "--max-clients", "1") as proxy:
         assert "already in use" in start(cluster.servers, "--listen", str(path)).stderr
         eventually(lambda: proxy.metric("clients") == 0)

@@ -6,7 +6,6 @@ import ctypes
 import select
 import socket
 import struct
-import sys
 import time
 
 import pytest
@@ -25,7 +24,7 @@ def cut_off(connection: socket.socket) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not sys.platform.startswith("linux"), reason="other systems have no such filters")
+@pytest.mark.needs("Linux")
 def test_a_silent_client_outlives_lost_probes_and_one_that_is_gone_does_not(monkeypatch):
     monkeypatch.setattr(sockets, "KEEPALIVE_PROBES", 4)
     with socket.create_server(("127.0.0.1", 0)) as listening:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import os
 import random
-import sys
 
 import pytest
 
@@ -96,7 +95,7 @@ def test_files_that_differ_only_in_numbers_are_one_series(tmp_path):
     assert file_sizes(tmp_path) == ({"N/N.sst": 11, "N/LOG": 3}, 3)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.needs("/proc")
 def test_an_open_sst_file_counts_as_a_descriptor_once_it_is_deleted(tmp_path):
     table = tmp_path / "000012.sst"
     with open(table, "wb"):

@@ -16,11 +16,9 @@ import fcntl
 import os
 import resource
 import select
-import shutil
 import signal
 import socket
 import sys
-import tempfile
 import time
 from types import ModuleType
 
@@ -116,6 +114,9 @@ def add_what_macos_has():
 
 
 def start():
+    import shutil  # only now, since these two note at their import what the system has
+    import tempfile
+
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, hard))
     top = tempfile.mkdtemp(prefix="without-linux-")
@@ -136,12 +137,11 @@ def hide_linux():
     for name in "access", "lstat", "readlink", "stat":
         hide_paths_from(name)
     del sys.modules["selectors"]  # `socket` has imported it, and it has chosen epoll
-    tempfile._O_TMPFILE_WORKS = False  # it has looked for os.O_TMPFILE
     sys.addaudithook(audit)
     sys.__class__ = System
 
 
 if sys.platform == "linux":
+    hide_linux()
     if STARTED not in os.environ:
         start()
-    hide_linux()

@@ -33,8 +33,8 @@ def path(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_unix_socket_needs_the_password_survives_a_kill_and_is_removed_at_a_stop(tmp_path_factory):
-    path = str(tmp_path_factory.mktemp("s") / "r")
+def test_a_unix_socket_needs_the_password_survives_a_kill_and_is_removed_at_a_stop(socket_path):
+    path = str(socket_path)
     settings = {"unix-socket": path, "unix-socket-mode": "660"}
     with LocalCluster(nodes=1, password=PASSWORD, settings=settings) as cluster:
         cluster.wait_ready()

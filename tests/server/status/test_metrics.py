@@ -105,8 +105,12 @@ def test_the_role_is_one_of_all(families):
     assert value(families, "balsadb_ready") == 1
 
 
-def test_memory_and_rocksdb_are_there(families):
+@pytest.mark.needs("/proc")
+def test_the_memory_of_the_process_is_there(families):
     assert value(families, "process_resident_memory_bytes") > 2**20
+
+
+def test_rocksdb_is_there(families):
     assert value(families, "balsadb_rocksdb_memtables_bytes") >= 0
 
 

@@ -3,7 +3,6 @@
 import errno
 import os
 import resource
-import sys
 
 import pytest
 
@@ -28,7 +27,7 @@ def test_what_is_written_is_read_at_its_place(files, tmp_path):
     file.close()
 
 
-@pytest.mark.skipif(sys.platform == "darwin", reason="macOS syncs a file with fcntl")
+@pytest.mark.needs("fdatasync")
 def test_syncs_reach_the_kernel(files, tmp_path, monkeypatch):
     """No other test would miss them: the simulator has its own files, and SIGKILL spares the page cache."""
     synced = []
@@ -50,6 +49,7 @@ def test_more_buffers_than_one_call_takes_are_still_one_write(files, tmp_path):
     file.close()
 
 
+@pytest.mark.needs("posix_fallocate")
 def test_reserved_room_reads_as_zeros_and_leaves_what_was_written(files, tmp_path):
     file = files.open(f"{tmp_path}/a", create=True)
     file.write([b"abc"], 0)
@@ -61,6 +61,7 @@ def test_reserved_room_reads_as_zeros_and_leaves_what_was_written(files, tmp_pat
 @pytest.mark.parametrize(
     ("number", "refused"), [(errno.EOPNOTSUPP, True), (errno.ENOSYS, True), (errno.ENOSPC, False)]
 )
+@pytest.mark.needs("posix_fallocate")
 def test_a_system_that_can_not_reserve_room_is_no_failure_but_a_full_disk_is(
     files, tmp_path, monkeypatch, number, refused
 ):

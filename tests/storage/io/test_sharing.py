@@ -10,7 +10,7 @@ import pytest
 
 from balsadb.storage.io.sharing import DiskShare, top_directory
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has these locks")
+pytestmark = pytest.mark.needs("Linux")
 
 HOLDER = """
 import sys

@@ -43,6 +43,7 @@ def until(condition: Callable[[], bool]) -> None:
         time.sleep(0.002)
 
 
+@pytest.mark.needs("Linux")
 def test_a_removed_file_shrinks_step_by_step_when_its_name_is_durably_gone(
     tmp_path: Path, freed: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -64,6 +64,7 @@ def until(condition: Callable[[], bool]) -> None:
         time.sleep(0.002)
 
 
+@pytest.mark.needs("/proc")
 def test_a_file_that_grows_is_handed_over_piece_by_piece_and_each_byte_once(merging: Merging) -> None:
     for piece in range(3):
         merging.write("new.sst", HANDED_BYTES)
@@ -71,6 +72,7 @@ def test_a_file_that_grows_is_handed_over_piece_by_piece_and_each_byte_once(merg
     assert merging.handed == [("new.sst", piece * HANDED_BYTES, HANDED_BYTES) for piece in range(3)]
 
 
+@pytest.mark.needs("/proc")
 def test_other_files_are_left_alone(merging: Merging) -> None:
     merging.write("before.sst", 1)
     merging.write("LOG", 1)
@@ -79,6 +81,7 @@ def test_other_files_are_left_alone(merging: Merging) -> None:
     assert merging.handed == [("new.sst", 0, 1)]
 
 
+@pytest.mark.needs("/proc")
 def test_few_files_are_held_open_however_many_are_written(merging: Merging) -> None:
     for number in range(3 * FOLLOWED_MAX):
         merging.write(f"{number}.sst", 1)
@@ -86,6 +89,7 @@ def test_few_files_are_held_open_however_many_are_written(merging: Merging) -> N
         assert merging.open_files <= FOLLOWED_MAX + 1
 
 
+@pytest.mark.needs("/proc")
 def test_no_file_is_held_open_after_the_writing_has_ended(merging: Merging) -> None:
     merging.write("new.sst", 1)
     until(lambda: merging.open_files == 1)
@@ -93,6 +97,7 @@ def test_no_file_is_held_open_after_the_writing_has_ended(merging: Merging) -> N
     until(lambda: merging.open_files == 0)
 
 
+@pytest.mark.needs("/proc")
 def test_a_file_that_vanishes_is_no_reason_to_end(
     merging: Merging, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -113,7 +118,7 @@ def test_a_file_that_vanishes_is_no_reason_to_end(
     until(lambda: bool(merging.handed))
 
 
-@pytest.mark.skipif(writeback.sync_file_range() is None, reason="needs Linux")
+@pytest.mark.needs("Linux")
 def test_the_system_takes_what_is_handed_over(tmp_path: Path) -> None:
     call = writeback.sync_file_range()
     assert call is not None

@@ -118,9 +118,8 @@ def test_a_directory_that_is_not_there_is_an_error(tmp_path):
     assert not (tmp_path / "none").exists()
 
 
+@pytest.mark.needs("/proc")
 def test_the_process_that_holds_the_directory_is_named_and_not_disturbed(node):
-    if not os.path.exists("/proc/locks"):
-        pytest.skip("this system does not list locks")
     lock = OsFiles().lock(str(node.path / "LOCK"))
     try:
         assert look(node).process == os.getpid()

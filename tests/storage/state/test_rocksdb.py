@@ -7,7 +7,6 @@ import errno
 import gc
 import os
 import random
-import sys
 import weakref
 from pathlib import Path
 
@@ -392,7 +391,7 @@ def test_half_a_checkpoint_is_never_written_also_when_the_state_is_closed(path, 
         assert [key for key, _ in left.sorted_items()] == [b"a"]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems have no priorities of threads")
+@pytest.mark.needs("/proc")
 def test_merging_checkpoints_comes_after_the_event_loop(store):
     ours = os.getpriority(os.PRIO_PROCESS, os.getpid())
     found: list[int] = []
@@ -608,7 +607,7 @@ def bytes_read() -> int:
     return int(Path("/proc/thread-self/io").read_text().split()[1])
 
 
-needs_counters = pytest.mark.skipif(not os.path.exists("/proc/thread-self/io"), reason="needs Linux")
+needs_counters = pytest.mark.needs("/proc")
 
 
 @needs_counters

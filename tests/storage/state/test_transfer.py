@@ -291,6 +291,7 @@ def test_a_state_for_which_there_is_no_room_is_refused_before_a_byte_of_it_comes
         receiver.begin(Offer(5, 1, (StateFile("a", 2**60, 1),)))
 
 
+@pytest.mark.needs("/dev/full")
 def test_a_full_disk_is_a_storage_error(outgoing, receiver, monkeypatch):
     incoming = receiver.begin(outgoing.offer)
     monkeypatch.setattr(incoming, "_name", lambda name: "/dev/full")

@@ -12,7 +12,7 @@ from installed import require
 
 pytestmark = [
     pytest.mark.alone,
-    pytest.mark.skipif(sys.platform != "linux", reason="LD_PRELOAD"),
+    pytest.mark.needs("Linux"),
 ]
 
 SYNC_MS = 500
