@@ -1,4 +1,4 @@
-"""Makes the fixture of the present version: what it writes to disk, to a backup, and to other servers.
+"""Makes the fixtures of the `balsadb` that Python imports: what it writes to disk, to backups and to peers.
 
     python tests/compatibility/make.py vX.Y.Z
 
@@ -8,14 +8,10 @@ A fixture that is there is not replaced: those of versions that are out are fact
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
-import io
 import json
 import sys
-import tarfile
 import tempfile
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -24,24 +20,13 @@ import msgspec
 HERE = Path(__file__).parent
 sys.path.insert(0, str(HERE.parent))
 
-from balsadb.cli.backup.taking import backup  # noqa: E402
-from balsadb.client.tools.ask import ask  # noqa: E402
-from balsadb.client.tools.contact import Contact  # noqa: E402
 from balsadb.replica.messages import ApplyReport  # noqa: E402
-from balsadb.server.node import Node  # noqa: E402
-from balsadb.util.address import parse_address  # noqa: E402
-from balsadb.version import __version__  # noqa: E402
 from balsadb.wire.frame import Refused, Welcome, encode_handshake, encode_messages  # noqa: E402
-from server.lone_node import lone_node  # noqa: E402
+from compatibility.make_indexes import make_indexes  # noqa: E402
+from compatibility.make_shards import make_shards  # noqa: E402
+from compatibility.recording import FAR_MS, MEMBER, TTL_MS, Client, pack, serving, write_expected  # noqa: E402
 from wire.test_wire_frame import HELLO, MESSAGES  # noqa: E402
 
-MEMBER = "db1.test:8001"
-"""The only member, by a name that is never looked up: so the directory can be served at any port."""
-LOG_BYTES = 4 * 1024 * 1024
-"""The least log, so that its segments are small."""
-FAR_MS = 4_102_444_800_000
-"""A deadline in the year 2100."""
-TTL_MS = 24 * 60 * 60 * 1000
 SCRIPT = "redis.call('SELECT', 3) return redis.call('GET', KEYS[1])"
 COLLECTIONS: tuple[tuple[str | int, ...], ...] = (
     ("HSET", "hash", "a", "1", "b", "2"),
@@ -90,26 +75,22 @@ QUESTIONS: tuple[tuple[str | int, ...], ...] = (
 """Whose answers must stay."""
 SETTINGS = {"maxmemory-db3": "67108864", "maxmemory-policy": "volatile-ttl", "notify-keyspace-events": "xE"}
 REPORT = ApplyReport(1, 2, 5, boot=3, sequence=7, commit=99, applied=97, failed=98, checksums=b"\1\2\3\4")
-NOT_DATA = {"LOCK", "LOG", "META.tmp", "spare.tmp", "END.tmp"}
-"""Made anew by every start: locks, RocksDB's own notes, files in the making."""
 
 
 def make(target: Path) -> None:
-    """Make a fixture in a directory."""
+    """Make the fixture with all types of keys in a directory."""
     target.mkdir(exist_ok=True)
     if any(target.iterdir()):
         raise SystemExit(f"{target} holds a fixture; it is never made again")
     with tempfile.TemporaryDirectory() as scratch:
         data = Path(scratch) / "data"
-        expected = asyncio.run(_fill(data, target / "backup.balsa"))
-        _pack(data, target / "node.tar.xz")
-    (target / "expected.json").write_text(json.dumps({"version": __version__, **expected}, indent=2) + "\n")
+        write_expected(target, asyncio.run(_fill(data, target)))
     (target / "greetings.json").write_text(json.dumps(_greetings(), indent=2) + "\n")
 
 
-async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
-    async with lone_node(data, cluster={1: MEMBER}, snapshot_log_bytes=LOG_BYTES) as node:
-        do = _asker(node)
+async def _fill(data: Path, target: Path) -> dict[str, Any]:
+    async with serving(data) as node:
+        do = Client(node)
         for number in range(20):
             await do("SET", f"key-{number:02}", f"value-{number}")
         await do("SET", "far", "away", "PXAT", FAR_MS)
@@ -118,10 +99,7 @@ async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
         for commands in COLLECTIONS, PATCHED:
             for command in commands:
                 await do(*command)
-            applied = node.replica.machine.applied_index
-            await do("RAFT", "SNAPSHOT")
-            while node.status().snapshot_index < applied:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+            await do.checkpoint()
         # What follows is in the log alone, and a later version must apply it.
         await do("CONFIG", "SET", *(word for pair in SETTINGS.items() for word in pair))
         await do("SET", "key-03", "changed")
@@ -131,11 +109,9 @@ async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
             await do(*command)
         total = await do("ONCE", session, 2, 1, "INCR", "counter")
         index, digest = await do("RAFT", "DIGEST")
-        with contextlib.redirect_stdout(io.StringIO()):
-            await asyncio.to_thread(backup, str(backup_file), node.config.http_listen, Contact(), 30, False)
         keys = {f"key-{number:02}": f"value-{number}" for number in range(20) if number != 4}
         keys |= {"key-03": "changed", "far": "away", "once": "x", "counter": "42"}
-        return {
+        expected = {
             "member": MEMBER,
             "keys": keys,
             "settings": SETTINGS,
@@ -144,44 +120,12 @@ async def _fill(data: Path, backup_file: Path) -> dict[str, Any]:
             "replies": [[1, ["APPEND", "once", "x"], length], [2, ["INCR", "counter"], total]],
             "digest": [index, digest.decode()],
             "other_keys": await do("DBSIZE") - len(keys),
-            "collections": [[command, as_json(await do(*command))] for command in QUESTIONS],
+            "collections": await do.answers(QUESTIONS),
         }
-
-
-def as_json(reply: Any) -> Any:
-    """Return a reply with text where it has bytes."""
-    if isinstance(reply, bytes):
-        return reply.decode()
-    if isinstance(reply, list | tuple | set | frozenset):
-        items = [as_json(item) for item in reply]
-        return sorted(items) if isinstance(reply, set | frozenset) else items
-    return (
-        {as_json(key): as_json(value) for key, value in reply.items()} if isinstance(reply, dict) else reply
-    )
-
-
-def _asker(node: Node) -> Callable[..., Any]:
-    address = parse_address(node.config.listen)
-
-    async def do(*words: str | bytes | int) -> Any:
-        return await asyncio.to_thread(ask, address, words, 10.0)
-
-    return do
-
-
-def _pack(data: Path, file: Path) -> None:
-    """Archive the directory; the zeros of the log weigh nothing then."""
-
-    def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-        name = Path(entry.name).name
-        if name in NOT_DATA or name.startswith("LOG.old"):
-            return None
-        entry.uid = entry.gid = entry.mtime = 0
-        entry.uname = entry.gname = ""
-        return entry
-
-    with tarfile.open(file, "w:xz", preset=9) as archive:
-        archive.add(data, "data", filter=plain)
+    pack(target / "node.tar.xz", {"data": data})
+    async with serving(data) as node:
+        await Client(node).back_up(target / "backup.balsa")
+    return expected
 
 
 def _greetings() -> dict[str, Any]:
@@ -205,3 +149,5 @@ def _greetings() -> dict[str, Any]:
 
 if __name__ == "__main__":
     make(HERE / sys.argv[1])
+    make_indexes(HERE / sys.argv[1] / "indexes")
+    make_shards(HERE / sys.argv[1] / "shards")

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import json
+import re
 import shutil
+import tarfile
 from pathlib import Path
 
 import pytest
 from rocksdict import Options, Rdict
 
 import installed
-from balsadb.client.tools.ask import ask
 from balsadb.kv.store.databases import keys_among
 from balsadb.kv.store.key_encoding import is_patch
 from balsadb.replica.recovery.appliers import decode_appliers
@@ -20,14 +20,14 @@ from balsadb.storage.backup.restore import restore
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.repair.inspect import inspect
 from balsadb.storage.state.checkpoint_batch import stored_name
-from balsadb.util.address import parse_address
-from compatibility.make import SCRIPT, as_json, make
-from server.lone_node import lone_node
+from compatibility.make import SCRIPT, make
+from compatibility.recording import Client, as_json, expected_of, serving
 
 HERE = Path(__file__).parent
-LOG_BYTES = 4 * 1024 * 1024
 FIXTURES = sorted(path for path in HERE.iterdir() if (path / "expected.json").exists())
 FIXTURE_BYTES_MAX = 48 * 1024
+BEFORE_INDEXES = {"v0.1.0", "v0.2.0", "v0.3.0", "v0.4.0"}
+"""These have neither indexes nor shards."""
 
 
 @pytest.fixture(params=FIXTURES, ids=lambda path: path.name)
@@ -35,28 +35,9 @@ def fixture(request) -> Path:
     return request.param
 
 
-def expected_of(fixture: Path) -> dict:
-    return json.loads((fixture / "expected.json").read_text())
-
-
 def unpack(fixture: Path, target: Path) -> Path:
     installed.unpack(fixture / "node.tar.xz", target)
     return target / "data"
-
-
-def serving(data: Path, expected: dict, **settings):
-    member = expected["member"]
-    return lone_node(data, cluster={1: member}, snapshot_log_bytes=LOG_BYTES, **settings)
-
-
-class Client:
-    """Asks a node inside this event loop."""
-
-    def __init__(self, node) -> None:
-        self._address = parse_address(node.config.listen)
-
-    async def __call__(self, *words):
-        return await asyncio.to_thread(ask, self._address, words, 10.0)
 
 
 async def check_keys(do: Client, expected: dict) -> None:
@@ -74,13 +55,34 @@ async def check_keys(do: Client, expected: dict) -> None:
 def test_there_is_a_fixture_and_each_is_small():
     assert FIXTURES
     for fixture in FIXTURES:
-        assert sum(path.stat().st_size for path in fixture.iterdir()) < FIXTURE_BYTES_MAX
-        assert {path.name for path in fixture.iterdir()} == {
-            "backup.balsa",
-            "expected.json",
-            "greetings.json",
-            "node.tar.xz",
-        }
+        parts = {fixture: {"greetings.json", "node.tar.xz"}}
+        if fixture.name not in BEFORE_INDEXES:
+            parts[fixture] |= {"indexes", "shards"}
+            parts |= {fixture / "indexes": {"node.tar.xz"}, fixture / "shards": {"nodes.tar.xz"}}
+        for part, names in parts.items():
+            assert sum(path.stat().st_size for path in part.iterdir() if path.is_file()) < FIXTURE_BYTES_MAX
+            assert {path.name for path in part.iterdir()} == {"backup.balsa", "expected.json", *names}
+
+
+def test_no_fixture_names_a_path_of_the_machine_that_made_it():
+    contents = {str(path): path.read_bytes() for path in HERE.glob("v*/**/*") if path.is_file()}
+    for path in HERE.glob("v*/**/*.tar.xz"):
+        with tarfile.open(path) as archive:
+            contents |= {
+                f"{path}:{one.name}": archive.extractfile(one).read() for one in archive if one.isfile()
+            }
+    paths = re.compile(rb"/(tmp|home|root|var|work|Users|private)/")
+    assert [name for name, content in contents.items() if paths.search(content)] == []
+
+
+@pytest.mark.parametrize("name", [path.name for path in FIXTURES if path.name not in BEFORE_INDEXES])
+def test_every_data_directory_has_a_state_and_later_writes_in_its_log(name, tmp_path):
+    for archive in (HERE / name).rglob("*.tar.xz"):
+        installed.unpack(archive, tmp_path / archive.parent.name)
+        for data in (tmp_path / archive.parent.name).iterdir():
+            report = inspect(str(data))
+            assert report.sound
+            assert report.state.bookkeeping.index + 5 <= report.log.last_index, data
 
 
 @pytest.mark.slow
@@ -95,7 +97,7 @@ def test_a_data_directory_is_served_with_everything_that_was_in_it(fixture, tmp_
     data = unpack(fixture, tmp_path)
 
     async def scenario() -> None:
-        async with serving(data, expected) as node:
+        async with serving(data, expected["member"]) as node:
             assert node.status().alarms == 0
             do = Client(node)
             await check_keys(do, expected)
@@ -111,7 +113,7 @@ def test_what_a_clerk_sends_again_is_not_done_twice_by_another_version(fixture, 
     data = unpack(fixture, tmp_path)
 
     async def scenario() -> None:
-        async with serving(data, expected) as node:
+        async with serving(data, expected["member"]) as node:
             do = Client(node)
             for sequence, command, reply in expected["replies"]:
                 assert await do("ONCE", expected["session"], sequence, 1, *command) == reply
@@ -126,11 +128,11 @@ def test_what_this_version_adds_to_it_is_there_after_the_next_start(fixture, tmp
     data = unpack(fixture, tmp_path)
 
     async def scenario() -> None:
-        async with serving(data, expected) as node:
+        async with serving(data, expected["member"]) as node:
             do = Client(node)
             await do("SET", "new", "value")
             await do("RAFT", "SNAPSHOT")
-        async with serving(data, expected) as node:
+        async with serving(data, expected["member"]) as node:
             await check_keys(Client(node), {**expected, "keys": expected["keys"] | {"new": "value"}})
 
     asyncio.run(scenario())
@@ -172,7 +174,7 @@ def test_a_backup_is_verified_and_restored(fixture, tmp_path):
     restore(OsFiles(), str(file), str(tmp_path / "data"), 1, f"1={expected['member']}", [1])
 
     async def scenario() -> None:
-        async with serving(tmp_path / "data", expected) as node:
+        async with serving(tmp_path / "data", expected["member"]) as node:
             if "collections" in expected:
                 await Client(node)("SCRIPT", "LOAD", SCRIPT)  # scripts are in no backup
             await check_keys(Client(node), expected)
