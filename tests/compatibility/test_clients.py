@@ -1,4 +1,4 @@
-"""Today's clients work with nodes of 0.4.0, and its clients with today's nodes."""
+"""Today's clients work with nodes of 0.4.0 and of the last release, and their clients with today's nodes."""
 
 from __future__ import annotations
 
@@ -6,16 +6,17 @@ import socket
 import subprocess
 import sys
 import threading
-from contextlib import closing
+from pathlib import Path
 
 import pytest
 import redis
 
+import balsadb
 from balsadb import BlockingClerk, ClerkOptions
 from balsadb.kv.protocol.errors import SESSION_EXPIRED
 from balsadb.redis import Redis
 from balsadb.testing import LocalCluster
-from compatibility.releases import serve_of, sources
+from compatibility.releases import LAST, serve_of, sources
 from local_proxy import local_proxy
 from proxy.test_isolation import COUNTING, blocked
 from proxy.test_replies import CONVERSATIONS, converse
@@ -27,7 +28,8 @@ CHECKED_AT_EXEC = {"nested transaction", "aborted transaction"}
 PROGRAM = """
 import sys
 sys.path.insert(0, sys.argv[1])
-import balsadb.client.rounds  # only the release has it
+import balsadb
+assert balsadb.__file__.startswith(sys.argv[1])
 from balsadb import BlockingClerk
 from balsadb.redis import Redis
 
@@ -99,10 +101,27 @@ def test_a_wait_at_an_older_node_outlasts_its_session_and_ends_with_the_input(ol
         assert list(iter(wire.read, b"")) == [b"*-1\r\n"]
 
 
-def test_the_clients_of_the_release_work_with_todays_node(release):
-    with closing(LocalCluster(1)) as cluster:
-        cluster.start()
-        cluster.wait_ready()
-        words = [sys.executable, "-P", "-c", PROGRAM, release, cluster.servers[0]]
-        done = subprocess.run(words, capture_output=True, text=True, timeout=100)
+def run_the_program(clients: Path, server: str) -> None:
+    words = [sys.executable, "-P", "-c", PROGRAM, clients, server]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=100)
     assert (done.stderr, done.stdout) == ("", "[2] (b'jobs', b'one') None b'out'\n")
+
+
+@pytest.mark.parametrize("version", [pytest.param("0.4.0", marks=pytest.mark.extra), LAST])
+def test_the_clients_of_the_release_work_with_todays_node(version, tmp_path):
+    clients = sources(version, tmp_path)
+    with LocalCluster(1) as cluster:
+        run_the_program(clients, cluster.servers[0])
+
+
+@pytest.mark.extra
+def test_todays_clients_and_proxy_work_with_a_node_of_the_last_release(tmp_path):
+    command = serve_of(sources(LAST, tmp_path))
+    with LocalCluster(1, command=command) as cluster, local_proxy(cluster.servers) as proxy:
+        run_the_program(Path(balsadb.__file__).parents[1], cluster.servers[0])
+        port = int(cluster.servers[0].rpartition(":")[2])
+        for name, text in CONVERSATIONS.items():
+            commands = text.split(";")
+            expected = converse(port, commands, True)
+            assert converse(proxy.port, commands, True) == expected, name
+            assert converse(proxy.port, commands, False) == expected, name

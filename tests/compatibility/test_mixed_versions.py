@@ -12,7 +12,7 @@ import pytest
 
 from balsadb.testing import LocalCluster
 from balsadb.version import __version__
-from compatibility.releases import serve_of, sources
+from compatibility.releases import LAST, serve_of, sources
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
@@ -43,7 +43,9 @@ def versions_on_the_dashboard(address: str) -> list[str]:
     raise AssertionError("the stream has ended")
 
 
-@pytest.mark.parametrize(("old", "new"), [("0.4.0", __version__), ("0.3.0", __version__), ("0.3.0", "0.4.0")])
+@pytest.mark.parametrize(
+    ("old", "new"), [(LAST, __version__), ("0.4.0", __version__), ("0.3.0", __version__), ("0.3.0", "0.4.0")]
+)
 def test_a_half_finished_upgrade_is_seen(old, new, tmp_path):
     command = None if new == __version__ else serve_of(sources(new, tmp_path / new))
     with (

@@ -1,4 +1,4 @@
-"""Nodes of the last release and of this version run random commands in one cluster, and stay equal."""
+"""Nodes of a release and of this version run random commands in one cluster, and stay equal."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.sim.commands import CommandGenerator
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, serve_of, sources
+from compatibility.releases import LAST, LAST_OF_A_LOWER_LEVEL, serve_of, sources
 from e2e.load import Connection
 
 PIPELINE = 20
@@ -33,10 +33,16 @@ def draw(generator: CommandGenerator, rng: random.Random) -> list[list[bytes]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "pipelines", [pytest.param(60, marks=pytest.mark.promise), pytest.param(1_500, marks=pytest.mark.long)]
+    ("version", "pipelines"),
+    [
+        pytest.param(LAST, 60, marks=pytest.mark.promise),
+        pytest.param(LAST, 1_500, marks=pytest.mark.long),
+        pytest.param(LAST_OF_A_LOWER_LEVEL, 60, marks=pytest.mark.extra),
+        pytest.param(LAST_OF_A_LOWER_LEVEL, 1_500, marks=pytest.mark.long),
+    ],
 )
-def test_their_checksums_and_digests_are_equal(pipelines, tmp_path, tmp_path_factory):
-    release = sources(LAST, tmp_path_factory.mktemp("release"))
+def test_their_checksums_and_digests_are_equal(version, pipelines, tmp_path, tmp_path_factory):
+    release = sources(version, tmp_path_factory.mktemp("release"))
     with ExitStack() as stack:
         older = stack.enter_context(LocalCluster(directory=tmp_path, command=serve_of(release)))
         newer = stack.enter_context(closing(LocalCluster(directory=tmp_path)))

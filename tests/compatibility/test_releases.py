@@ -46,6 +46,16 @@ def test_our_own_commands_name_the_first_release_that_had_them():
         assert since == next((one for one in lists if f"redis {name}(" in lists[one]), __version__), name
 
 
+def test_a_command_that_level_5_lacks_is_unknown_there():
+    listed = (HERE / "surfaces" / "0.5.0.txt").read_text()
+    known = [
+        name
+        for name, one in COMMANDS.items()
+        if not one.is_internal and Users().may(None, [name, b"HELP"], 5) is not None
+    ]
+    assert [name for name in known if f"redis {name.decode()}(" not in listed] == []
+
+
 def test_a_command_that_level_4_lacks_is_unknown_there():
     """Scripts and ACL rules can tell, so members of two releases would diverge."""
     listed = (HERE / "surfaces" / "0.4.0.txt").read_text()
@@ -58,7 +68,7 @@ def test_a_command_that_level_4_lacks_is_unknown_there():
     assert [name for name in added if Users().may(None, [name, b"HELP"], 4) is not None] == []
 
 
-@pytest.mark.parametrize(("version", "level"), [("0.4.0", 4)])
+@pytest.mark.parametrize(("version", "level"), [("0.4.0", 4), ("0.5.0", 4), ("0.5.0", 5)])
 def test_the_step_counts_of_a_release_are_unchanged(version, level, tmp_path):
     file = f"tests/kv/steps/level_{level}.txt"
     sources(version, tmp_path, file)

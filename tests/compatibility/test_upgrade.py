@@ -20,12 +20,14 @@ import pytest
 
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, RELEASES, serve_of, sources
+from compatibility.releases import LAST, LAST_OF_A_LOWER_LEVEL, RELEASES, serve_of, sources
 from e2e.load import Appender, Connection, expected, wait_until
 from installed import unpack
 
 CALLS_ITSELF = {"0.4.0": "0.3.0"}
 FIRST = "0.1.0"
+TIERS = {LAST_OF_A_LOWER_LEVEL: pytest.mark.extra, LAST: pytest.mark.promise}
+"""The upgrades that CI runs."""
 SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0"))
 APPENDS = 20
 """What each client gets done, at least, before and after a node's turn."""
@@ -165,8 +167,7 @@ async def play(older: LocalCluster, newer: LocalCluster, version: str) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(120 + 12 * SECONDS)
 @pytest.mark.parametrize(
-    "version",
-    [pytest.param(one, marks=pytest.mark.promise if one == LAST else pytest.mark.long) for one in RELEASES],
+    "version", [pytest.param(one, marks=TIERS.get(one, pytest.mark.long)) for one in RELEASES]
 )
 def test_a_cluster_is_upgraded_node_by_node_while_clients_write(version, release, tmp_path):
     with (
@@ -186,7 +187,9 @@ def test_a_cluster_is_upgraded_node_by_node_while_clients_write(version, release
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", RELEASES)
+@pytest.mark.parametrize(
+    "version", [pytest.param(one, marks=() if one in TIERS else pytest.mark.extra) for one in RELEASES]
+)
 def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_path):
     """Until all members are upgraded, a node can go back with its log and its state."""
     with (

@@ -1,67 +1,114 @@
-"""A cluster of the last release without shards is upgraded under load, split, backed up and restored."""
+"""Clusters of earlier releases are upgraded under load: some are split afterwards, some have shards."""
 
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
-from compatibility.releases import serve_of, sources
+from compatibility.releases import LAST, serve_of, sources
 from e2e.load import expected, wait_until
 from e2e.splits import all_data, fill, restored, split
 from e2e.test_backup import succeed
+from spreads import spread_over
 
 APPENDS = 20
 """What each client gets done, at least, between two steps."""
 
 
-@pytest.mark.slow
-@pytest.mark.long
-def test_a_cluster_is_upgraded_split_backed_up_and_restored_with_equal_data(tmp_path):
-    counts, stop = dict.fromkeys(range(3), 0), threading.Event()
+@contextmanager
+def appending(servers: list[str], counts: dict[tuple[int, bytes], int]) -> Iterator[Callable[[], None]]:
+    """Run a client for each database and key, and count its appends. Yields what waits for more of them."""
+    stop = threading.Event()
 
-    def append(database: int) -> None:
-        with BlockingClerk(older.servers, db=database, timeout=60) as clerk:
+    def append(database: int, key: bytes) -> None:
+        with BlockingClerk(servers, db=database, timeout=60) as clerk:
             while not stop.wait(0.01):
-                clerk.append("appended", f"{counts[database]},")
-                counts[database] += 1
+                clerk.append(key, f"{counts[database, key]},")
+                counts[database, key] += 1
 
     def let_write() -> None:
-        goals = {database: count + APPENDS for database, count in counts.items()}
-        wait_until(lambda: all(counts[number] >= goal for number, goal in goals.items()), 60, "clients write")
+        goals = {place: count + APPENDS for place, count in counts.items()}
+        wait_until(lambda: all(counts[place] >= goal for place, goal in goals.items()), 60, "clients write")
 
+    with ThreadPoolExecutor(len(counts)) as pool:
+        clients = [pool.submit(append, *place) for place in counts]
+        try:
+            yield let_write
+        finally:
+            stop.set()
+        for client in clients:
+            client.result()
+
+
+def appended(counts: dict[tuple[int, bytes], int]) -> dict:
+    return {place: (b"string", None, expected(count)) for place, count in counts.items()}
+
+
+def upgrade(older: LocalCluster, newer: LocalCluster, let_write: Callable[[], None]) -> None:
+    for node in older.nodes:
+        let_write()
+        older.stop(node)
+        newer.start(node)
+        newer.wait_ready()
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("version", ["0.4.0", LAST])
+def test_a_cluster_is_upgraded_split_backed_up_and_restored_with_equal_data(version, tmp_path):
+    counts = {(database, b"appended"): 0 for database in range(3)}
     with ExitStack() as stack:
-        command = serve_of(sources("0.4.0", tmp_path / "release"))
+        command = serve_of(sources(version, tmp_path / "release"))
         older = stack.enter_context(LocalCluster(directory=tmp_path / "old", command=command))
         newer = stack.enter_context(closing(LocalCluster(directory=tmp_path / "old")))
-        fill(older.servers, *counts)
+        fill(older.servers, 0, 1, 2)
         before = all_data(older)
-        with ThreadPoolExecutor(len(counts)) as pool:
-            clients = [pool.submit(append, database) for database in counts]
-            try:
-                for node in older.nodes:
-                    let_write()
-                    older.stop(node)
-                    newer.start(node)
-                    newer.wait_ready()
-                cache = split(newer, "cache", 1, nodes=3)
-                let_write()
-            finally:
-                stop.set()
-            for client in clients:
-                client.result()
-        appended = {
-            (number, b"appended"): (b"string", None, expected(count)) for number, count in counts.items()
-        }
-        assert all_data(newer, cache) == before | appended
+        with appending(older.servers, counts) as let_write:
+            upgrade(older, newer, let_write)
+            cache = split(newer, "cache", 1, nodes=3)
+            let_write()
+        assert all_data(newer, cache) == before | appended(counts)
         assert {database for database, _ in all_data(cache)} == {1}
 
         succeed("backup", tmp_path / "file", "--servers", cache.servers[0])
         newer.close()
         new = restored(stack, tmp_path / "file", tmp_path / "new", nodes=3)
-        assert all_data(new) == before | appended
+        assert all_data(new) == before | appended(counts)
         succeed("digest", "--servers", ",".join(new.servers))
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    ("nodes", "order"),
+    [
+        pytest.param(1, (0, 1, 2), marks=pytest.mark.extra, id="home first"),
+        pytest.param(3, (2, 1, 0), marks=pytest.mark.long, id="home last"),
+    ],
+)
+def test_a_cluster_with_shards_is_upgraded_shard_by_shard(nodes, order, tmp_path):
+    counts = dict.fromkeys([(0, b"appended"), (1, b"appended"), (2, b"{a}high"), (2, b"{b}low")], 0)
+    with ExitStack() as stack:
+        command = serve_of(sources(LAST, tmp_path / "release"))
+        home = stack.enter_context(LocalCluster(nodes, directory=tmp_path / "old", command=command))
+        fill(home.servers, 0, 1, 2)
+        before = all_data(home)
+        shards = [home, split(home, "cache", 1, nodes=nodes), spread_over(home, 2, 2)[1]]
+        with appending([server for shard in shards for server in shard.servers], counts) as let_write:
+            for number in order:
+                older = shards[number]
+                newer = LocalCluster(nodes, directory=older.directory, settings=older.settings)
+                shards[number] = stack.enter_context(closing(newer))
+                upgrade(older, newer, let_write)
+                with BlockingClerk(home.servers, timeout=60) as clerk:
+                    clerk.execute("ACL", "SETUSER", f"user-{number}")  # which all shards must confirm
+            let_write()
+        succeed("digest", "--servers", ",".join(home.servers))
+        succeed("backup", tmp_path / "file", "--servers", home.servers[0])
+        assert all_data(restored(stack, tmp_path / "file", tmp_path / "new")) == before | appended(counts)
