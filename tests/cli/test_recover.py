@@ -192,8 +192,8 @@ def test_a_recovered_cluster_whose_only_voter_another_node_became_can_be_recover
     status, out, err = run("recover", one.path)
     assert (status, err) == (0, "")
     assert "ACKNOWLEDGED WRITES MAY BE LOST: node 4 could be a majority" in out
-    status, out, _ = run("recover", one.path, "--confirm", word(run, [one]))
-    assert status == 0
+    status, out, err = run("recover", one.path, "--confirm", word(run, [one]))
+    assert (status, err) == (0, "")
     assert "node 1 is the only voter of its cluster from now on; this is recovery 2." in out
 
 

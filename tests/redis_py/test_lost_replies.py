@@ -7,10 +7,12 @@ import socket
 import threading
 import time
 from asyncio import run
+from functools import partial
 
 import pytest
 import redis
 
+from balsadb.client import ClerkOptions
 from balsadb.redis import Redis, asyncio, failover, sockets
 from balsadb.testing import LocalCluster
 
@@ -69,6 +71,12 @@ def forgetful():
         between = Forgetful(cluster.servers[0])
         yield between
         between.listener.close()
+
+
+@pytest.fixture(autouse=True)
+def without_discovery(monkeypatch):
+    """Keep the clients from learning the server's own address, and so from bypassing `Forgetful`."""
+    monkeypatch.setattr(sockets, "ClerkOptions", partial(ClerkOptions, discover=False, prefer_leader=False))
 
 
 @pytest.fixture
@@ -186,8 +194,12 @@ def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
     command_name = ["BLPOP"] if redis.VERSION < (5, 3) else []  # required before 5.3, deprecated since
     connection = r.connection_pool.get_connection(*command_name)
     connection.send_command("BLPOP", "queue", 1)
-    arrived = connection._sock
-    while not (select.select([arrived], [], [], 0)[0] and b"one" in arrived.recv(65536, socket.MSG_PEEK)):
+
+    def unread():
+        is_readable = select.select([connection._sock], [], [], 0)[0]
+        return connection._sock.recv(65536, socket.MSG_PEEK) if is_readable else b""
+
+    while not (connection._inbox or b"one" in unread()):  # a quick reply is read while sending
         time.sleep(0.01)
     for module in failover, sockets:
         monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + 3600)
