@@ -12,7 +12,6 @@ import redis
 from balsadb import NotApplied, UsageError
 from balsadb.redis import ConnectionPool, Redis, SSLConnection
 from balsadb.redis.asyncio import Redis as Twin
-from balsadb.redis.settings import read_servers
 
 
 @pytest.fixture(autouse=True)
@@ -82,7 +81,7 @@ def test_tls(monkeypatch):
     [
         (lambda: Redis.from_url("http://db1"), "a URL begins with balsadb:// or, with TLS, balsadbs://"),
         (lambda: Redis.from_url("balsadb://db1:x"), "'x' in 'db1:x' is not a port"),
-        (lambda: read_servers("db1:7001:7002", None), "ambiguous"),
+        (lambda: Redis("db1:7001:7002"), "ambiguous"),
     ],
 )
 def test_nonsense_is_told_in_a_sentence(make, sentence):

@@ -17,23 +17,27 @@ import typer
 
 from balsadb.cli.flags import Servers, optional, set_parameters, talks
 from balsadb.client.config.credentials import Credentials, make_credentials
-from balsadb.client.config.servers import SERVERS_VARIABLE, find_target
-from balsadb.client.config.tls import CA_VARIABLE, from_environment
+from balsadb.client.config.resolution import Target, find_target
+from balsadb.client.config.servers import SERVERS_VARIABLE
+from balsadb.client.config.tls import CA_VARIABLE, SYSTEM, from_environment
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
 from balsadb.util.certs_directory import CERTS_VARIABLE, find_files
 from balsadb.util.password_file import PASSWORD_VARIABLE, read_password, read_password_file
 
+_USER_VARIABLE = "BALSADB_USER"
+_FILE_VARIABLE = "BALSADB_PASSWORD_FILE"
+
 User = Annotated[
     str | None,
-    typer.Option("--user", metavar="NAME", envvar="BALSADB_USER", help="Log in as.  [default: default]"),
+    typer.Option("--user", metavar="NAME", envvar=_USER_VARIABLE, help="Log in as.  [default: default]"),
 ]
 PasswordFile = Annotated[
     str | None,
     typer.Option(
         "--password-file",
         metavar="FILE",
-        envvar="BALSADB_PASSWORD_FILE",
+        envvar=_FILE_VARIABLE,
         help=f"File with the password, which {PASSWORD_VARIABLE} may also hold.",
     ),
 ]
@@ -54,17 +58,36 @@ def find_credentials(user: str | None, password_file: str | None) -> Credentials
     return make_credentials(user, password)
 
 
+def _is_flag(value: str | None, variable: str) -> bool:
+    """Tell whether an option's value comes from the command line, and not from its variable."""
+    return value is not None and value != os.environ.get(variable)
+
+
+def _login_with_url(
+    url: Target, is_flag: bool, user: str | None, password_file: str | None
+) -> Credentials | None:
+    """Return the credentials. A login in a URL on the command line outranks the variables."""
+    has_flags = _is_flag(user, _USER_VARIABLE) or _is_flag(password_file, _FILE_VARIABLE)
+    if url.password is not None and is_flag and not has_flags:
+        return make_credentials(url.username, url.password)
+    keeps_user = _is_flag(user, _USER_VARIABLE) if is_flag else user is not None
+    if url.username is not None and url.password is None and not keeps_user:
+        user = url.username
+    return find_credentials(user, password_file) or make_credentials(url.username, url.password)
+
+
 def with_contact(command: Callable[..., Any]) -> Callable[..., Any]:
     """Replace a command's parameter `contact` with the flags for servers, credentials and TLS."""
 
     def make(servers: str | None, user: str | None, password_file: str | None) -> Contact:
-        credentials = find_credentials(user, password_file)
-        if "://" in (servers or os.environ.get(SERVERS_VARIABLE, "")):
-            target = find_target(servers)
-            credentials = credentials or make_credentials(target.username, target.password)
-            if target.tls and from_environment() is None:
-                os.environ[CA_VARIABLE] = "system"  # like a Clerk, trust the system's CAs for a TLS URL
-        return Contact(servers, credentials)
+        if "://" not in (servers or os.environ.get(SERVERS_VARIABLE, "")):
+            return Contact(servers, find_credentials(user, password_file))
+        target = find_target(servers)
+        if target.tls and from_environment() is None:
+            os.environ[CA_VARIABLE] = SYSTEM  # like a Clerk, trust the system's CAs for a TLS URL
+        return Contact(
+            servers, _login_with_url(target, _is_flag(servers, SERVERS_VARIABLE), user, password_file)
+        )
 
     flags = {"servers": Servers, "user": User, "password_file": PasswordFile}
     return talks(_replace(command, "contact", make, flags))

@@ -13,7 +13,7 @@ from balsadb.cli.output import say_value
 from balsadb.cli.shard.choice import owner_of
 from balsadb.cli.survey import explain
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.config.servers import find_target
+from balsadb.client.config.resolution import find_target
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.tools.contact import Contact, make_clerk
 from balsadb.errors import NotApplied, OutcomeUnknown

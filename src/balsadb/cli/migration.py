@@ -12,7 +12,7 @@ from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED
 from balsadb.cli.flags import Seconds
 from balsadb.cli.signals import stopped_like_ctrl_c
-from balsadb.client.config.servers import find_target
+from balsadb.client.config.resolution import find_target
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
 from balsadb.util.printable import say

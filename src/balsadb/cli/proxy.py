@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from balsadb.cli.flags import Servers, talks
-from balsadb.client.config.servers import find_target
+from balsadb.client.config.resolution import find_target
 from balsadb.client.config.tls import from_environment
 from balsadb.errors import UsageError
 
@@ -72,5 +72,5 @@ def proxy(
         raise UsageError(
             "--servers: each client of a proxy sends its own password and database; leave them out"
         )
-    tls = from_environment() or target.tls
+    tls = from_environment() or target.tls is not None
     run(ProxyConfig(target.addresses, listen, http_listen, tls, timeout, max_clients, insecure))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -9,8 +10,9 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypedDict, cast
 
 from balsadb.client.config.credentials import make_credentials
-from balsadb.client.config.servers import find_target
-from balsadb.client.config.tls import TlsSetting, client_contexts, from_environment
+from balsadb.client.config.resolution import only_servers, refuse_options, resolve
+from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_servers
+from balsadb.client.config.tls import TlsSetting, client_contexts
 from balsadb.client.core.call import Address, ClerkOptions
 from balsadb.client.core.router import Router
 from balsadb.client.core.topology import Topology
@@ -66,20 +68,18 @@ class Front(Generic[Text]):
         if db is not None and (type(db) is not int or db < 0):
             raise UsageError(f"db: {db!r} is not the number of a database")
         self.timeout = timeout
-        target = find_target(servers)
-        if target.tls and tls is None:
-            tls = from_environment() or True
-        elif target.tls and tls is False:
-            raise UsageError("servers: rediss:// asks for TLS, and tls=False forbids it")
+        said = Said(database=db, username=username, password=password, tls=None if tls is None else bool(tls))
+        if servers is not None:
+            said = said.over(read_servers(servers, "servers"))
+        target = resolve(said, os.environ if tls is None else only_servers(os.environ))
+        refuse_options(target, SERVERS_VARIABLE if servers is None else "servers")
         self._addresses = target.addresses
         self._options = options or ClerkOptions()
-        self._credentials = make_credentials(
-            target.username if username is None else username,
-            target.password if password is None else password,
-        )
-        self._tls_setting, self._tls = tls, client_contexts(tls)
+        self._credentials = make_credentials(target.username, target.password)
+        self._tls_setting = (target.tls or False) if tls is None else tls
+        self._tls = client_contexts(self._tls_setting)
         self._decodes = decode_responses
-        self._database = target.database if db is None else db
+        self._database = target.database
         self._topology = Topology()
         self._begin()
 

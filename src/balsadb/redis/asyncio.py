@@ -13,6 +13,7 @@ from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 
 from balsadb.redis.failover import FailOver, Packed
+from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Client, Pool
 from balsadb.redis.sockets import READ_BYTES
 from balsadb.util.text_file import stamps
@@ -152,22 +153,29 @@ class SSLConnection(AsyncFailOver, PlainSSLConnection):
         await super()._dial(seconds)
 
 
+class UnixConnection(AsyncFailOver, plain.UnixDomainSocketConnection):
+    """A connection to one Unix socket, which reconnects there and runs each write once."""
+
+
 class ConnectionPool(Pool, plain.ConnectionPool):
     """A redis-py connection pool whose connections fail over between servers."""
 
-    kinds = Connection, SSLConnection
+    kinds = Kinds(Connection, SSLConnection, UnixConnection)
 
 
 class BlockingConnectionPool(Pool, plain.BlockingConnectionPool):
     """A pool of failover connections that waits for a free one at `max_connections`."""
 
-    kinds = Connection, SSLConnection
+    kinds = Kinds(Connection, SSLConnection, UnixConnection)
 
 
 class Redis(Client, plain.Redis):  # type: ignore[misc]  # redis-py's own bases don't agree either
     """A drop-in `redis.asyncio.Redis` with failover. See `balsadb.redis.Redis` for the arguments."""
 
-    plain, pool, messages = plain.Redis, ConnectionPool, PubSub
+    plain = plain.Redis
+    pool = ConnectionPool
+    blocking_pool = BlockingConnectionPool
+    messages = PubSub
 
 
 from_url = Redis.from_url

@@ -17,9 +17,9 @@ from celery.backends.redis import RedisBackend, ResultConsumer
 from redis.client import PubSub
 
 import balsadb.redis.kombu  # noqa: F401  # the broker
-from balsadb.redis.connection import Connection, SSLConnection
+from balsadb.redis.connection import ConnectionPool, SSLConnection
 from balsadb.redis.kombu_poller import CHECK_SECONDS
-from balsadb.redis.settings import read_url
+from balsadb.redis.kombu_settings import OWN_SCHEMES, in_words_of_redis_py, load_provider
 
 
 class Results(PubSub):
@@ -57,7 +57,7 @@ class Backend(RedisBackend):
     connection_class_ssl = SSLConnection
 
     def _create_client(self, **params: Any) -> Any:
-        client = super()._create_client(**params)
+        client = super()._create_client(**ConnectionPool.kinds.settle(None, params))  # there may be no URL
         client.pubsub = partial(Results, client.connection_pool, self._fetch_missed)
         return client
 
@@ -69,11 +69,13 @@ class Backend(RedisBackend):
             consumer.on_state_change(self.decode_result(stored), None)
 
     def _params_from_url(self, url: str, defaults: dict[str, Any]) -> dict[str, Any]:
-        found, tls = read_url(url)
-        if tls:
-            found = {"ssl_cert_reqs": "required", "ssl_check_hostname": True, **found}
-        kind = SSLConnection if tls else Connection
-        return {"connection_class": kind, **defaults, "port": None, **found}
+        """Resolve the URL and Celery's settings. As with `redis://`, a URL overrides `redis_db`."""
+        place = {name: self.app.conf.get(f"redis_{name}") for name in ("host", "port")}
+        settings = ConnectionPool.kinds.settle(in_words_of_redis_py(url), {**defaults, **place, "db": None})
+        load_provider(settings)
+        if issubclass(settings["connection_class"], SSLConnection):
+            settings.setdefault("ssl_cert_reqs", "required")
+        return settings
 
     def as_uri(self, include_password: bool = False) -> str:
         """Return the URL, with the password masked unless `include_password` is set."""
@@ -81,5 +83,5 @@ class Backend(RedisBackend):
         return url if include_password else re.sub(r"(://[^/]*?:)[^/]*@", r"\1**@", url)
 
 
-for scheme in "balsadb", "balsadbs":
+for scheme in OWN_SCHEMES:
     BACKEND_ALIASES[scheme] = f"{__name__}:Backend"

@@ -14,6 +14,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from balsadb.redis.failover import FailOver, Packed
+from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
 from balsadb.redis.sockets import READ_BYTES
 
@@ -171,6 +172,10 @@ class SSLConnection(Blocking, redis.SSLConnection):
     """A TLS connection that fails over between the servers of a cluster."""
 
 
+class UnixConnection(Blocking, redis.UnixDomainSocketConnection):
+    """A connection to one Unix socket, which reconnects there and runs each write once."""
+
+
 class _Lending(Pool):
     def release(self, connection: Any) -> Any:
         """Take a connection back, whose call may have been interrupted between its command and its reply."""
@@ -182,10 +187,10 @@ class _Lending(Pool):
 class ConnectionPool(_Lending, redis.ConnectionPool):
     """A redis-py connection pool whose connections fail over between servers."""
 
-    kinds = Connection, SSLConnection
+    kinds = Kinds(Connection, SSLConnection, UnixConnection)
 
 
 class BlockingConnectionPool(_Lending, redis.BlockingConnectionPool):
     """A pool of failover connections that waits for a free one at `max_connections`."""
 
-    kinds = Connection, SSLConnection
+    kinds = Kinds(Connection, SSLConnection, UnixConnection)

@@ -16,9 +16,9 @@ from kombu.transport import redis as theirs
 from balsadb.redis import connection as ours
 from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu_poller import Poller
+from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, configure
 from balsadb.redis.kombu_take import Taking
 from balsadb.redis.kombu_unacked import QoS
-from balsadb.redis.settings import read_url
 
 
 class Connection(Exempting, ours.Connection):
@@ -58,7 +58,7 @@ class Channel(Taking):
 
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         options = self.connection.client.transport_options
-        params = {**super()._connparams(asynchronous), **options.get("connection", {})}
+        params = {**super()._connparams(asynchronous), **options.get(OPTIONS, {})}
         if asynchronous:
             poller, kind = self.connection.cycle, params["connection_class"]
 
@@ -98,15 +98,7 @@ class Transport(theirs.Transport):
     can_parse_url = True
 
     def __init__(self, client: Any, **options: Any) -> None:
-        # Parse the URL, unless `client` is a cloned kombu connection whose URL is already parsed.
-        if not client.hostname or "://" in client.hostname:
-            found, tls = read_url(client.hostname or None)
-            client.hostname = found.pop("host")
-            client.virtual_host = str(found.pop("db", 0))
-            client.userid = found.pop("username", client.userid)
-            client.password = found.pop("password", client.password)
-            client.ssl = client.ssl or ({"ssl_check_hostname": True} if tls else None)
-            client.transport_options = {**client.transport_options, "connection": found}
+        configure(client)
         super().__init__(client, **options)
         self.cycle = Poller()
 
@@ -123,5 +115,5 @@ class Transport(theirs.Transport):
         return f"balsadb{'s' if client.ssl else ''}://{login}{client.hostname}/{client.virtual_host}"
 
 
-for scheme in "balsadb", "balsadbs":
+for scheme in OWN_SCHEMES:
     TRANSPORT_ALIASES[scheme] = f"{__name__}:Transport"

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import inspect
 from typing import Any, ClassVar, Self
 
 from balsadb.errors import UsageError
-from balsadb.redis.settings import Host, one_of, read_servers, read_url, tls_files
+from balsadb.redis.failover import FailOver
+from balsadb.redis.kinds import Kinds, warn_without_failover
+from balsadb.redis.settings import Host, find_settings, one_of
 
 Base: Any = object  # typed as Any, because the mixins use attributes of redis-py's classes
 
@@ -19,20 +22,21 @@ def refuse_cache(pool: Any) -> None:
 class Pool(Base):
     """Mixin that makes a redis-py pool create failover connections."""
 
-    kinds: ClassVar[tuple[Any, ...]]
-    """The connection classes: (plaintext, TLS)."""
+    kinds: ClassVar[Kinds]
 
     def __init__(self, *, connection_class: Any = None, **settings: Any) -> None:
-        super().__init__(connection_class=self._kind_for(connection_class), **settings)
-        self._adopt()
-
-    def _adopt(self) -> None:
-        """Check the settings, and make them valid for plain redis-py too; see `Host`."""
+        super().__init__(**self.kinds.settle(None, {"connection_class": connection_class, **settings}))
         refuse_cache(self)
-        settings = self.connection_kwargs
-        if settings.get("host"):
-            servers = read_servers(settings["host"], settings.get("port"))
-            settings.update(one_of(servers, servers[0]))
+
+    @classmethod
+    def _adopt(cls, pool: Any, defaults: dict[str, Any]) -> None:
+        """Turn a pool of redis-py into ours. The object stays, since its settings refer to it."""
+        refuse_cache(pool)
+        given = {**defaults, **pool.connection_kwargs, "connection_class": pool.connection_class}
+        settings = cls.kinds.settle(None, given)
+        pool.__class__ = cls
+        pool.connection_class = settings.pop("connection_class")
+        pool.connection_kwargs.update(settings)
 
     def release(self, connection: Any) -> Any:
         """Take a connection back, and name its server in the settings, since the first one may be down."""
@@ -43,19 +47,9 @@ class Pool(Base):
         return super().release(connection)
 
     @classmethod
-    def _kind_for(cls, theirs: Any) -> Any:
-        """Return our counterpart of a redis-py connection class. A user's own class is kept."""
-        if theirs is None:
-            return cls.kinds[0]
-        return next((ours for ours in cls.kinds if issubclass(ours, theirs)), theirs)
-
-    @classmethod
     def from_url(cls, url: str, **settings: Any) -> Self:
         """Return a pool for `balsadb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE`; with TLS `balsadbs://`."""
-        found, tls = read_url(url)
-        if tls:
-            settings = {"connection_class": cls.kinds[1], "ssl_check_hostname": True, **settings}
-        return cls(**{**settings, **found})
+        return cls(**cls.kinds.settle(url, settings))
 
 
 class Client(Base):
@@ -64,6 +58,7 @@ class Client(Base):
     plain: ClassVar[Any]
     """The redis-py client class that this one replaces."""
     pool: ClassVar[Any]
+    blocking_pool: ClassVar[Any]
     messages: ClassVar[Any]
     """The `PubSub` class."""
 
@@ -72,39 +67,54 @@ class Client(Base):
         host: str | None = None,
         port: int | None = None,
         db: int | None = None,
-        *,
+        *others: Any,
         connection_pool: Any = None,
         single_connection_client: bool = False,
         **settings: Any,
     ) -> None:
-        own = connection_pool is None
-        if own:
-            if host:
-                files = tls_files()
-                found, tls = {"host": host, "port": port, **(files or {})}, files is not None
-            else:
-                found, tls = read_url()
-            if db is not None:
-                found["db"] = db
-            if tls:
-                found |= {"ssl": True, "ssl_check_hostname": True}
-            connection_pool = self._make_pool({**found, **settings})
+        if others:
+            settings = inspect.signature(self.plain).bind(host, port, db, *others, **settings).arguments
+            connection_pool = settings.pop("connection_pool", connection_pool)
+            single_connection_client = settings.pop("single_connection_client", single_connection_client)
+        closes_pool = connection_pool is None and settings.get("auto_close_connection_pool") is not False
+        if connection_pool is None:
+            connection_pool = self._make_pool(settings | {"host": host, "port": port, "db": db})
+            dispatcher = settings.get("event_dispatcher")
             settings = {}
+        else:
+            self._take_pool(connection_pool)
+            dispatcher = None
+        if dispatcher is not None:
+            self._event_dispatcher = dispatcher
         super().__init__(
             connection_pool=connection_pool, single_connection_client=single_connection_client, **settings
         )
-        self.auto_close_connection_pool = own
+        self.auto_close_connection_pool = closes_pool
 
-    def _make_pool(self, settings: dict[str, Any]) -> Any:
-        """Return the pool that redis-py would create from `settings`, but with failover connections."""
+    def _make_pool(self, arguments: dict[str, Any]) -> Any:
+        """Return the pool that redis-py would create from `arguments`, but with failover connections."""
+        if arguments.get("unix_socket_path") is None:
+            settings = find_settings(None, arguments)
+        else:
+            settings = arguments | {"db": arguments["db"] or 0}
         other = self.plain(**{"socket_timeout": None, "socket_connect_timeout": None, **settings})
         other.auto_close_connection_pool = False
-        pool = other.connection_pool
-        # Keep the object, because redis-py's handlers in its settings refer to it.
-        pool.__class__ = self.pool
-        pool.connection_class = pool._kind_for(pool.connection_class)
-        pool._adopt()
-        return pool
+        self.pool._adopt(other.connection_pool, {})
+        return other.connection_pool
+
+    def _take_pool(self, pool: Any) -> None:
+        """Give failover to a pool of redis-py, if it has made no connection yet."""
+        if isinstance(pool, Pool) or issubclass(_class_of_connections(pool), FailOver):
+            return
+        kinds = self.pool, self.blocking_pool
+        ours = next((kind for kind in kinds if type(pool) is kind.__bases__[-1]), None)
+        lists = "_connections", "_available_connections", "_in_use_connections"
+        if ours is None or any(getattr(pool, name, None) for name in lists):
+            warn_without_failover("connection_pool", type(pool))
+        elif "path" in pool.connection_kwargs:
+            ours._adopt(pool, {})
+        else:
+            ours._adopt(pool, {"host": "localhost", "port": 6379})
 
     @classmethod
     def from_url(cls, url: str, single_connection_client: bool = False, **settings: Any) -> Self:
@@ -117,3 +127,8 @@ class Client(Base):
     def pubsub(self, **settings: Any) -> Any:
         """Return a `PubSub` object, whose connection resubscribes after a failover."""
         return self.messages(self.connection_pool, **settings)
+
+
+def _class_of_connections(pool: Any) -> type:
+    kind = getattr(pool, "connection_class", None)
+    return kind if isinstance(kind, type) else object

@@ -1,4 +1,4 @@
-"""Converts URLs and environment variables into redis-py connection settings.
+"""Turns redis-py's arguments and URLs into the settings of a pool, by `client.config.resolution`.
 
 Several servers are passed as one string in `host`, `db1:7001,db2:7001`, so that they get through any library
 that only knows a host and a port. A pool keeps them as a `Host`.
@@ -7,15 +7,24 @@ that only knows a host and a port. A pool keeps them as a `Host`.
 from __future__ import annotations
 
 import os
-from typing import Any
+import ssl
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
 
+import redis
+import redis.asyncio
 from redis.connection import parse_url
 
-from balsadb.client.config.servers import SCHEMES, SERVERS_VARIABLE, find_target
-from balsadb.client.config.tls import from_environment
+from balsadb.client.config.resolution import Target, resolve
+from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_database, read_port, read_url
+from balsadb.client.config.tls import SYSTEM
 from balsadb.client.core.call import Address
 from balsadb.errors import UsageError
-from balsadb.util.address import DEFAULT_SERVERS, format_address, is_ip_address, parse_addresses
+from balsadb.util.address import format_address, is_ip_address
+
+_RESOLVED: Final = "host", "port", "db", "username", "password", "ssl"
+_UNVERIFIED: Final = None, "none", ssl.CERT_NONE
 
 
 class Host(str):
@@ -26,66 +35,92 @@ class Host(str):
     """
 
     servers: tuple[Address, ...]
+    port: int
+    """A copy of the settings with another port means another server."""
 
 
 def one_of(servers: tuple[Address, ...], server: Address) -> dict[str, Any]:
-    """Return the `host` and `port` that mean `server` to redis-py, and all `servers` to `read_servers`."""
+    """Return the `host` and `port` that mean `server` to redis-py, and all `servers` to `find_settings`."""
     host = Host(server[0])
     host.servers = servers
-    return {"host": host, "port": server[1]}
+    host.port = server[1]
+    return {"host": host, "port": host.port}
 
 
-def read_servers(host: str, port: int | str | None) -> tuple[Address, ...]:
-    """Return the comma-separated addresses in `host`, with `port` as the default port."""
-    if isinstance(host, Host):
-        return host.servers
-    port = port or SCHEMES["balsadb"]
-    if is_ip_address(host):
-        return ((host, int(port)),)
-    parts = [part.strip() for part in host.split(",") if part.strip()]
-    text = ",".join(part if part.rpartition("]")[2].count(":") else f"{part}:{port}" for part in parts)
-    return tuple(parse_addresses(text, "host"))
+def list_servers(host: Host) -> str:
+    """Return all addresses of a host, separated by commas."""
+    return ",".join(format_address(*address) for address in host.servers)
 
 
-def read_url(url: str | None = None) -> tuple[dict[str, Any], bool]:
-    """Return the connection settings for a URL, and whether it requires TLS.
+def find_settings(url: str | None, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return redis-py's settings with a `Host`, and with `ssl` true or false. Raises UsageError.
 
-    A URL without hosts uses the Clerk's defaults: BALSADB_SERVERS, or else the local demo ports.
+    As in redis-py, a URL outranks the arguments. An argument that is None is not given. The result, taken as
+    arguments, gives the same result.
     """
     start, _, query = (url or "").partition("?")
-    scheme, mark, rest = start.partition("://")
-    if url is not None and scheme.lower() not in SCHEMES:
-        raise UsageError(
-            f"a URL begins with balsadb:// or, with TLS, balsadbs://, and not with {scheme}{mark}"
-        )
-    login, at, place = rest.rpartition("@")
-    hosts, slash, database = place.partition("/")
-    if not hosts:
-        known = os.environ.get(SERVERS_VARIABLE) or DEFAULT_SERVERS
-        if not mark:
-            start = known
-        elif "://" in known:
-            start = known.partition("?")[0].rstrip("/") + slash + database
-        else:
-            start = f"{scheme}://{login}{at}{known}{slash}{database}"
-    target = find_target(start, "the URL" if hosts else SERVERS_VARIABLE)
-    found = {
-        "host": ",".join(format_address(*address) for address in target.addresses),
-        "db": target.database,
-        "username": target.username,
-        "password": target.password,
-    }
-    # Query options are redis-py's, so let redis-py parse them.
-    options = {name: value for name, value in parse_url(f"redis://_?{query}").items() if name != "host"}
-    files = tls_files()
-    given = {name: value for name, value in found.items() if value is not None}
-    return {**given, **(files or {}), **options}, target.tls or files is not None
+    options = parse_url(f"redis://?{query}")
+    given = {**arguments, **options}
+    in_url = Said() if url is None else read_url(start, "the URL")
+    said = (replace(in_url, database=None) if "db" in options else in_url).over(_read_arguments(given))
+    target = resolve(said, os.environ)
+    servers = tuple(target.addresses)
+    settings = _inherited(target) | {name: value for name, value in given.items() if name not in _RESOLVED}
+    settings |= one_of(servers, servers[0]) | {"db": target.database, "ssl": target.tls is not None}
+    login = said if given.get("credential_provider") else target
+    settings |= _present(username=login.username, password=login.password)
+    if (tls := target.tls) is not None:
+        ca = None if tls.ca == SYSTEM else tls.ca
+        settings |= _present(ssl_ca_certs=ca, ssl_certfile=tls.cert, ssl_keyfile=tls.key)
+        is_verified = settings.get("ssl_cert_reqs", "required") not in _UNVERIFIED
+        if is_verified and (in_url.tls or not given.get("ssl")):
+            settings.setdefault("ssl_check_hostname", True)  # redis-py's default only since version 6
+    return settings
 
 
-def tls_files() -> dict[str, str] | None:
-    """Return redis-py's TLS settings from the BALSADB_TLS_* variables, or None if they are unset."""
-    tls = from_environment()
-    if tls is None:
-        return None
-    files = {"ssl_ca_certs": tls.ca, "ssl_certfile": tls.cert, "ssl_keyfile": tls.key or tls.cert}
-    return {name: file for name, file in files.items() if file is not None and file != "system"}
+def locate(kind: type, arguments: Mapping[str, Any]) -> tuple[tuple[Address, ...], dict[str, Any]]:
+    """Return the servers of a connection, and the arguments for its class in redis-py."""
+    if issubclass(kind, redis.UnixDomainSocketConnection | redis.asyncio.UnixDomainSocketConnection):
+        settings = {name: value for name, value in arguments.items() if name not in ("host", "port")}
+        return ((os.fspath(settings["path"]), 0),), settings
+    is_tls = issubclass(kind, redis.SSLConnection | redis.asyncio.SSLConnection)
+    settings = find_settings(None, {**arguments, "ssl": is_tls})
+    del settings["ssl"]
+    return settings["host"].servers, settings
+
+
+def _read_arguments(given: Mapping[str, Any]) -> Said:
+    host, port, db, tls = (given.get(name) for name in ("host", "port", "db", "ssl"))
+    if isinstance(tls, str):
+        raise UsageError(f"ssl: {tls!r} is neither True nor False; a URL with TLS begins with balsadbs://")
+    port = None if port in (None, "") or (host and not port) else read_port(port)
+    if isinstance(host, Host) and port in (None, host.port):
+        host = list_servers(host)
+    elif host and is_ip_address(host) and ":" in host:
+        host = f"[{host}]"
+    has_other_cas = given.get("ssl_ca_path") or given.get("ssl_ca_data")
+    return Said(
+        hosts=host or None,
+        port=port,
+        source="host",
+        database=None if db is None else read_database(str(db or 0), "db"),
+        username=given.get("username") or None,
+        password=given.get("password") or None,
+        tls=None if tls is None else bool(tls),
+        ca=given.get("ssl_ca_certs") or (SYSTEM if has_other_cas else None),
+        cert=given.get("ssl_certfile"),
+        key=given.get("ssl_keyfile"),
+    )
+
+
+def _inherited(target: Target) -> dict[str, Any]:
+    """Return the options of a URL in BALSADB_SERVERS."""
+    options: dict[str, Any] = parse_url(f"redis://?{target.options}")
+    for name in options:
+        if name in _RESOLVED or name.startswith("ssl_"):
+            raise UsageError(f"{SERVERS_VARIABLE}: its URL can't have the option {name}")
+    return options
+
+
+def _present(**settings: Any) -> dict[str, Any]:
+    return {name: value for name, value in settings.items() if value is not None}

@@ -29,7 +29,7 @@ from balsadb.client.core.call import Action, Address, ClerkOptions, Close, Conne
 from balsadb.client.core.lane import LANE_SHIFT
 from balsadb.client.core.router import Router
 from balsadb.redis.parsers import adapted
-from balsadb.redis.settings import read_servers
+from balsadb.redis.settings import locate
 from balsadb.redis.shared_topology import SharedTopology
 
 Base: Any = object  # typed as Any, because `Driver` uses attributes of redis-py's connection classes
@@ -74,20 +74,20 @@ class Driver(Base):
         def _advance(self, now: float) -> float: ...
 
     def __init__(self, host: str = "", port: int | None = None, **settings: Any) -> None:
-        self._servers = read_servers(host, port)
-        self._make_carrier: Callable[[], Driver] = partial(type(self), host, port, **settings)
+        self._servers, settings = locate(type(self), {"host": host, "port": port, **settings})
+        self._make_carrier: Callable[[], Driver] = partial(type(self), **settings)
         self._carriers: dict[int, Driver] = {}
         self._turns = 0
         settings["socket_connect_timeout"] = settings.get("socket_connect_timeout") or CONNECT_TIMEOUT
         settings["health_check_interval"] = 0  # heartbeats replace health checks
         self._options = ClerkOptions(
             connect_timeout=settings["socket_connect_timeout"],
+            discover="path" not in settings,  # a Unix socket may be all that this client is allowed to use
             calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
         )
         self._begin()
-        first, port = self._servers[0]
-        super().__init__(host=first, port=port, **settings)
+        super().__init__(**settings)
 
     def _begin(self) -> None:
         """Reset this object to have no session and no socket. Called on creation and after a fork."""

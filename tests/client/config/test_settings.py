@@ -10,7 +10,7 @@ import pytest
 
 import balsadb
 from balsadb import BlockingClerk, Clerk, ClerkOptions, Tls, UsageError
-from balsadb.client.config.servers import Target, find_target
+from balsadb.client.config.resolution import Target, find_target
 
 BOTH = pytest.mark.parametrize("kind", [BlockingClerk, Clerk])
 
@@ -33,7 +33,7 @@ def no_variables(monkeypatch):
         ("redis://u:p%40%3a@a:1/0", Target([("a", 1)], "u", "p@:")),
         ("redis://u:p@/:,?x@a:1/0?db=0", Target([("a", 1)], "u", "p@/:,?x")),
         ("redis://:p@a:1", Target([("a", 1)], None, "p")),
-        ("rediss://a:1", Target([("a", 1)], tls=True)),
+        ("rediss://a:1", Target([("a", 1)], tls=Tls())),
         ("redis://a:1/2", Target([("a", 1)], database=2)),
         ("redis://a:1?db=3", Target([("a", 1)], database=3)),
         ("redis://a:1/0?db=3", Target([("a", 1)], database=3)),

@@ -18,7 +18,7 @@ from balsadb.cli.quoting import quoted
 from balsadb.cli.shell.answers import plain, shown
 from balsadb.cli.shell.conversation import LISTENING, Conversation
 from balsadb.cli.shell.guidance import candidates, describe, overview
-from balsadb.client.config.servers import find_target
+from balsadb.client.config.resolution import find_target
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import BalsaError, NotApplied
 from balsadb.kv.protocol.reply import ErrorReply, Reply

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import socket
 from collections import Counter
@@ -12,7 +11,7 @@ from typing import TypeVar
 from urllib.parse import unquote
 
 from balsadb.errors import UsageError
-from balsadb.util.address import DEFAULT_SERVERS, parse_addresses
+from balsadb.util.address import format_address, parse_addresses
 
 SERVERS_VARIABLE = "BALSADB_SERVERS"
 
@@ -41,36 +40,55 @@ class Turns:
 
 
 @dataclass(frozen=True)
-class Target:
-    """The server addresses, and the other settings that a URL carries."""
+class Said:
+    """What a URL or a set of arguments says about a connection. None means that it says nothing."""
 
-    addresses: list[tuple[str, int]]
+    hosts: str | None = None
+    """Separated by commas, each with or without a port."""
+    port: int | None = None
+    """The port of the hosts that have none."""
+    default_port: int = SCHEMES["balsadb"]
+    source: str = "servers"
+    """Names where `hosts` comes from, in errors."""
+    database: int | None = None
     username: str | None = None
-    password: str | None = field(default=None, repr=False)
-    tls: bool = False
-    """True if the URL's scheme requires TLS. False does not forbid TLS."""
-    database: int = 0
-    names_database: bool = field(default=False, compare=False)
+    password: str | bytes | None = field(default=None, repr=False)
+    tls: bool | None = None
+    """True requires TLS, and False forbids it."""
+    ca: str | None = None
+    cert: str | None = None
+    key: str | None = None
+    options: str = field(default="", repr=False)
+    """The other options of a URL, as a query string."""
+
+    def over(self, weaker: Said) -> Said:
+        """Fill in from a source of lower precedence. Raises UsageError if the two disagree about TLS."""
+        if {self.tls, weaker.tls} == {True, False}:
+            raise UsageError(
+                "the URL asks for TLS, and tls=False forbids it, as do ssl=False and a plain connection_class"
+            )
+        place = self if self.hosts is not None or weaker.hosts is None else weaker
+        said = {name: value for name, value in vars(self).items() if value is not None}
+        said |= {"default_port": place.default_port, "source": place.source, "options": place.options}
+        return replace(weaker, **said)
 
 
-def find_target(servers: str | Iterable[str] | None, what: str = "servers") -> Target:
-    """Return the servers given, else those of BALSADB_SERVERS, else those of `balsadb demo`.
-
-    Each is written as an address, `db1:7001`, or as a URL, `redis://user:password@db1:7001,db2:7001/1`.
-    """
-    if servers is None:
-        return find_target(os.environ.get(SERVERS_VARIABLE) or DEFAULT_SERVERS, SERVERS_VARIABLE)
+def read_servers(servers: str | Iterable[str], what: str) -> Said:
+    """Read addresses, `db1:7001`, or URLs, `redis://user:password@db1:7001,db2:7001/1`."""
     text = servers if isinstance(servers, str) else ",".join(_check_texts(servers, what))
-    first, *others = (
-        _read_url(part, what) if "://" in part else _read_addresses(part, what)
+    parts = [
+        read_url(part, what) if "://" in part else Said(hosts=part, source=what)
         for part in _BEFORE_A_URL.split(text)
-    )
-    if any(replace(other, addresses=first.addresses) != first for other in others):
+    ]
+    if (
+        len({(part.tls, part.username, part.password, part.database or 0, part.options) for part in parts})
+        > 1
+    ):
         raise UsageError(
             f"{what}: a Clerk reaches all servers alike, so all URLs need the same scheme, user and database"
         )
-    addresses = [address for part in (first, *others) for address in part.addresses]
-    return replace(first, addresses=list(dict.fromkeys(addresses)))
+    addresses = [one for part in parts for one in with_ports(part.hosts or "", part.default_port, what)]
+    return replace(parts[0], hosts=",".join(format_address(*address) for address in addresses))
 
 
 def _check_texts(servers: object, what: str) -> list[str]:
@@ -85,50 +103,61 @@ def _check_texts(servers: object, what: str) -> list[str]:
     return texts
 
 
-def _read_addresses(text: str, what: str) -> Target:
-    if "@" in text:  # don't echo the text, which may contain a password
+def with_ports(hosts: str, port: int, what: str) -> list[tuple[str, int]]:
+    """Parse addresses that are separated by commas, and give `port` to those that have none."""
+    if "@" in hosts:  # don't echo the text, which may contain a password
         raise UsageError(f"{what}: a user or password stands in a URL: redis://USER:PASSWORD@HOST:PORT")
-    hosts = [part.strip() for part in text.split(",")]
+    parts = [part.strip() for part in hosts.split(",")]
     # A number is more likely a port without its host than a host without its port.
-    named = [one if one.isdigit() or not one else _with_port(one, SCHEMES["balsadb"]) for one in hosts]
-    return Target(parse_addresses(",".join(named), what))
+    named = [one if one.isdigit() or not one else _with_port(one, port) for one in parts]
+    return parse_addresses(",".join(named), what)
 
 
 def _with_port(host: str, port: int) -> str:
     return host if ":" in host.rpartition("]")[2] else f"{host}:{port}"
 
 
-def _read_url(text: str, what: str) -> Target:
-    scheme, _, rest = text.strip().partition("://")
-    port = SCHEMES.get(scheme.lower())
-    if port is None:
+def read_url(text: str, what: str) -> Said:
+    """Read one URL, which may leave out its hosts."""
+    scheme, mark, rest = text.strip().partition("://")
+    if not mark or scheme.lower() not in SCHEMES:
+        found = f", and not with {scheme}://" if mark else ""
         raise UsageError(
-            f"{what}: a URL begins with redis:// or, with TLS, rediss://, and not with {scheme}://"
+            f"{what}: a URL begins with balsadb:// or, with TLS, balsadbs://; "
+            f"or it begins with redis:// or rediss://{found}"
         )
     # Split from the right, since passwords often contain an unescaped "@".
     login, _, place = rest.rpartition("@")
-    hosts, _, database = place.partition("/")
-    hosts, _, options = hosts.partition("?")
-    database, _, more = database.partition("?")
-    name, _, value = (options or more).partition("=")
-    if name not in ("", "db"):
-        raise UsageError(f"{what}: a URL has no other options here than db: {place!r}")
-    addresses = ",".join(_with_port(host, port) for host in hosts.split(","))
+    place, _, query = place.partition("?")
+    hosts, _, path = place.partition("/")
+    options = [option for option in query.split("&") if option]
+    numbers = [option.removeprefix("db=") for option in options if option.startswith("db=")]
+    number = next(filter(None, numbers), path.strip("/"))
     name, _, password = login.partition(":")
-    number = value or database.strip("/")
-    return Target(
-        parse_addresses(addresses, what),
-        unquote(name) or None,
-        unquote(password) or None,
-        scheme.lower() in ("rediss", "balsadbs"),
-        _read_database(number, what),
-        bool(number),
+    is_port = hosts.startswith(":") and hosts[1:].isdigit()
+    return Said(
+        hosts=None if is_port else hosts or None,
+        port=read_port(hosts[1:]) if is_port else None,
+        default_port=SCHEMES[scheme.lower()],
+        source=what,
+        database=read_database(number, what) if number else None,
+        username=unquote(name) or None,
+        password=unquote(password) or None,
+        tls=scheme.lower() in ("rediss", "balsadbs") or None,
+        options="&".join(option for option in options if not option.startswith("db=")),
     )
 
 
-def _read_database(text: str, what: str) -> int:
-    if not text:
-        return 0
+def read_port(port: object) -> int:
+    """Return a port that is given as a number or as its text. Raises UsageError."""
+    text = str(port).strip()
+    if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 65536):
+        raise UsageError(f"port: {port!r} is not a port from 1 to 65535")
+    return int(text)
+
+
+def read_database(text: str, what: str) -> int:
+    """Return the number of a database. Raises UsageError."""
     if not (text.isascii() and text.isdigit()):
         raise UsageError(f"{what}: {text!r} is not the number of a database")
     return int(text)

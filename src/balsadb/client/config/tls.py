@@ -12,7 +12,7 @@ plaintext.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 CA_VARIABLE: Final = "BALSADB_TLS_CA"
 CERT_VARIABLE: Final = "BALSADB_TLS_CERT"
 KEY_VARIABLE: Final = "BALSADB_TLS_KEY"
+SYSTEM: Final = "system"
+"""In place of a file with CAs: those that the system trusts."""
 _READ_BYTES: Final = 256 * 1024
 
 
@@ -34,7 +36,7 @@ _READ_BYTES: Final = 256 * 1024
 class Tls:
     """TLS settings of a Clerk: paths of PEM files."""
 
-    ca: str = "system"
+    ca: str = SYSTEM
     """The CA certificates that servers are verified against; `system` uses the system's trust store."""
     cert: str | None = None
     """The client certificate, for servers that require one."""
@@ -89,12 +91,12 @@ def client_contexts(setting: TlsSetting = None) -> Callable[[], SSLContext] | No
     return current
 
 
-def from_environment() -> Tls | None:
+def from_environment(environment: Mapping[str, str] = os.environ) -> Tls | None:
     """Return the settings in the BALSADB_TLS_* variables, or None if they are unset."""
-    ca, cert, key = (os.environ.get(name) or None for name in (CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE))
+    ca, cert, key = (environment.get(name) or None for name in (CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE))
     if key is not None and cert is None:
         raise UsageError("--tls-key is of no use without --tls-cert")
-    return None if ca is None and cert is None else Tls(ca or "system", cert, key)
+    return None if ca is None and cert is None else Tls(ca or SYSTEM, cert, key)
 
 
 class TlsClient:

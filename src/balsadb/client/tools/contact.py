@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsadb.client.config.credentials import Credentials
-from balsadb.client.config.servers import SERVERS_VARIABLE, find_target
+from balsadb.client.config.resolution import find_target
+from balsadb.client.config.servers import SERVERS_VARIABLE
 from balsadb.client.config.tls import CA_VARIABLE, from_environment
 from balsadb.client.core.call import Address, ClerkOptions
 from balsadb.client.protocol.encoding import Word

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from balsadb.client.config.credentials import Credentials, make_credentials
-from balsadb.client.config.servers import find_target
+from balsadb.client.config.resolution import find_target
 from balsadb.client.config.tls import Tls, from_environment
 from balsadb.client.core.call import Address
 from balsadb.errors import UsageError
@@ -54,7 +54,7 @@ class Login:
             raise UsageError(f"--source-user needs --source-password-file FILE or {PASSWORD_VARIABLE}")
         if flags.tls_key is not None and flags.tls_cert is None:
             raise UsageError("--source-tls-key is of no use without --source-tls-cert")
-        has_tls = named.tls or flags.tls_ca is not None or flags.tls_cert is not None
+        has_tls = named.tls is not None or flags.tls_ca is not None or flags.tls_cert is not None
         credentials = make_credentials(flags.user or named.username, password)
         return cls(named.addresses[0], credentials, _context(flags) if has_tls else None)
 

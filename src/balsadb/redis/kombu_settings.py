@@ -1,0 +1,98 @@
+"""Resolves the URL and the settings of a kombu connection, which then mean what they do with `redis://`.
+
+kombu can't parse a URL with several servers. So the transport does it, and writes the result into the
+connection's attributes, from which kombu makes clones and the keys of its pools.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import Any, Final
+
+from kombu import Connection
+from kombu.utils.imports import symbol_by_name
+
+from balsadb.client.config.servers import SCHEMES
+from balsadb.redis.settings import find_settings, list_servers
+
+OPTIONS: Final = "connection"
+"""The transport option that holds a URL's other settings for redis-py."""
+SCHEME_OF_TLS: Final = "balsadbs"
+OWN_SCHEMES: Final = "balsadb", SCHEME_OF_TLS
+_ATTRIBUTES: Final = {"userid": "username", "password": "password", "virtual_host": "db", "port": "port"}
+"""Those of a kombu connection, with their names in redis-py."""
+
+
+class Servers(str):
+    """A connection's `hostname`. It tells clones what the program has said besides the URL."""
+
+    given: dict[str, Any]
+
+
+def in_words_of_redis_py(url: str) -> str:
+    """Translate Celery's spelling in a URL, `ssl_cert_reqs=CERT_REQUIRED`."""
+    return re.sub(r"(?<=[?&]ssl_cert_reqs=)CERT_(\w+)", lambda found: found[1].lower(), url)
+
+
+def load_provider(settings: dict[str, Any]) -> None:
+    """Let a `credential_provider` replace the login, as Celery does. A URL gives the name of its class."""
+    if provider := settings.get("credential_provider"):
+        settings["credential_provider"] = (
+            symbol_by_name(provider)() if isinstance(provider, str) else provider
+        )
+        settings.pop("username", None)
+        settings.pop("password", None)
+
+
+def configure(client: Any) -> None:
+    """Resolve the settings of a kombu connection, unless that is done."""
+    if not isinstance(client.hostname, Servers):
+        given = {name: getattr(client, name) for name in (*_ATTRIBUTES, "ssl")}
+        settings = _find_settings(client)
+        client.hostname = Servers(list_servers(settings.pop("host")))
+        client.hostname.given = given
+        for attribute, name in _ATTRIBUTES.items():
+            setattr(client, attribute, settings.pop(name, None))
+        client.virtual_host = str(client.virtual_host)
+        tls = {name: settings.pop(name) for name in list(settings) if name.startswith("ssl_")}
+        client.ssl = settings.pop("ssl") and {"ssl_cert_reqs": "required", **tls}
+        client.transport_options = {**client.transport_options, OPTIONS: settings}
+    client.switch = partial(_switch, client, client.hostname.given)
+
+
+def _find_settings(client: Any) -> dict[str, Any]:
+    arguments = {name: getattr(client, attribute) for attribute, name in _ATTRIBUTES.items()}
+    arguments["db"] = str(arguments["db"] or "").strip("/") or None
+    arguments |= client.ssl if isinstance(client.ssl, dict) else {}
+    url = in_words_of_redis_py(client.hostname or "")
+    if client.ssl or client.transport_cls == SCHEME_OF_TLS or re.search(r"[?&]ssl_\w+=", url):
+        arguments["ssl"] = True
+    if "://" in url:
+        settings = find_settings(url, arguments)
+    else:
+        if url and not client.alt:
+            arguments["port"] = client.port or SCHEMES["redis"]
+        settings = find_settings(
+            None, {**client.transport_options.get(OPTIONS, {}), **arguments, "host": url}
+        )
+    load_provider(settings)
+    return settings
+
+
+def _switch(client: Any, given: dict[str, Any], url: str) -> None:
+    """Go to the next of several brokers. A URL inherits nothing from the one before; a bare host, all."""
+    scheme, mark, _ = url.partition("://")
+    if mark:
+        client.transport_options = {**client.transport_options, OPTIONS: {}}
+        attributes = given
+    else:
+        attributes = {name: getattr(client, name) for name in given}
+    client._initial_params.update(attributes)
+    vars(client).update(attributes)
+    if mark and scheme in OWN_SCHEMES:
+        Connection.switch(client, "")
+        client.hostname = url
+        client.transport_cls = scheme
+    else:
+        Connection.switch(client, url)
