@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import select
 import socket
 import threading
@@ -39,15 +40,19 @@ class Forgetful:
             host, port = self.server.split(":")
             server = socket.create_connection((host, int(port)))
             threading.Thread(target=self.carry, args=[client, server], daemon=True).start()
-            threading.Thread(target=self.carry_back, args=[client, server], daemon=True).start()
 
     def carry(self, client, server):
+        back = threading.Thread(target=self.carry_back, args=[client, server], daemon=True)
+        back.start()
         with client, server:
             while data := self.receive(client):
                 if self.losing and self.losing in data:
                     self.losing, self.lost = b"", self.lost + 1
                     client.shutdown(socket.SHUT_WR)  # the answer can't go there any more
                 server.sendall(data)
+            with contextlib.suppress(OSError):
+                server.shutdown(socket.SHUT_WR)
+            back.join()  # or it could read from the next socket that gets the number of a closed one
 
     def carry_back(self, client, server):
         while data := self.receive(server):
