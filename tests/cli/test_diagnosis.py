@@ -402,3 +402,8 @@ def test_a_node_that_runs_is_not_to_be_replaced(error, advice):
     assert advice in finding.remedy
     assert "replace" not in finding.remedy
     assert "cluster stops" not in finding.problem
+
+
+def test_a_password_that_can_be_guessed():
+    finding = only(diagnose([well(1), well(2, weak_password=1), well(3, weak_password=0)]), Severity.WARNING)
+    assert "the password of default can be guessed on node 2" in str(finding)

@@ -343,6 +343,12 @@ def _own_expiry(validities: Sequence[Validity], now_s: float) -> Iterator[Findin
             yield Finding(Severity.WARNING, f"a renewal is due: {one.describe(now_s)}", remedy)
 
 
+def _weak_passwords(cluster: Cluster) -> Iterator[Finding]:
+    if weak := [node for node, facts in _facts(cluster) if facts.get("weak_password")]:
+        remedy = "Change it to one from `openssl rand -hex 32`; no restart is needed. See docs/rotation.md."
+        yield Finding(Severity.WARNING, f"the password of default can be guessed on {_nodes(weak)}", remedy)
+
+
 def _rotations(cluster: Cluster) -> Iterator[Finding]:
     if both := [node for node, facts in _facts(cluster) if facts.get("passwords", 0) > 1]:
         remedy = "Remove the old one from the password file once all clients have the new one."
@@ -670,6 +676,7 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _silent,
     _unready,
     _expiry,
+    _weak_passwords,
     _rotations,
     _backup_age,
     _backups,

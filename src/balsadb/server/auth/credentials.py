@@ -16,7 +16,8 @@ from balsadb.server.tls.certificates import Certificates, Files
 from balsadb.server.tls.expiry import Expiry
 from balsadb.util.address import parse_address
 from balsadb.util.certs_directory import find_files
-from balsadb.util.password_file import PASSWORD_VARIABLE
+from balsadb.util.password_file import PASSWORD_VARIABLE, count_passwords
+from balsadb.util.password_strength import can_be_guessed
 
 _CREDENTIAL_VARIABLE: Final = re.compile(r"BALSADB_\w*(PASS|SECRET|TLS|CERT|AUTH)\w*|REDIS_PASSWORD")
 
@@ -41,6 +42,11 @@ class Credentials:
             if one is not None:
                 one.reload()
 
+    @property
+    def has_weak_password(self) -> bool:
+        """Tell whether a password of `default` can be guessed."""
+        return any(map(can_be_guessed, self._valid()))
+
     def facts(self) -> dict[str, int | str]:
         """Return the fields of RAFT STATUS and /status that tell of expiry and of unfinished rotations."""
         first = self.expiry.first
@@ -51,7 +57,7 @@ class Credentials:
         return {
             "certificate": "" if first is None else first.what,
             "certificate_expiry_ms": 0 if first is None else int(first.until_s * 1000),
-            "passwords": len(self._valid()),
+            "passwords": count_passwords(self._valid()),
             "plaintext": " and ".join(who for who, is_taken in ports.items() if is_taken),
         }
 

@@ -17,6 +17,7 @@ from balsadb.server.tls.reloading import Reloaded
 from balsadb.util.password_file import (
     PASSWORD_VARIABLE,
     PASSWORDS_MAX,
+    count_passwords,
     lines_of,
     read_passwords,
     read_passwords_file,
@@ -30,7 +31,7 @@ class Passwords:
     def __init__(self, read: Callable[[], tuple[bytes, ...]], files: Sequence[str] = ()) -> None:
         """`read` returns the passwords, and is called again when `files` change. Raises UsageError."""
         source = f"--password-file {files[0]}" if files else PASSWORD_VARIABLE
-        self._passwords = Reloaded(files, read, lambda found: f"{source} ({len(found)} in it)")
+        self._passwords = Reloaded(files, read, lambda found: f"{source} ({count_passwords(found)} in it)")
 
     @classmethod
     def of(cls, config: ServeConfig) -> Passwords | None:
@@ -38,7 +39,8 @@ class Passwords:
         if (file := config.password_file) is not None:
             return cls(lambda: read_passwords_file(file, caution=event_log.caution), [file])
         if config.has_password:
-            return cls(lambda: read_passwords(os.fsencode(os.environ[PASSWORD_VARIABLE]), PASSWORD_VARIABLE))
+            text = os.fsencode(os.environ[PASSWORD_VARIABLE])
+            return cls(lambda: read_passwords(text, PASSWORD_VARIABLE, event_log.caution))
         return None
 
     @property

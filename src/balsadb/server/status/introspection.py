@@ -153,9 +153,13 @@ class Introspection:
         return self.reach.silent_ms(self.parts.clock.monotonic_ms())
 
     def figures(self) -> Facts:
-        """Return the metrics that RAFT STATUS lists after its Raft fields, and the last fault's traceback."""
+        """Return the metrics that RAFT STATUS lists after its Raft fields, also those that /status omits."""
         fault = self.parts.incidents.last_fault
-        return {**self._open_figures(), "failure_trace": "" if fault is None else fault.traceback}
+        return {
+            **self._open_figures(),
+            "failure_trace": "" if fault is None else fault.traceback,
+            "weak_password": int(self.parts.credentials.has_weak_password),
+        }
 
     def _open_figures(self) -> Facts:
         """Return the metrics that both RAFT STATUS and /status show. /status needs no login."""
