@@ -48,17 +48,18 @@ def load_provider(settings: dict[str, Any]) -> None:
 def configure(client: Any) -> None:
     """Resolve the settings of a kombu connection, unless that is done."""
     if not isinstance(client.hostname, Servers):
-        given = {name: getattr(client, name) for name in (*_ATTRIBUTES, "ssl")}
+        vars(client).setdefault("given", {name: getattr(client, name) for name in (*_ATTRIBUTES, "ssl")})
         settings = _find_settings(client)
         client.hostname = Servers(list_servers(settings.pop("host")))
-        client.hostname.given = given
+        client.hostname.given = client.given
         for attribute, name in _ATTRIBUTES.items():
             setattr(client, attribute, settings.pop(name, None))
         client.virtual_host = str(client.virtual_host)
         tls = {name: settings.pop(name) for name in list(settings) if name.startswith("ssl_")}
         client.ssl = settings.pop("ssl") and {"ssl_cert_reqs": "required", **tls}
         client.transport_options = {**client.transport_options, OPTIONS: settings}
-    client.switch = partial(_switch, client, client.hostname.given)
+    client.given = client.hostname.given
+    client.switch = partial(_switch, client)
 
 
 def _find_settings(client: Any) -> dict[str, Any]:
@@ -80,14 +81,14 @@ def _find_settings(client: Any) -> dict[str, Any]:
     return settings
 
 
-def _switch(client: Any, given: dict[str, Any], url: str) -> None:
+def _switch(client: Any, url: str) -> None:
     """Go to the next of several brokers. A URL inherits nothing from the one before; a bare host, all."""
     scheme, mark, _ = url.partition("://")
     if mark:
         client.transport_options = {**client.transport_options, OPTIONS: {}}
-        attributes = given
+        attributes = client.given
     else:
-        attributes = {name: getattr(client, name) for name in given}
+        attributes = {name: getattr(client, name) for name in client.given}
     client._initial_params.update(attributes)
     vars(client).update(attributes)
     if mark and scheme in OWN_SCHEMES:
