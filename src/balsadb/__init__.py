@@ -37,10 +37,11 @@ if TYPE_CHECKING:
     from balsadb.client import BlockingClerk, Clerk, ClerkOptions, Tls
     from balsadb.client.recipes.barrier import Barrier
     from balsadb.client.recipes.election import Election
+    from balsadb.client.recipes.job import Job
     from balsadb.client.recipes.lock import Lock
     from balsadb.client.recipes.rate_limit import Admission, RateLimit
     from balsadb.client.recipes.semaphore import Semaphore
-    from balsadb.client.recipes.work_queue import Job, WorkQueue
+    from balsadb.client.recipes.work_queue import WorkQueue
     from balsadb.server.config import ServeConfig
     from balsadb.server.node import Node
     from balsadb.testing import ClusterError
@@ -86,7 +87,7 @@ _HOMES = {
     "Admission": "balsadb.client.recipes.rate_limit",
     "Barrier": "balsadb.client.recipes.barrier",
     "Election": "balsadb.client.recipes.election",
-    "Job": "balsadb.client.recipes.work_queue",
+    "Job": "balsadb.client.recipes.job",
     "Lock": "balsadb.client.recipes.lock",
     "RateLimit": "balsadb.client.recipes.rate_limit",
     "Semaphore": "balsadb.client.recipes.semaphore",

@@ -9,7 +9,9 @@ from typing import Final
 
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
+from balsadb.client.recipes.renewal import until_renewal
 from balsadb.client.recipes.steps import (
+    EXEMPT,
     AnyClerk,
     InSteps,
     Recipe,
@@ -23,7 +25,9 @@ from balsadb.client.recipes.steps import (
 )
 from balsadb.errors import UsageError
 
-_ARRIVE: Final = """
+_ARRIVE: Final = (
+    EXEMPT
+    + """
 -- KEYS: a hash of waiting parties, a hash of released parties with their numbers, and a list that wakes them.
 -- ARGV: the id of the arriving party, its TTL in ms, and the number of parties.
 local number = redis.call('HGET', KEYS[2], ARGV[1])
@@ -44,6 +48,7 @@ redis.call('PEXPIRE', KEYS[3], 15000)
 redis.call('DEL', KEYS[1])
 return 0
 """
+)
 
 
 class Barrier(Recipe[AnyClerk]):
@@ -69,7 +74,9 @@ class Barrier(Recipe[AnyClerk]):
         return interruptible(self._wait(id, leave, until(timeout)), leave)
 
     def _wait(self, id: str, leave: Operation[int], end: float) -> Steps[int]:
+        ttl = self._ttl_ms / 1000
         while True:
+            ends_at = time.monotonic() + ttl
             number: int = yield run(_ARRIVE, self._keys, id, self._ttl_ms, self.parties)
             if number >= 0:
                 return number
@@ -78,4 +85,4 @@ class Barrier(Recipe[AnyClerk]):
             # may have just opened, so loop again instead of raising.
             if left <= 0 and (yield leave):
                 raise TimeoutError(f"fewer than {self.parties} were at the barrier {self._name!r} in time")
-            yield from listen(self._keys[2], max(0.001, min(left, self._ttl_ms / 3000)))
+            yield from listen(self._keys[2], min(left, until_renewal(ends_at, ttl)))

@@ -19,8 +19,10 @@ from weakref import ref
 
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
-from balsadb.client.recipes.renewal import renew
+from balsadb.client.recipes.holds import Hold, Holds
+from balsadb.client.recipes.renewal import is_short, renew
 from balsadb.client.recipes.steps import (
+    EXEMPT,
     AnyClerk,
     InSteps,
     Managed,
@@ -65,7 +67,9 @@ redis.call('HPEXPIRE', KEYS[1], ARGV[2], 'FIELDS', 2, ARGV[1], 'last')
 return {token, 0}
 """
 
-_RELEASE: Final = """
+_RELEASE: Final = (
+    EXEMPT
+    + """
 local was_held = redis.call('HDEL', KEYS[1], ARGV[1])
 if redis.call('EXISTS', KEYS[3]) == 1 then
   local place = '~' .. ARGV[1]
@@ -78,28 +82,13 @@ if redis.call('EXISTS', KEYS[3]) == 1 then
 end
 return was_held
 """
+)
 
 
-class Hold:
-    """One acquisition of a lock, semaphore or election: its fencing token, and when its lease ends."""
+_EXTEND: Final = EXEMPT + "return redis.call('HPEXPIRE', KEYS[1], ARGV[1], 'GT', 'FIELDS', 1, ARGV[2])"
 
-    __slots__ = ("__weakref__", "caller", "ends_at", "id", "process", "stop", "token")
-
-    def __init__(self, id: str, ends_at: float, caller: object) -> None:
-        self.id = id
-        self.token = 0
-        self.ends_at = ends_at
-        """When the lease expires by the local clock, never later than on the servers; 0 for a lost lease."""
-        self.caller = caller
-        """The task or thread that acquired the slot."""
-        self.process = os.getpid()
-        self.stop: Callable[[], object] = lambda: None
-        """Stops the background renewal."""
-
-    @property
-    def is_sure(self) -> bool:
-        """Tell whether the lease is certainly still valid."""
-        return time.monotonic() < self.ends_at
+_LATE_GRANTS: Final = 2
+"""How often `acquire` asks again for a lease of which less than half is left when the reply comes."""
 
 
 class LeasedSlots(Managed[AnyClerk]):
@@ -127,7 +116,7 @@ class LeasedSlots(Managed[AnyClerk]):
         self._ttl_ms = milliseconds("ttl", ttl)
         self._renews = renew
         self._on_lost = on_lost
-        self._holds: list[Hold] = []
+        self._holds = Holds()
 
     # ------------------------------------------------------------------ acquiring and releasing
 
@@ -139,38 +128,55 @@ class LeasedSlots(Managed[AnyClerk]):
         """
         return self._take(timeout if blocking else 0)
 
-    def _take(self, timeout: float | None) -> Steps[bool]:
+    def _take(self, timeout: float | None, begins_block: bool = False) -> Steps[bool]:
+        # The caller is noted at the call, because `asyncio.wait_for` may run the steps in another task.
         id = self._new_id()
-        return interruptible(self._wait(id, until(timeout)), run(_RELEASE, self._keys, id))
+        waiting = self._wait(id, until(timeout), self._clerk._caller(), begins_block)
+        return interruptible(waiting, run(_RELEASE, self._keys, id))
 
-    def _wait(self, id: str, end: float) -> Steps[bool]:
+    def _wait(self, id: str, end: float, caller: object, begins_block: bool) -> Steps[bool]:
+        ttl = self._ttl_ms / 1000
+        # A consumer may need the lease to drain its queue. One that is not renewed can pile up like data.
+        script = EXEMPT + _ACQUIRE if self._renews or begins_block else _ACQUIRE
         given_back: Word = ""
+        late_grants = 0
         while True:
-            hold = Hold(id, time.monotonic() + self._ttl_ms / 1000, self._clerk._caller())
-            hold.token, wait_ms = yield run(_ACQUIRE, self._keys, id, self._ttl_ms, self._count, given_back)
-            if hold.token and hold.is_sure:
-                break
+            hold = Hold(id, time.monotonic() + ttl, caller)
+            hold.token, wait_ms = yield run(script, self._keys, id, self._ttl_ms, self._count, given_back)
+            script = EXEMPT + _ACQUIRE  # a client that already waits needs no room
             left = end - time.monotonic()
-            if hold.token:
-                given_back = id  # the lease may have expired before the reply came, so reacquire it
-            elif left <= 0:
-                return False
-            else:
+            if not hold.token:
+                if left <= 0:
+                    return False
                 given_back = (yield message(self._keys[1], min(left, wait_ms / 1000))) or ""
+                continue
+            if not is_short(hold.ends_at, ttl):
+                break
+            late_grants += 1
+            has_tried_enough = late_grants > _LATE_GRANTS
+            if has_tried_enough and hold.is_sure:
+                break
+            if has_tried_enough and left <= 0:
+                yield run(_RELEASE, self._keys, id)
+                return False
+            given_back = id  # exchanges the lease for a whole one
         if self._renews:
-            renewal = renew(ref(hold), self._extension(id), self._ttl_ms / 1000, self._on_lost)
-            hold.stop = self._clerk._follow_aside(renewal)
-        self._holds.append(hold)
+            hold.stop = self._clerk._follow_aside(_keep(ref(hold), self._extension(id), ttl, self._on_lost))
+        self._holds.add(hold, begins_block)
         return True
 
     @InSteps
     def release(self) -> Steps[None]:
         """Release the lease. Raises `LeaseLost` if the lease had already expired."""
-        return self._give_back()
+        return self._release(self._clerk._caller())
 
-    def _give_back(self) -> Steps[None]:
-        hold = self._hold()
-        self._holds.remove(hold)
+    def _release(self, caller: object) -> Steps[None]:
+        hold = self._holds.find(caller, to_release=True)
+        if hold is None or not self._holds.remove(hold):
+            raise self._not_held()
+        yield from self._give_back(hold)
+
+    def _give_back(self, hold: Hold) -> Steps[None]:
         hold.stop()
         give_back = run(_RELEASE, self._keys, hold.id)
         if not (yield from interruptible(only(give_back), give_back)):
@@ -182,11 +188,15 @@ class LeasedSlots(Managed[AnyClerk]):
 
         Raises `LeaseLost` if the lease has already expired.
         """
-        hold = self._hold()
+        return self._extend(self._clerk._caller(), ttl)
+
+    def _extend(self, caller: object, ttl: float | timedelta | None) -> Steps[None]:
+        hold = self._hold(caller)
         ttl_ms = self._ttl_ms if ttl is None else milliseconds("ttl", ttl)
         asked_at = time.monotonic()
-        if not (yield self._extension(hold.id, ttl_ms)):
-            hold.ends_at = 0.0
+        if not (hold.is_lost or (yield self._extension(hold.id, ttl_ms))):
+            hold.is_lost = True
+        if hold.is_lost:
             raise self._lost()
         hold.ends_at = max(hold.ends_at, asked_at + ttl_ms / 1000)
 
@@ -195,13 +205,13 @@ class LeasedSlots(Managed[AnyClerk]):
     @property
     def held(self) -> bool:
         """Whether this client holds a lease that is certainly still valid. Does not contact a server."""
-        hold = self._find()
+        hold = self._holds.find(self._clerk._caller())
         return hold is not None and hold.is_sure
 
     @property
     def token(self) -> int:
         """The fencing token, which is greater than that of every earlier holder. See docs/recipes.md."""
-        return self._hold().token
+        return self._hold(self._clerk._caller()).token
 
     @InSteps
     def locked(self) -> Steps[bool]:
@@ -217,14 +227,15 @@ class LeasedSlots(Managed[AnyClerk]):
     # ------------------------------------------------------------------ internals
 
     def _enter(self) -> Steps[bool]:
-        return self._take(None)
+        return self._take(None, begins_block=True)
 
     def _leave(self, error: BaseException | None) -> Steps[None]:
-        """Release the slot at the end of a `with` block, except in a process forked inside that block."""
-        if self._find() is None and self._holds:
+        """Release the slot at the end of a `with` block, unless the block has, or this is a forked child."""
+        hold = self._holds.end_block(self._clerk._caller())
+        if hold is None or not self._holds.remove(hold):
             return
         try:
-            yield from self._give_back()
+            yield from self._give_back(hold)
         except ClientError:
             if error is None:  # don't mask the exception that ended the block
                 raise
@@ -234,20 +245,29 @@ class LeasedSlots(Managed[AnyClerk]):
 
     def _extension(self, id: str, ttl_ms: int | None = None) -> Operation[bool]:
         """Return an operation that extends a lease (never shortens it), and returns False if it expired."""
-        words = self._keys[0], self._ttl_ms if ttl_ms is None else ttl_ms, b"GT", b"FIELDS", 1, id
-        return ask(lambda reply: reply[0] >= 0, b"HPEXPIRE", *words)
+        words = self._keys[0], self._ttl_ms if ttl_ms is None else ttl_ms, id
+        return ask(lambda reply: reply[0] >= 0, b"EVAL", _EXTEND, 1, *words)
 
-    def _find(self) -> Hold | None:
-        """Return this task's or thread's acquisition of the lease, or else the latest in this process."""
-        here = [hold for hold in self._holds if hold.process == os.getpid()]
-        own = [hold for hold in here if hold.caller == self._clerk._caller()]
-        found = own or here
-        return found[-1] if found else None
-
-    def _hold(self) -> Hold:
-        if (hold := self._find()) is None:
-            raise UsageError(f"this {self._kind} is not held")
+    def _hold(self, caller: object) -> Hold:
+        if (hold := self._holds.find(caller)) is None:
+            raise self._not_held()
         return hold
+
+    def _not_held(self) -> UsageError:
+        return UsageError(f"this {self._kind} is not held")
 
     def _lost(self) -> LeaseLost:
         return LeaseLost(f"the lease of the {self._kind} {self.name!r} has ended; another one may hold it")
+
+
+def _keep(
+    found: Callable[[], Hold | None],
+    extension: Operation[bool],
+    ttl: float,
+    on_lost: Callable[[], object] | None,
+) -> Steps[None]:
+    """Renew a hold's lease, and report its loss."""
+    if (yield from renew(found, extension, ttl)) and (hold := found()) is not None:
+        hold.is_lost = True
+        if on_lost is not None:
+            on_lost()

@@ -22,6 +22,9 @@ if left < cost then
   local last = redis.call('ZRANGE', KEYS[1], cost - left - 1, cost - left - 1, 'WITHSCORES')
   return {0, left, last[2] + per - now}
 end
+-- A script that has written may finish in a full database. So a window in use goes on, since `limit` bounds
+-- its size, while a new one needs room.
+redis.call('PEXPIRE', KEYS[1], per)
 for i = 3, #ARGV do redis.call('ZADD', KEYS[1], now, ARGV[i]) end
 redis.call('PEXPIRE', KEYS[1], per)
 return {1, left - cost, 0}

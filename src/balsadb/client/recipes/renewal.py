@@ -10,40 +10,60 @@ from balsadb.client.protocol.operations import Operation
 from balsadb.client.recipes.steps import Steps
 from balsadb.errors import ClientError
 
-PAUSE_MIN: Final = 0.05
-"""Minimum number of seconds between two renewal attempts."""
+RETRY_MIN: Final = 0.001
+RETRY_MAX: Final = 1.0
+"""Bounds of the pause after a failed renewal, in seconds."""
 
 
 class Leased(Protocol):
     """Something that is held under a lease: a lock, semaphore or election slot, or a job from a queue."""
 
     ends_at: float
-    """When the lease expires by the local clock, never later than on the servers; 0 for a lost lease."""
+    """When the lease expires by the local clock, never later than on the servers."""
+
+
+def is_short(ends_at: float, ttl: float) -> bool:
+    """Tell whether so little is left of a lease that it must be renewed before work under it begins."""
+    return ends_at - time.monotonic() < ttl / 2
+
+
+def until_renewal(ends_at: float, ttl: float) -> float:
+    """Return the seconds until a renewal is due: when two thirds of `ttl` are left, or after one third."""
+    return max(0.0, min(ends_at - time.monotonic() - ttl * 2 / 3, ttl / 3))
 
 
 def renew(
-    found: Callable[[], Leased | None],
-    extension: Operation[bool],
-    ttl: float,
-    on_lost: Callable[[], object] | None = None,
-) -> Steps[None]:
-    """Renew a lease until it is lost, or until its holder (weak reference `found`) is garbage-collected."""
-    pause = ttl / 3
-    while True:
+    found: Callable[[], Leased | None], extension: Operation[bool], ttl: float, *, outlasts: bool = False
+) -> Steps[bool]:
+    """Renew a lease until it is lost or its holder (weak reference `found`) is gone. Tell if it was lost.
+
+    A lease is lost when the servers refuse `extension`, or when it expires by the local clock. One that
+    `outlasts` its expiry, as a job's does until another consumer takes the job, is lost only by a refusal.
+    """
+    has_failed = False
+    while (lease := found()) is not None:
+        pause = _until_retry(lease.ends_at, ttl) if has_failed else until_renewal(lease.ends_at, ttl)
+        del lease
         yield pause
-        if (hold := found()) is None:
-            return
+        if (lease := found()) is None:
+            break
         asked_at = time.monotonic()
-        extension.patience = hold.ends_at - asked_at
+        if not outlasts:
+            extension.patience = lease.ends_at - asked_at
         try:
             if extension.patience <= 0 or not (yield extension):
-                break
-            hold.ends_at = max(hold.ends_at, asked_at + ttl)
+                return True
         except ClientError:
-            pass  # keep trying: the cluster may recover before the lease expires
-        left = max(0.0, hold.ends_at - time.monotonic())
-        pause = min(left, max(left / 3, PAUSE_MIN))
-        del hold
-    hold.ends_at = 0.0
-    if on_lost is not None:
-        on_lost()
+            has_failed = True
+        else:
+            has_failed = False
+            lease.ends_at = max(lease.ends_at, asked_at + ttl)
+        if not outlasts and lease.ends_at <= time.monotonic():
+            return True
+    return False
+
+
+def _until_retry(ends_at: float, ttl: float) -> float:
+    """Return the pause after a failed renewal, which shrinks as the end of the lease approaches."""
+    left = ends_at - time.monotonic()
+    return max(RETRY_MIN, min((left if left > 0 else ttl) / 3, ttl / 3, RETRY_MAX))

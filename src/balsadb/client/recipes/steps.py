@@ -108,6 +108,12 @@ class Managed(Recipe[AnyClerk]):
 # --------------------------------------------------------------------- what recipes share
 
 
+EXEMPT: Final = "#!lua flags=allow-oom\n"
+"""First line of a script that also runs at `maxmemory` and with full disks.
+
+It is for scripts that renew, release, consume or wait. They add a few bytes for each client at most, and room
+returns only if they run."""
+
 NOW: Final = """
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -144,7 +150,7 @@ def interruptible(steps: Steps[T], undo: Operation[Any]) -> Steps[T]:
 
 def message(messages: bytes, seconds: float) -> Operation[Any]:
     """Return the operation that blocks for a wake-up message on the list `messages`."""
-    return ask(lambda reply: reply and reply[1], b"BLPOP", messages, seconds)
+    return ask(lambda reply: reply and reply[1], b"BLPOP", messages, max(0.001, seconds))
 
 
 def listen(messages: bytes, seconds: float) -> Steps[None]:
@@ -155,7 +161,7 @@ def listen(messages: bytes, seconds: float) -> Steps[None]:
     yield from interruptible(only(message(messages, seconds)), run(_PASS_ON, [messages]))
 
 
-_PASS_ON: Final = "redis.call('RPUSH', KEYS[1], '') redis.call('PEXPIRE', KEYS[1], 15000)"
+_PASS_ON: Final = EXEMPT + "redis.call('RPUSH', KEYS[1], '') redis.call('PEXPIRE', KEYS[1], 15000)"
 
 
 YEARS: Final = 1e9

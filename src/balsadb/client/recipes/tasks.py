@@ -35,10 +35,14 @@ class AsyncSteps:
             except BaseException as error:
                 go_on, result = steps.throw, error
 
-    def _follow_aside(self, steps: Steps[None]) -> Callable[[], object]:
+    def _follow_aside(self, steps: Steps[object]) -> Callable[[], object]:
         """Run a recipe's generator in a background task, and return a function that cancels it."""
         return asyncio.get_running_loop().create_task(self._follow(steps)).cancel
 
     @staticmethod
     def _caller() -> object:
-        return asyncio.current_task()
+        """Return the current task; None outside of one, as in `asyncio.run(lock.acquire())`."""
+        try:
+            return asyncio.current_task()
+        except RuntimeError:
+            return None

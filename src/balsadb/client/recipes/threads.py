@@ -40,7 +40,7 @@ class BlockingSteps:
                 steps.close()
                 return None  # type: ignore[return-value]
 
-    def _follow_aside(self, steps: Steps[None]) -> Callable[[], object]:
+    def _follow_aside(self, steps: Steps[object]) -> Callable[[], object]:
         """Run a recipe's generator in a background thread, and return a function that stops the thread."""
         ended = threading.Event()
         threading.Thread(target=self._follow, args=(steps, ended), name="balsadb-recipe", daemon=True).start()
@@ -48,4 +48,4 @@ class BlockingSteps:
 
     @staticmethod
     def _caller() -> object:
-        return threading.get_ident()
+        return threading.current_thread()

@@ -7,21 +7,19 @@ the consumer dies first, the job is redelivered. After the last attempt it moves
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from datetime import timedelta
 from typing import Final, Generic
-from weakref import ref
 
 from balsadb.client.commands.conversions import Value
 from balsadb.client.front import Text
 from balsadb.client.protocol.encoding import Word, to_bytes
-from balsadb.client.protocol.operations import Operation, as_it_is, ask
-from balsadb.client.recipes.renewal import renew
+from balsadb.client.protocol.operations import as_it_is, ask
+from balsadb.client.recipes.job import Job
 from balsadb.client.recipes.steps import (
+    EXEMPT,
     NOW,
     AnyClerk,
     InSteps,
-    Managed,
     Recipe,
     Steps,
     key,
@@ -30,7 +28,7 @@ from balsadb.client.recipes.steps import (
     run,
     until,
 )
-from balsadb.errors import LeaseLost, UsageError
+from balsadb.errors import UsageError
 
 # A queue has four keys: a sorted set of job ids, scored by when each job can next be delivered; a hash of job
 # values and attempt counts; a list of wake-up messages; and a flag that is set while consumers wait.
@@ -67,7 +65,8 @@ _PUT_MAX: Final = 1000
 """Maximum number of jobs that one script adds atomically."""
 
 _TAKE: Final = (
-    _ADD
+    EXEMPT
+    + _ADD
     + """
 -- KEYS: the keys of the queue, then those of its dead-letter queue.
 -- ARGV: the visibility timeout in ms, and the maximum number of attempts.
@@ -85,86 +84,12 @@ for _ = 1, 100 do
     return {id, attempt, value}
   end
   redis.call('ZREM', KEYS[1], id)
-  redis.call('HDEL', KEYS[2], id, id .. ':attempts')
+  redis.call('HDEL', KEYS[2], id, id .. ':attempts', id .. ':returned')
   add({unpack(KEYS, 5)}, now, {value})
 end
 return {'', 1}
 """
 )
-
-_SETTLE: Final = (
-    NOW
-    + """
--- ARGV: the job's id, the number of the attempt, and the delay in ms until a retry, or '' if the job is done.
-if redis.call('HGET', KEYS[2], ARGV[1] .. ':attempts') ~= ARGV[2] then return 0 end
-if ARGV[3] == '' then
-  redis.call('ZREM', KEYS[1], ARGV[1])
-  redis.call('HDEL', KEYS[2], ARGV[1], ARGV[1] .. ':attempts')
-else
-  redis.call('ZADD', KEYS[1], now + ARGV[3], ARGV[1])
-  if redis.call('EXISTS', KEYS[4]) == 1 then
-    redis.call('RPUSH', KEYS[3], ARGV[1])
-    redis.call('PEXPIRE', KEYS[3], 15000)
-  end
-end
-return 1
-"""
-)
-
-
-class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
-    """A job received from a `WorkQueue`.
-
-    `with job:` keeps the job hidden while the block runs, and acknowledges it unless the block raises.
-    """
-
-    def __init__(
-        self, queue: WorkQueue[AnyClerk, Text], ends_at: float, id: str, attempt: int, value: Text
-    ) -> None:
-        super().__init__(queue._clerk)
-        self._queue: WorkQueue[AnyClerk, Text] = queue
-        self._stop: Callable[[], object] = lambda: None
-        """Stops the background renewal."""
-        self.ends_at = ends_at
-        self.id = id
-        """The job's id. Ids increase within a queue."""
-        self.attempt = attempt
-        """How many times the job has been delivered, including this time."""
-        self.value: Text = value
-
-    @InSteps
-    def ack(self) -> Steps[None]:
-        """Acknowledge the job, which deletes it. Raises `LeaseLost` if it has been redelivered."""
-        return self._settle("")
-
-    @InSteps
-    def retry(self, delay: float | timedelta = 0) -> Steps[None]:
-        """Return the job to the queue, to be redelivered after `delay` seconds."""
-        return self._settle(milliseconds("delay", delay, least=0))
-
-    @InSteps
-    def extend(self, seconds: float | timedelta) -> Steps[None]:
-        """Keep the job hidden from other consumers until `seconds` from now."""
-        return self._settle(milliseconds("seconds", seconds))
-
-    def _settle(self, due: Word) -> Steps[None]:
-        if not (yield self._settling(due)):
-            raise LeaseLost(f"the time for job {self.id} is over, and another consumer has taken it")
-
-    def _settling(self, due: Word) -> Operation[bool]:
-        return run(_SETTLE, self._queue._keys, self.id, self.attempt, due)
-
-    def _enter(self) -> Steps[None]:
-        """Keep renewing the job's visibility timeout while the `with` block runs."""
-        visibility_ms = self._queue._visibility_ms
-        renewal = renew(ref(self), self._settling(visibility_ms), visibility_ms / 1000)
-        self._stop = self._clerk._follow_aside(renewal)
-        yield from ()
-
-    def _leave(self, error: BaseException | None) -> Steps[None]:
-        self._stop()
-        if error is None:
-            yield from self._settle("")
 
 
 class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
@@ -205,7 +130,10 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
                 _TAKE, [*self._keys, *self._dead], self._visibility_ms, self._attempts
             )
             if id:
-                return Job(self, ends_at, id, number, value[0])
+                job: Job[AnyClerk, Text] = Job(self, ends_at, id, number, value[0])
+                if (yield from job._refresh()):
+                    return job
+                continue  # the reply was so late that another consumer has the job
             left = end - time.monotonic()
             if left <= 0:
                 return None
