@@ -1,0 +1,87 @@
+"""The recipes agree with their models, and the models notice bugs. `make fuzz TARGET=recipes` runs longer."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from client.recipes.oracle.campaign import report, run_seed
+from compatibility.releases import ROOT, sources
+from mutants.planting import Edit, planted
+from tiers import few
+
+SEEDS = 64
+HUNTED_SEEDS = 600
+BUGS = {
+    "a block acknowledges a job that it has returned": (
+        "job:Job._leave",
+        ("not self._wants_retry:", "True:"),
+        ("yield from self._ack()", "yield self._asking(int, 'ack')"),
+    ),
+    "the first renewal waits a third of the TTL": (
+        "renewal:until_renewal",
+        ("max(0.0, min(ends_at - time.monotonic() - ttl * 2 / 3, ttl / 3))", "ttl / 3"),
+    ),
+    "a renewal needs room": ("leases:LeasedSlots._extension", ("_EXTEND", "_EXTEND.removeprefix(EXEMPT)")),
+    "a block acknowledges twice": (
+        "job:Job._ack",
+        ("self._outcome = _ACKNOWLEDGED", "self._possible_acks = 0"),
+    ),
+    "a late grant is taken as it is": ("renewal:is_short", ("< ttl / 2", "<= 0")),
+    "a failed renewal is the last": ("renewal:renew", ("has_failed = True", "return True")),
+    "a block releases the next holder": (
+        "holds:Holds.end_block",
+        ("in reversed(holds) if block.covers(hold)", "in reversed(holds)"),
+    ),
+}
+FAULTS_OF_0_5_0 = [
+    "a job that was returned is deleted",
+    "a false LeaseLost",
+    "a second client gets the lease",
+    "get fails for lack of room",
+]
+
+
+@pytest.mark.parametrize("first", few(range(0, 10 * SEEDS, SEEDS)))
+def test_the_recipes_agree_with_their_models(first):
+    for seed in range(first, first + SEEDS):
+        world, error = run_seed(seed)
+        assert error is None, report(seed, world, error)
+
+
+def test_a_seed_determines_its_run():
+    for seed in range(2):
+        first, second = ([at for at, _ in run_seed(seed)[0].trace] for _ in range(2))
+        assert first == second
+
+
+@pytest.mark.long
+@pytest.mark.patches
+@pytest.mark.parametrize("bug", BUGS)
+def test_the_models_notice_a_planted_bug(bug):
+    where, *changes = BUGS[bug]
+    with planted(tuple(Edit(f"client.recipes.{where}", *change) for change in changes)):
+        error = next(filter(None, (run_seed(seed)[1] for seed in range(HUNTED_SEEDS))), None)
+    assert isinstance(error, AssertionError)
+
+
+HUNT = """
+import sys
+from client.recipes.oracle.campaign import run_seed
+missing = set(sys.argv[2:])
+for seed in range(int(sys.argv[1])):
+    error = str(run_seed(seed)[1])
+    if not (missing := {fault for fault in missing if fault not in error}):
+        break
+print(sorted(missing))
+"""
+
+
+@pytest.mark.long
+def test_the_models_notice_the_faults_of_0_5_0(tmp_path):
+    path = os.pathsep.join([str(sources("0.5.0", tmp_path)), str(ROOT / "tests")])
+    command = [sys.executable, "-P", "-c", HUNT, str(HUNTED_SEEDS), *FAULTS_OF_0_5_0]
+    assert subprocess.check_output(command, env=os.environ | {"PYTHONPATH": path}, text=True) == "[]\n"
