@@ -7,6 +7,7 @@
 
 The target `commands` is the state machine (commands/), and `proxy` compares the proxy with a node
 (tests/proxy/comparison/); each of their inputs is a seed, from `--seed` on.
+So are those of `recipes`, which checks locks and queues against models (tests/client/recipes/oracle/).
 
 The others are decoders. Without `--atheris` their inputs are made from a grammar (mutation.py). A find ends
 the run with status 1 and leaves the input in a file, to become a part of `corpus/` once it is understood.
@@ -33,6 +34,7 @@ CHUNK = 1_000
 SHOWN_BYTES = 120
 COMMANDS = "commands"
 PROXY = "proxy"
+RECIPES = "recipes"
 
 
 class Run:
@@ -126,7 +128,10 @@ def main() -> int:
         prog="python -m fuzz", description="Feed decoders and commands with bad input."
     )
     parser.add_argument(
-        "targets", nargs="*", metavar="TARGET", help="commands, proxy, or see targets.py (default: all)"
+        "targets",
+        nargs="*",
+        metavar="TARGET",
+        help="commands, proxy, recipes, or see targets.py (default: all)",
     )
     parser.add_argument("--inputs", type=int, help="inputs for each target")
     parser.add_argument("--seconds", type=float, help="seconds for each target (default: 20)")
@@ -139,7 +144,7 @@ def main() -> int:
     )
     given = parser.parse_args()
     targets = load_targets(given.atheris is not None)
-    unknown = set(given.targets) - {*targets, COMMANDS, PROXY}
+    unknown = set(given.targets) - {*targets, COMMANDS, PROXY, RECIPES}
     if unknown:
         parser.error(f"unknown target {min(unknown)}")
     chosen = [targets[name] for name in given.targets or targets if name in targets]
@@ -158,6 +163,10 @@ def main() -> int:
         from proxy.comparison import campaign
 
         sound = campaign.run_seeds(given.seed, given.inputs, seconds) and sound
+    if RECIPES in given.targets or not given.targets:
+        from client.recipes.oracle import campaign as recipes
+
+        sound = recipes.run_seeds(given.seed, given.inputs, seconds) and sound
     faulthandler.register(signal.SIGVTALRM, chain=True)  # its own end is that of the process
     for target in chosen:
         run = Run(target, given.seed)
