@@ -14,6 +14,7 @@ from kombu.transport import TRANSPORT_ALIASES
 from kombu.transport import redis as theirs
 
 from balsadb.redis import connection as ours
+from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu_poller import Poller
 from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, configure
@@ -34,7 +35,6 @@ class Channel(Taking):
 
     QoS = QoS
     _queue_bind = despite_limits(theirs.Channel._queue_bind)
-    _restore_unrecorded = despite_limits(theirs.Channel._restore)
     connection_class = Connection
     connection_class_ssl = SSLConnection
     socket_timeout = 60.0
@@ -54,7 +54,14 @@ class Channel(Taking):
         if self.ack_emulation:
             self.qos.restore_by_tag(message.delivery_tag, leftmost=leftmost)
         else:
-            self._restore_unrecorded(message, leftmost)
+            self._restore_unrecorded(message)
+
+    @despite_limits
+    def _restore_unrecorded(self, message: Any) -> None:
+        if isinstance(message._raw, Delivery):
+            self._put(message._raw.queue, {**message.serializable(), "redelivered": True})
+        else:
+            super()._restore(message)
 
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         options = self.connection.client.transport_options
@@ -106,6 +113,13 @@ class Transport(theirs.Transport):
         """Let an event loop wait for messages."""
         super().register_with_event_loop(connection, loop)
         self.cycle.attach(loop)
+
+    def _deliver(self, message: Any, queue: str) -> None:
+        """Deliver a message. One that kombu's own command has popped gets its tag here."""
+        is_broadcast = any(queue in channel.active_fanout_queues for channel in self.channels)
+        if not (is_broadcast or isinstance(message, Delivery)):
+            message = Delivery(message, queue)
+        super()._deliver(message, queue)
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         """Return the URL, with the password masked unless `include_password` is set."""

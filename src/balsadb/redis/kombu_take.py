@@ -27,10 +27,11 @@ import redis
 from kombu.transport import redis as theirs
 from kombu.utils.encoding import bytes_to_str
 from kombu.utils.json import loads
+from kombu.utils.uuid import uuid
 
 from balsadb.redis.kombu_acks import Acks
+from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM
-from balsadb.redis.kombu_unacked import Recorded
 
 REFUSED_SECONDS: Final = 10.0
 """How long a channel uses kombu's own commands after a refusal."""
@@ -42,12 +43,13 @@ HELD_SECONDS: Final = 0.1
 """What is left of a batch after this time goes back to its queue."""
 
 # KEYS: kombu's hash and index of records, then the lists. ARGV: the time, how many messages to take at most,
-# then each list's queue, or nothing if its consumer does not acknowledge. Returns the number of the first
-# list with messages, whether more may wait, and each message with its tag. A message that can't be recorded
-# has no tag, and is taken alone. So is any message while other lists have some, so that queues take turns.
+# a unique prefix for their tags, then each list's queue, or nothing if its consumer does not acknowledge.
+# Returns the number of the first list with messages, whether more may wait, and each message with its tag.
+# A message that can't be recorded has no tag, and is taken alone. So is any message while other lists have
+# some, so that queues take turns.
 #
-# A record names the queue and no exchange, since a worker that has not declared the exchange would drop the
-# message when it restores it. But copies of a message in several queues share a tag, so they need it.
+# A record has a new tag, and names the queue and no exchange (`kombu_delivery.py`). So any worker, also
+# kombu's own, restores just this copy, even if it has not declared the exchange.
 _TAKE: Final = f"""{ALLOW_OOM}local lists = {{unpack(KEYS, 3)}}
 local n = #lists
 lists[n + 1] = 0
@@ -55,7 +57,7 @@ local popped = redis.call('BRPOP', unpack(lists))
 if not popped then return nil end
 local i, message, left, room = 1, popped[2], tonumber(ARGV[2]), {TAKEN_BYTES_MAX}
 while lists[i] ~= popped[1] do i = i + 1 end
-local queue, taken, filled = ARGV[i + 2], {{i, 0}}, redis.pcall('EXISTS', unpack(lists, 1, n))
+local queue, taken, filled = ARGV[i + 3], {{i, 0}}, redis.pcall('EXISTS', unpack(lists, 1, n))
 if filled ~= 1 then left = 1 end
 while message do
 local ok, p = false, nil
@@ -65,13 +67,11 @@ if not ok then
 if #taken > 2 then redis.call('RPUSH', lists[i], message) else taken = {{i, 0, message, ''}} end
 break
 end
-local route = {{'', queue}}
-if redis.call('ZADD', KEYS[2], ARGV[1], p.delivery_tag) == 0 then
-route = {{p.delivery_info.exchange or '', p.delivery_info.routing_key or ''}}
-end
-redis.call('HSET', KEYS[1], p.delivery_tag, '[' .. message .. ',' .. cjson.encode(route):sub(2))
+local tag = ARGV[3] .. '-' .. left
+redis.call('ZADD', KEYS[2], ARGV[1], tag)
+redis.call('HSET', KEYS[1], tag, '[' .. message .. ',"",' .. cjson.encode(queue) .. ']')
 taken[#taken + 1] = message
-taken[#taken + 1] = p.delivery_tag
+taken[#taken + 1] = tag
 left, room = left - 1, room - #message
 popped = left > 0 and room > 0 and redis.call('BRPOP', lists[i], 0)
 message = popped and popped[2]
@@ -94,8 +94,6 @@ class Taking(theirs.Channel):
     _refusal = ""
     _batch = 1
     """How many messages the latest step could take."""
-    _score = 0.0
-    """The time with which that step recorded them."""
     _taken_at = -inf
 
     def __init__(self, *args: Any, **named: Any) -> None:
@@ -117,7 +115,7 @@ class Taking(theirs.Channel):
             return super().basic_get(queue, no_ack, **named)
         with self.conn_or_acquire() as client:
             try:
-                words = self._take_from(self._lists_of([queue]), set(), time(), 1)
+                words = self._take_from(self._lists_of([queue]), set(), 1)
                 reply = client.execute_command(*words)
             except redis.ResponseError as error:
                 self._note_refusal(error)
@@ -126,10 +124,13 @@ class Taking(theirs.Channel):
                 self._maybe_update_queues_expire(client, queue)
         if not reply:
             return None
-        payload = self._read_payload(reply[2], bytes_to_str(reply[3]))
+        payload = self._read_payload(queue, reply[2], bytes_to_str(reply[3]))
         message = self.Message(payload, channel=self)
         self.qos.append(message, message.delivery_tag)
         return message
+
+    def _get(self, queue: str) -> Delivery:
+        return Delivery(super()._get(queue), queue)
 
     def close(self) -> None:
         """Requeue the messages that were taken for the channel but not delivered, and close it."""
@@ -164,10 +165,10 @@ class Taking(theirs.Channel):
             for queue in queues
         ]
 
-    def _take_from(self, lists: list[tuple[str, str]], no_ack: set[str], now: float, count: int) -> list[Any]:
+    def _take_from(self, lists: list[tuple[str, str]], no_ack: set[str], count: int) -> list[Any]:
         keys = [*self.qos.keys, *[key for key, _ in lists]]
         queues = ["" if queue in no_ack else queue for _, queue in lists]
-        return ["EVAL", _TAKE, len(keys), *keys, now, count, *queues]
+        return ["EVAL", _TAKE, len(keys), *keys, time(), count, uuid(), *queues]
 
     @property
     def _wanted(self) -> int:
@@ -193,8 +194,8 @@ class Taking(theirs.Channel):
         self._sent, self._in_poll = what, self.client.connection
         lists = self._lists = self._lists_of(self._queue_cycle.consume(len(self.active_queues)))
         if what == "take":
-            self._batch, self._score = self._wanted, time()
-            words = self._take_from(lists, self._no_ack, self._score, self._batch)
+            self._batch = self._wanted
+            words = self._take_from(lists, self._no_ack, self._batch)
         else:
             words = ["BLMPOP", timeout or 0, len(lists), *[key for key, _ in lists], "RIGHT", "NOPOP"]
         self.client.connection.send_command(*words)
@@ -248,25 +249,24 @@ class Taking(theirs.Channel):
             self._give_back()
             return
         queue, message, tag = self.taken.popleft()
-        payload = self._read_payload(message, tag)
+        payload = self._read_payload(queue, message, tag)
         if tag and queue in self._no_ack:  # its consumer was replaced meanwhile
             self.qos.forget(tag)
-            payload = dict(payload)
         self.connection._deliver(payload, queue)
 
     def _give_back(self) -> None:
         while self.taken:
             if self.taken[-1][2]:
-                self.qos.restore_by_tag(self.taken.pop()[2], score=self._score)
+                self.qos.restore_by_tag(self.taken.pop()[2], was_delivered=False)
             else:
                 self.deliver_taken()
 
-    def _read_payload(self, message: bytes, tag: str) -> Any:
+    def _read_payload(self, queue: str, message: bytes, tag: str) -> Delivery:
         """Parse a message. An unreadable one is dropped, as by kombu, or else it would come back forever."""
         if not tag:
-            return loads(message)
+            return Delivery(loads(message), queue)
         try:
-            payload = Recorded(loads(message))
+            payload = Delivery(loads(message), queue, tag)
             self.Message(payload, channel=self)
         except Exception:
             self.qos.forget(tag)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import logging
+from time import time
 from typing import Any, Final
 
 from kombu.transport import redis as theirs
@@ -17,15 +18,15 @@ from kombu.utils.encoding import str_to_bytes
 from kombu.utils.json import dumps, loads
 from redis.exceptions import NoPermissionError
 
+from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM, despite_limits
 
 # KEYS: the hash and the index of records, then the lists to push onto. ARGV: the tag, the SHA-1 of the record
-# as it was read, the push command, the message, and perhaps its score in the index. A record that has changed
-# belongs to another delivery.
+# as it was read, the push command and the message. A record that has changed belongs to another delivery:
+# kombu's own workers use a tag again.
 _REQUEUE: Final = f"""{ALLOW_OOM}if redis.sha1hex(redis.call('HGET', KEYS[1], ARGV[1]) or '') ~= ARGV[2] then
 return 0
 end
-if ARGV[5] and tonumber(redis.call('ZSCORE', KEYS[2], ARGV[1]) or '') ~= tonumber(ARGV[5]) then return 0 end
 redis.call('HDEL', KEYS[1], ARGV[1])
 redis.call('ZREM', KEYS[2], ARGV[1])
 for i = 3, #KEYS do redis.call(ARGV[3], KEYS[i], ARGV[4]) end
@@ -34,15 +35,11 @@ return 1""".encode()
 _log: Final = logging.getLogger(__name__)
 
 
-class Recorded(dict[str, Any]):
-    """The payload of a message that was recorded as it was taken."""
-
-
 class QoS(theirs.QoS):
     """kombu's record of unacknowledged messages."""
 
     _vrestore_count: int
-    _append_in_two_steps = despite_limits(theirs.QoS.append)
+    _append_broadcast = despite_limits(theirs.QoS.append)
     _restore_with_watch = despite_limits(theirs.QoS.restore_by_tag)
 
     @property
@@ -52,10 +49,20 @@ class QoS(theirs.QoS):
 
     def append(self, message: Any, delivery_tag: str) -> None:
         """Note that a message is delivered, and record it unless that is done."""
-        if isinstance(message._raw, Recorded):
-            virtual.QoS.append(self, message, delivery_tag)
-        else:
-            self._append_in_two_steps(message, delivery_tag)
+        payload = message._raw
+        if not isinstance(payload, Delivery):
+            self._append_broadcast(message, delivery_tag)
+            return
+        if not payload.is_recorded:
+            self._record(payload, delivery_tag)
+        virtual.QoS.append(self, message, delivery_tag)
+
+    @despite_limits
+    def _record(self, payload: Delivery, tag: str) -> None:
+        with self.pipe_or_acquire() as pipe:
+            pipe.zadd(self.unacked_index_key, {tag: time()})
+            pipe.hset(self.unacked_key, tag, dumps([payload, "", payload.queue]))
+            pipe.execute()
 
     def ack(self, delivery_tag: str) -> None:
         """Remove the record of a message that is done. Only an event loop can read the reply later."""
@@ -77,6 +84,11 @@ class QoS(theirs.QoS):
             self.forget(delivery_tag)
         virtual.QoS.ack(self, delivery_tag)
 
+    def restore_unacked(self, client: Any = None) -> None:
+        """Requeue the delivered messages, except those whose acknowledgement may still be in flight."""
+        self._flush()
+        super().restore_unacked(client)
+
     def restore_visible(self, *args: Any, **named: Any) -> None:
         """Requeue the messages whose visibility timeout has passed."""
         calls, restore = self._vrestore_count, super().restore_visible
@@ -88,34 +100,33 @@ class QoS(theirs.QoS):
         despite_limits(attempt)()
 
     def restore_by_tag(
-        self, tag: str | bytes, client: Any = None, leftmost: bool = False, score: float = 0
+        self, tag: str | bytes, client: Any = None, leftmost: bool = False, was_delivered: bool = True
     ) -> None:
         """Move a recorded message to the front of its queue, or with `leftmost` to the back.
 
-        With `score`, only if it was recorded at that time: it may have been restored and taken again.
+        It is marked as redelivered if it `was_delivered`.
         """
         with self.channel.conn_or_acquire(client) as client:
             record = str_to_bytes(client.hget(self.unacked_key, tag) or b"")
-            lists, message = self._route(record) if record else ([], "")
+            lists, message = self._route(record, was_delivered) if record else ([], "")
             keys, push = self.keys + lists, "LPUSH" if leftmost else "RPUSH"
             digest = hashlib.sha1(record, usedforsecurity=False).hexdigest()
             try:
-                client.eval(
-                    _REQUEUE, len(keys), *keys, tag, digest, push, message, *([score] if score else [])
-                )
+                client.eval(_REQUEUE, len(keys), *keys, tag, digest, push, message)
             except NoPermissionError:
                 self._restore_with_watch(tag, client, leftmost)
 
-    def _route(self, record: bytes) -> tuple[list[str], str]:
+    def _route(self, record: bytes, was_delivered: bool) -> tuple[list[str], str]:
         """Return the keys of the lists that a record's message goes to, and the message to push."""
         try:
             payload, exchange, routing_key = loads(record)
         except Exception:
             _log.critical("Dropping an unreadable message: %r", record[:4096], exc_info=True)
             return [], ""
-        with contextlib.suppress(KeyError, TypeError):
-            payload["headers"]["redelivered"] = True
-            payload["properties"]["delivery_info"]["redelivered"] = True
+        if was_delivered:
+            with contextlib.suppress(KeyError, TypeError):
+                payload["headers"]["redelivered"] = True
+                payload["properties"]["delivery_info"]["redelivered"] = True
         channel = self.channel
         priority = channel._get_message_priority(payload, reverse=False)
         lists = [
