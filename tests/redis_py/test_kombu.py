@@ -9,8 +9,9 @@ import os
 import signal
 import threading
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
+from queue import Empty
 
 import pytest
 import redis
@@ -581,3 +582,19 @@ def test_queues_with_a_backlog_take_turns_task_by_task(kombu, url):
             next(hub.loop)
     hub.close()
     assert "".join(found) in ("ab" * 8, "ba" * 8)
+
+
+def test_an_idle_worker_without_an_event_loop_restores_the_messages_of_a_dead_one(kombu, url):
+    put(kombu, url, "orphans", ["x"])
+    die_with_a_message(kombu, url, "orphans")
+    with Redis.from_url(url) as client:
+        client.zadd("unacked_index", dict.fromkeys(client.zrange("unacked_index", 0, -1), 1))
+    found = []
+    with kombu.Connection(url) as connection:
+        connection.Consumer(
+            [kombu.Queue("orphans")], callbacks=[lambda body, _: found.append(body)]
+        ).consume()
+        for _ in range(3):  # the first take finds nothing
+            with suppress(Empty):
+                found or connection.transport.cycle.get(None, timeout=60)
+    assert found == ["x"]

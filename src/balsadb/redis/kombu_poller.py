@@ -8,6 +8,7 @@ instead, whenever a socket is readable and also by a timer.
 from __future__ import annotations
 
 import contextlib
+import logging
 import socket
 from collections.abc import Iterator
 from math import inf
@@ -17,12 +18,15 @@ from typing import Any, Final, TypeAlias
 
 from kombu.transport.redis import MultiChannelPoller
 from kombu.utils.eventio import READ
+from redis import ResponseError
 
 CHECK_SECONDS: Final = 0.1
 """How often a waiting worker lets its connections check for silence and send their retries."""
 
 Place: TypeAlias = tuple[Any, Any, str]
 """kombu's key for a polled connection: its channel, its client, and "BRPOP" or "LISTEN"."""
+
+_log: Final = logging.getLogger(__name__)
 
 
 def _waits(client: Any) -> bool:
@@ -138,8 +142,23 @@ class Poller(MultiChannelPoller):
             self.on_readable(source)
         else:
             channel, _, kind = source
-            channel.handlers[kind]()
+            try:
+                channel.handlers[kind]()
+            except Empty:
+                self._restore_while_idle()
+                raise
         return True
+
+    def _restore_while_idle(self) -> None:
+        """Requeue the messages of dead workers, without an event loop.
+
+        kombu does so only if a poll times out. Celery's polls are longer than a wait for a message, whose
+        empty reply ends them first.
+        """
+        try:
+            self.maybe_restore_messages()
+        except ResponseError as error:
+            _log.warning("The messages of dead workers can't be requeued: %s", error)
 
     def _register_BRPOP(self, channel: Any) -> None:
         if channel.taken:
