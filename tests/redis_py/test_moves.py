@@ -64,6 +64,42 @@ def test_a_subscriber_leaves_a_frozen_node(cluster, url, protocol):
             assert kinds(messages, 1) == [("message", b"news", b"yes")]
 
 
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.parametrize("command", ["subscribe", "psubscribe"])
+def test_a_first_subscription_that_is_lost_on_its_way_is_a_gap(cluster, url, protocol, command):
+    with Redis.from_url(url, **protocol) as client, client.pubsub() as messages:
+        messages.subscribe("old")
+        messages.unsubscribe("old")
+        assert len(kinds(messages, 2)) == 2
+        with frozen(cluster, messages.connection, until_elected=True):
+            getattr(messages, command)("news")
+            assert kinds(messages, 1) == [(command, b"news", 1)]
+            assert messages.connection.take_gap()
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_it_is_a_gap_with_asyncio_too(cluster, url, protocol):
+    async def listen():
+        async with twin.Redis.from_url(url, **protocol) as client, client.pubsub() as messages:
+            await messages.connect()
+            with frozen(cluster, messages.connection, until_elected=True):
+                await messages.subscribe("news")
+                assert (await messages.get_message(timeout=20))["type"] == "subscribe"
+                assert messages.connection.take_gap()
+
+    asyncio.run(listen())
+
+
+def test_a_move_before_the_first_subscription_is_no_gap(cluster, url):
+    with Redis.from_url(url, max_connections=1) as client, client.pubsub() as messages:
+        client.ping()
+        [connection] = client.connection_pool._available_connections
+        with frozen(cluster, connection, until_elected=True):
+            client.ping()
+        messages.subscribe("news")
+        assert not messages.connection._commands.has_gap
+
+
 def test_an_asyncio_subscriber_leaves_a_frozen_node(cluster, url):
     async def listen():
         async with twin.Redis.from_url(url) as client, client.pubsub() as messages:

@@ -7,13 +7,18 @@ app = Celery(broker="balsadb://db1:7001,db2:7001", backend="balsadb://db1:7001,d
 
 from __future__ import annotations
 
+import contextlib
 import re
+from collections import deque
 from collections.abc import Callable
 from functools import partial
+from time import monotonic
 from typing import Any
 
+from celery import states
 from celery.app.backends import BACKEND_ALIASES
 from celery.backends.redis import RedisBackend, ResultConsumer
+from kombu.utils.encoding import str_to_bytes
 from redis.client import PubSub
 
 import balsadb.redis.kombu  # noqa: F401  # the broker
@@ -23,13 +28,16 @@ from balsadb.redis.kombu_settings import OWN_SCHEMES, in_words_of_redis_py, load
 
 
 class Results(PubSub):
-    """A subscription to results, which reports when it has moved to another server."""
+    """A subscription to results, which reports confirmations, and when it has moved to another server."""
 
     connection: Any
 
-    def __init__(self, pool: Any, moved: Callable[[], None], **settings: Any) -> None:
+    def __init__(
+        self, pool: Any, moved: Callable[[], None], confirmed: Callable[[bytes], None], **settings: Any
+    ) -> None:
         super().__init__(pool, **settings)
         self._moved = moved
+        self._confirmed = confirmed
 
     def handle_message(self, response: Any, ignore_subscribe_messages: bool = False) -> Any:
         """Call `moved` once the new server has confirmed the subscription.
@@ -39,15 +47,46 @@ class Results(PubSub):
         """
         if self.connection is not None and self.connection.take_gap():
             self._moved()
+        if isinstance(response, list) and response[0] in (b"subscribe", "subscribe"):
+            self._confirmed(str_to_bytes(response[1]))
         return super().handle_message(response, ignore_subscribe_messages)
 
 
 class Consumer(ResultConsumer):
-    """Waits for results."""
+    """Waits for results.
+
+    Celery subscribes, and looks at the result's key without waiting for the confirmation. The two may go to
+    different nodes, and a slow one subscribes only after a result is published that the look has missed.
+    So a result that has not come soon after the confirmation is looked for once more.
+    """
+
+    def __init__(self, *args: Any, **named: Any) -> None:
+        super().__init__(*args, **named)
+        self._second_looks: deque[tuple[float, bytes]] = deque()  # when each is due, and at which key
+
+    def note_confirmation(self, key: bytes) -> None:
+        """Note that a node has confirmed the subscription to a result."""
+        self._second_looks.append((monotonic() + CHECK_SECONDS, key))
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Wait only briefly. Celery polls the socket itself, and meanwhile no silence would be noticed."""
         super().drain_events(CHECK_SECONDS if timeout is None else min(timeout, CHECK_SECONDS))
+        if keys := self._take_due_keys():
+            with self.reconnect_on_error():  # which subscribes again, and so brings new confirmations
+                self._look_again(keys)
+
+    def _take_due_keys(self) -> list[bytes]:
+        keys = []
+        with contextlib.suppress(IndexError):  # none is left, perhaps because of another thread
+            while self._second_looks[0][0] <= monotonic():
+                keys.append(self._second_looks.popleft()[1])
+        return [key for key in keys if key in self.subscribed_to]
+
+    def _look_again(self, keys: list[bytes]) -> None:
+        for stored in filter(None, self.backend.client.mget(keys)):
+            meta = self.backend.decode_result(stored)
+            if meta["status"] in states.READY_STATES:  # `on_message` would get any other state twice
+                self.on_state_change(meta, None)
 
 
 class Backend(RedisBackend):
@@ -58,8 +97,11 @@ class Backend(RedisBackend):
 
     def _create_client(self, **params: Any) -> Any:
         client = super()._create_client(**ConnectionPool.kinds.settle(None, params))  # there may be no URL
-        client.pubsub = partial(Results, client.connection_pool, self._fetch_missed)
+        client.pubsub = partial(Results, client.connection_pool, self._fetch_missed, self._note_confirmation)
         return client
+
+    def _note_confirmation(self, key: bytes) -> None:
+        self.result_consumer.note_confirmation(key)
 
     def _fetch_missed(self) -> None:
         """Read the awaited results, which may have been published while there was no subscription."""

@@ -113,6 +113,8 @@ class FailOver(Driver):
             goes_on = last != b"RESET" and (
                 connection.state.hears or not connection.is_idle or last == b"PING"
             )
+            if not self.is_listening:
+                connection.has_gap = False  # it was lost before the program began to listen
             self.is_listening = last in _LISTENING or (self.is_listening and goes_on)
             if connection.is_idle and not self._inbox:
                 connection.has_written = False

@@ -101,7 +101,7 @@ class FailoverConnection:
         self.failures = 0
         """Number of calls that got no reply in time."""
         self.has_gap = False
-        """Set when a connection was lost that had or was getting a subscription."""
+        """Set when a connection was lost that had a subscription, or commands that may add one."""
         self.pushed_bytes = 0
         """Total size of the messages received."""
         self._timeout = timeout
@@ -230,7 +230,7 @@ class FailoverConnection:
         """Make the client's cache safe, since invalidations may be lost."""
         self._forget_id()
         self.state.move()
-        self.has_gap = self.has_gap or self.state.hears or self._only_listens
+        self.has_gap = self.has_gap or self.state.hears or not self.is_idle
         if self._redirects:
             self.drop_queued()
         elif self.state.caches:
