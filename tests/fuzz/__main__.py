@@ -7,7 +7,8 @@
 
 The target `commands` is the state machine (commands/), and `proxy` compares the proxy with a node
 (tests/proxy/comparison/); each of their inputs is a seed, from `--seed` on.
-So are those of `recipes`, which checks locks and queues against models (tests/client/recipes/oracle/).
+So are those of `recipes`, which checks locks and queues against models (tests/client/recipes/oracle/),
+and of `celery`, which runs real workers (celery_setups/).
 
 The others are decoders. Without `--atheris` their inputs are made from a grammar (mutation.py). A find ends
 the run with status 1 and leaves the input in a file, to become a part of `corpus/` once it is understood.
@@ -35,6 +36,7 @@ SHOWN_BYTES = 120
 COMMANDS = "commands"
 PROXY = "proxy"
 RECIPES = "recipes"
+CELERY = "celery"
 
 
 class Run:
@@ -131,7 +133,7 @@ def main() -> int:
         "targets",
         nargs="*",
         metavar="TARGET",
-        help="commands, proxy, recipes, or see targets.py (default: all)",
+        help="commands, proxy, recipes, celery, or see targets.py (default: all)",
     )
     parser.add_argument("--inputs", type=int, help="inputs for each target")
     parser.add_argument("--seconds", type=float, help="seconds for each target (default: 20)")
@@ -144,7 +146,7 @@ def main() -> int:
     )
     given = parser.parse_args()
     targets = load_targets(given.atheris is not None)
-    unknown = set(given.targets) - {*targets, COMMANDS, PROXY, RECIPES}
+    unknown = set(given.targets) - {*targets, COMMANDS, PROXY, RECIPES, CELERY}
     if unknown:
         parser.error(f"unknown target {min(unknown)}")
     chosen = [targets[name] for name in given.targets or targets if name in targets]
@@ -167,6 +169,10 @@ def main() -> int:
         from client.recipes.oracle import campaign as recipes
 
         sound = recipes.run_seeds(given.seed, given.inputs, seconds) and sound
+    if CELERY in given.targets or not given.targets:
+        from fuzz.celery_setups import campaign as setups
+
+        sound = setups.run_seeds(given.seed, given.inputs, seconds) and sound
     faulthandler.register(signal.SIGVTALRM, chain=True)  # its own end is that of the process
     for target in chosen:
         run = Run(target, given.seed)

@@ -1,0 +1,60 @@
+"""The worker processes of a plan."""
+
+from __future__ import annotations
+
+import contextlib
+import multiprocessing
+import os
+import signal
+import time
+from collections.abc import Callable
+
+from fuzz.celery_setups.plan import Worker
+from fuzz.celery_setups.shop import Shop
+
+_FORKS = multiprocessing.get_context("forkserver")  # imports Celery once, and shares no connection
+_FORKS.set_forkserver_preload(["fuzz.celery_setups.shop", "celery.apps.worker", "celery.worker.consumer"])
+
+
+class Crew:
+    def __init__(self, shop: Shop, patience: float) -> None:
+        self._shop = shop
+        self._patience = patience
+        self._processes: dict[Worker, multiprocessing.process.BaseProcess] = {}
+
+    def wait(self, is_so: Callable[[], object], what: str) -> None:
+        """Wait for a condition. No worker may exit meanwhile."""
+        end = time.monotonic() + self._patience
+        while not is_so():
+            for worker, process in self._processes.items():
+                assert process.is_alive(), f"{worker.name} has exited with {process.exitcode}"
+            assert time.monotonic() < end, f"waited in vain until {what}"
+            time.sleep(0.05)
+
+    def start(self) -> None:
+        """Start the workers that are not running, and wait until they consume."""
+        for worker in self._shop.plan.workers:
+            if worker not in self._processes:
+                self._processes[worker] = _FORKS.Process(target=self._shop.work, args=[worker])
+                self._processes[worker].start()
+        signs = [self._shop.folder / f"ready-{process.pid}" for process in self._processes.values()]
+        self.wait(lambda: all(sign.exists() for sign in signs), "the workers are ready")
+
+    def stop(self, *workers: Worker) -> None:
+        """Shut workers down warmly: by default, all."""
+        stopping = {worker: self._processes[worker] for worker in workers or self._processes}
+        for process in stopping.values():
+            process.terminate()
+        for worker, process in stopping.items():
+            process.join(self._patience)
+            assert process.exitcode == 0, f"{worker.name} was told to stop; its status is {process.exitcode}"
+            del self._processes[worker]
+
+    def kill(self, *workers: Worker) -> None:
+        """Kill workers with their children: by default, all."""
+        for worker in workers or list(self._processes):
+            process = self._processes.pop(worker)
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.kill()  # it may not have its group yet
+            process.join()
