@@ -15,6 +15,8 @@ from urllib.parse import urlsplit
 
 URL = os.environ.get("REDIS_URL", "redis://127.0.0.1:7001")
 """Of the server, perhaps with a database."""
+CLUSTER_URL = os.environ.get("CLUSTER_URL", "")
+"""The same server as a `balsadb://` URL; empty if it is a Redis or a proxy."""
 SENTINELS = [
     (host, int(port)) for host, port in re.findall(r"([^,:]+):(\d+)", os.environ.get("SENTINELS", ""))
 ]

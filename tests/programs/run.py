@@ -44,7 +44,7 @@ inspect.iscoroutine(done) and asyncio.run(done)
 """
 
 
-def run(name: str, url: str) -> str | None:
+def run(name: str, url: str, cluster_url: str = "") -> str | None:
     """Run one program on an empty server; return what it said when it failed."""
     with redis.Redis.from_url(url) as server:
         server.flushdb() if url.count("/") > 2 else server.flushall()
@@ -52,7 +52,12 @@ def run(name: str, url: str) -> str | None:
         try:
             done = subprocess.run(
                 [sys.executable, "-c", START.format(name=name)],
-                env={**os.environ, "REDIS_URL": url, "PYTHONPATH": str(FOLDER.parent)},
+                env={
+                    **os.environ,
+                    "REDIS_URL": url,
+                    "CLUSTER_URL": cluster_url,
+                    "PYTHONPATH": str(FOLDER.parent),
+                },
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
@@ -66,15 +71,15 @@ def run(name: str, url: str) -> str | None:
         return output.read()
 
 
-def run_all(where: str, url: str, names: list[str]) -> int:
+def run_all(where: str, url: str, names: list[str], cluster_url: str = "") -> int:
     """Run programs one after another and say how each went; return how many failed."""
     failed = 0
     for name in names:
         began = time.monotonic()
-        problem = run(name, url)
+        problem = run(name, url, cluster_url)
         if problem is not None:  # some have races of their own: SAQ may take a new job for a lost one
             print(f"{where:8} {name:15} is tried again:\n{problem}", flush=True)
-            problem = run(name, url)
+            problem = run(name, url, cluster_url)
         failed += problem is not None
         seconds = time.monotonic() - began
         print(f"{where:8} {name:15} {seconds:5.1f} s  {problem or 'works'}", flush=True)
@@ -93,8 +98,9 @@ def run_on_both(names: list[str]) -> int:
         ThreadPoolExecutor() as pool,
     ):
         cluster.wait_ready()
+        cluster_url = f"balsadb://{','.join(cluster.servers)}"
         running = [
-            pool.submit(run_all, "BalsaDB", f"redis://{cluster.servers[0]}", names),
+            pool.submit(run_all, "BalsaDB", f"redis://{cluster.servers[0]}", names, cluster_url),
             pool.submit(run_all, "Redis", f"redis://127.0.0.1:{port}", sorted(set(names) - OF_MODULES)),
         ]
         return sum(done.result() for done in running)

@@ -1,12 +1,18 @@
-"""celery-redbeat: a schedule of Celery that is kept in Redis."""
+"""celery-redbeat: a schedule of Celery that is kept in Redis. At a cluster it is on `balsadb://`."""
 
 from celery import Celery
 from redbeat import RedBeatSchedulerEntry
 
-from programs.place import URL, eventually, running
+from programs.place import CLUSTER_URL, URL, eventually, running
 
-app = Celery("programs.use_redbeat", broker=URL, backend=URL)
-app.conf.update(redbeat_redis_url=URL, beat_max_loop_interval=1, redbeat_lock_timeout=5)
+url = CLUSTER_URL or URL
+app = Celery("programs.use_redbeat", broker=url, backend=url)
+app.conf.update(redbeat_redis_url=URL, beat_max_loop_interval=1, redbeat_lock_timeout=30)
+if CLUSTER_URL:
+    import balsadb.redis.celery
+
+    app.conf.redbeat_redis_url = "balsadb://"  # is only printed
+    app.redbeat_redis = balsadb.redis.Redis.from_url(url, decode_responses=True)
 
 
 @app.task
@@ -20,5 +26,6 @@ def main():
     with running("celery", "-A", "programs.use_redbeat", "beat", "-S", "redbeat.RedBeatScheduler"):
         with app.connection() as connection:
             queue = connection.SimpleQueue("celery")
-            assert queue.get(timeout=30).headers["task"] == "programs.use_redbeat.tick"
+            for _ in range(2):  # the lock is extended in between
+                assert queue.get(timeout=30).headers["task"] == "programs.use_redbeat.tick"
         eventually(lambda: RedBeatSchedulerEntry.from_key(entry.key, app=app).total_run_count)
