@@ -18,7 +18,7 @@ from operations_page import Block, read
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 PAGE = Path(__file__).parents[2] / "docs" / "redis-py.md"
-FIRST, ERRORS, CELERY, DJANGO, RQ = (
+FIRST, ERRORS, CELERY, REDBEAT, DJANGO, RQ = (
     "\n".join(block.lines)
     for block in read(PAGE.read_text())
     if isinstance(block, Block) and block.language == "python"
@@ -111,6 +111,11 @@ def test_celery_does_each_task_once_while_a_leader_is_killed(cluster, shell, tmp
     (tmp_path / "shop.py").write_text((CELERY + TASK).replace(SERVERS, ",".join(cluster.servers)))
     shell("-m", "celery", "-A", "shop", "worker", "--concurrency", "2", "--loglevel", "error")
     kill_leader_when_ready(cluster, shell(program=SELL))
+
+
+def test_redbeat_is_given_a_client_that_returns_text(shell):
+    require_package("celery")
+    assert ends(shell(program=REDBEAT + "\nprint(app.redbeat_redis.echo('text'))")) == "text\n"
 
 
 @pytest.mark.long
