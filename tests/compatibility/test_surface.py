@@ -13,6 +13,7 @@ from balsadb.client.core import call
 from compatibility import surface
 from compatibility.breaks import breaks
 from compatibility.releases import RELEASES
+from installed import ABILITIES
 
 LISTS = {path.stem: path for path in sorted(Path(__file__).with_name("surfaces").glob("*.txt"))}
 INSTEAD = {
@@ -31,7 +32,8 @@ def promised(version: str) -> list[str]:
     for old, new in INSTEAD.items() if version == "0.1.0" else ():
         assert old in text
         text = text.replace(old, new)
-    return text.splitlines()
+    has_proc = ABILITIES["/proc"]()  # from which the process metrics of every release come
+    return [line for line in text.splitlines() if has_proc or not line.startswith("metric process_")]
 
 
 @pytest.fixture(scope="module")

@@ -44,7 +44,7 @@ def decompressed(name: str, file: IO[bytes]) -> Stream:
         frame: Stream = lz4.frame.LZ4FrameFile(stream)
         return frame
     if envelope == _VALKEY_ZSTD:
-        return zstd.ZstdFile(stream, options=_ZSTD_WINDOW)
+        return _from_zstd(stream)
     if envelope.startswith(_VALKEY):
         raise UsageError(
             f"{name} is compressed by Valkey in a way that this BalsaDB does not know ({envelope.hex(' ')}). "
@@ -61,5 +61,10 @@ def _outer(file: IO[bytes]) -> Stream:
     if magic.startswith(_GZIP):
         return gzip.GzipFile(fileobj=file, mode="rb")
     if magic == _ZSTD or magic[1:] == _ZSTD_SKIPPED:
-        return zstd.ZstdFile(file, options=_ZSTD_WINDOW)
+        return _from_zstd(file)
     return file
+
+
+def _from_zstd(stream: Stream) -> Stream:
+    content: Stream = zstd.ZstdFile(stream, options=_ZSTD_WINDOW)
+    return content
