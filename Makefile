@@ -193,7 +193,7 @@ suites: $(TOOLS)
 
 # Fuzzes the state machine, the proxy, Celery and every decoder, each for SECONDS (default 20) or with INPUTS inputs,
 # starting at SEED. TARGET="commands peer_frames" selects some, and BUILD=native uses the compiled package.
-fuzz: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(if $(filter celery,$(or $(TARGET),celery)),$(TOOLS),$(TEST)))
+fuzz: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(if $(filter celery settings,$(or $(TARGET),celery)),$(TOOLS),$(TEST)))
 	PYTHONPATH=tests $(if $(filter native,$(BUILD)),$(NATIVE)/bin,$(BIN))/python -m fuzz $(TARGET) \
 		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(INPUTS),--inputs $(INPUTS)) $(if $(SEED),--seed $(SEED))
 

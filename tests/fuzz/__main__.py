@@ -5,10 +5,7 @@
     PYTHONPATH=tests python -m fuzz peer_frames --atheris   # guided by coverage, where atheris is installed
     PYTHONPATH=tests python -m fuzz commands --seconds 3600 --seed 5000
 
-The target `commands` is the state machine (commands/), and `proxy` compares the proxy with a node
-(tests/proxy/comparison/); each of their inputs is a seed, from `--seed` on.
-So are those of `recipes`, which checks locks and queues against models (tests/client/recipes/oracle/),
-and of `celery`, which runs real workers (celery_setups/).
+The inputs of the targets in `CAMPAIGNS` are seeds, from `--seed` on. CONTRIBUTING.md says what each tests.
 
 The others are decoders. Without `--atheris` their inputs are made from a grammar (mutation.py). A find ends
 the run with status 1 and leaves the input in a file, to become a part of `corpus/` once it is understood.
@@ -19,6 +16,7 @@ from __future__ import annotations
 import argparse
 import faulthandler
 import hashlib
+import importlib
 import signal
 import sys
 import time
@@ -33,10 +31,14 @@ HANG_SECONDS = 60
 processor time: a machine that sleeps, or a debugger, is no hang."""
 CHUNK = 1_000
 SHOWN_BYTES = 120
-COMMANDS = "commands"
-PROXY = "proxy"
-RECIPES = "recipes"
-CELERY = "celery"
+CAMPAIGNS = {
+    "commands": "fuzz.commands.campaign",
+    "proxy": "proxy.comparison.campaign",
+    "recipes": "client.recipes.oracle.campaign",
+    "settings": "redis_py.comparison.campaign",
+    "celery": "fuzz.celery_setups.campaign",
+}
+"""The targets whose inputs are seeds, each with the module that has its `run_seeds`."""
 
 
 class Run:
@@ -133,7 +135,7 @@ def main() -> int:
         "targets",
         nargs="*",
         metavar="TARGET",
-        help="commands, proxy, recipes, celery, or see targets.py (default: all)",
+        help=f"{', '.join(CAMPAIGNS)}, or see targets.py (default: all)",
     )
     parser.add_argument("--inputs", type=int, help="inputs for each target")
     parser.add_argument("--seconds", type=float, help="seconds for each target (default: 20)")
@@ -146,7 +148,7 @@ def main() -> int:
     )
     given = parser.parse_args()
     targets = load_targets(given.atheris is not None)
-    unknown = set(given.targets) - {*targets, COMMANDS, PROXY, RECIPES, CELERY}
+    unknown = set(given.targets) - {*targets, *CAMPAIGNS}
     if unknown:
         parser.error(f"unknown target {min(unknown)}")
     chosen = [targets[name] for name in given.targets or targets if name in targets]
@@ -157,22 +159,10 @@ def main() -> int:
     seconds = given.seconds if given.seconds or given.inputs else 20.0
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     sound = True
-    if COMMANDS in given.targets or not given.targets:
-        from fuzz.commands.campaign import run_seeds  # not before atheris has seen the imports
-
-        sound = run_seeds(given.seed, given.inputs, seconds)
-    if PROXY in given.targets or not given.targets:
-        from proxy.comparison import campaign
-
-        sound = campaign.run_seeds(given.seed, given.inputs, seconds) and sound
-    if RECIPES in given.targets or not given.targets:
-        from client.recipes.oracle import campaign as recipes
-
-        sound = recipes.run_seeds(given.seed, given.inputs, seconds) and sound
-    if CELERY in given.targets or not given.targets:
-        from fuzz.celery_setups import campaign as setups
-
-        sound = setups.run_seeds(given.seed, given.inputs, seconds) and sound
+    for name in given.targets or CAMPAIGNS:
+        if name in CAMPAIGNS:
+            campaign = importlib.import_module(CAMPAIGNS[name])  # not before atheris has seen the imports
+            sound = campaign.run_seeds(given.seed, given.inputs, seconds) and sound
     faulthandler.register(signal.SIGVTALRM, chain=True)  # its own end is that of the process
     for target in chosen:
         run = Run(target, given.seed)
