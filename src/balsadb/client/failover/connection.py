@@ -109,7 +109,7 @@ class FailoverConnection:
         self._sharing = sharing
         self._owner = owner
         self._identity = state.identity()
-        self.replies = Replies()
+        self.replies = Replies(is_of_proxy=sharing is not None)
         self._now = 0.0
         self._transaction: Transaction | None = None
         self._wrong_passwords = 0

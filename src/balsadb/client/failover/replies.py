@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.client.core.call import Call
+from balsadb.client.failover.role import TELL_ROLE, as_primary
 from balsadb.client.protocol.encoding import Kind
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.protocol.reply import ErrorReply
@@ -40,7 +41,8 @@ class Pending:
 class Replies:
     """The queue of a client's unanswered commands, and the output that is ready."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_of_proxy: bool) -> None:
+        self._is_of_proxy = is_of_proxy
         self.due: deque[Pending] = deque()
         self.ready: list[bytes] = []
         """Whole replies and messages."""
@@ -72,7 +74,10 @@ class Replies:
             return None
         pending = due.popleft()
         self.reads -= pending.holds_writes
-        self.bytes -= pending.call.command.size
+        call = pending.call
+        self.bytes -= call.command.size
+        if self._is_of_proxy and call.error is None and call.command.name in TELL_ROLE:
+            call.reply = as_primary(call.command.name, call.reply)
         return pending
 
     def push(self, message: bytes) -> None:
