@@ -137,6 +137,19 @@ def test_an_acknowledgement_whose_reply_was_lost_can_be_repeated(client):
     play(client, program)
 
 
+def test_a_dead_letter_is_not_taken_for_an_acknowledged_job(client, rival):
+    async def program():
+        _, job = await taken(client, attempts=1)
+        client.suffer(STALLED, 100)
+        with pytest.raises(OutcomeUnknown):
+            await client.call(job.ack)
+        assert await rival.call(rival.queue("q", attempts=1).get, 0) is None
+        with pytest.raises(OutcomeUnknown, match="is gone"):
+            await client.call(job.ack)
+
+    play(client, program)
+
+
 @pytest.mark.parametrize("again", [False, True])
 @pytest.mark.parametrize("fails", [False, True])
 def test_a_block_may_release_and_acquire_again(client, lease, again, fails):

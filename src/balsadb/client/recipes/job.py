@@ -14,7 +14,7 @@ from balsadb.client.protocol.encoding import to_text
 from balsadb.client.protocol.operations import Operation, ask
 from balsadb.client.recipes.renewal import is_short, renew
 from balsadb.client.recipes.steps import EXEMPT, NOW, AnyClerk, InSteps, Managed, Steps, milliseconds
-from balsadb.errors import ClientError, LeaseLost, NotApplied, UsageError
+from balsadb.errors import ClientError, LeaseLost, NotApplied, OutcomeUnknown, UsageError
 
 T = TypeVar("T")
 
@@ -115,7 +115,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
             raise
         if reply != _DONE:
             self._possible_acks -= 1
-            if not (reply == _GONE and self._possible_acks):
+            if not self._is_acknowledged(reply):
                 raise self._lost()
         self._outcome = _ACKNOWLEDGED
         self._stop()
@@ -193,12 +193,22 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         """Raise the error for a reply that refuses a change. It may reveal how an earlier call has ended."""
         if reply == _DONE:
             return
-        if reply == _GONE and self._possible_acks:
+        if self._is_acknowledged(reply):
             self._outcome = _ACKNOWLEDGED
         elif reply == _RETURNED:
             self._outcome = _PUT_BACK
         self._check_open()
         raise self._lost()
+
+    def _is_acknowledged(self, reply: int) -> bool:
+        """Tell whether a refusal is due to an earlier `ack`. Raises `OutcomeUnknown` if it may be."""
+        if reply != _GONE or not self._possible_acks:
+            return False
+        if self._outcome == _ACKNOWLEDGED or (time.monotonic() < self.ends_at and not self._wants_retry):
+            return True
+        raise OutcomeUnknown(
+            f"job {to_text(self.id)} is gone: by an earlier ack, or by another consumer after its time"
+        )
 
     def _check_open(self) -> None:
         if self._outcome:

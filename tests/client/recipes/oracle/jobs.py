@@ -127,6 +127,7 @@ class Delivery:
         self.is_in_doubt = False
         """Whether a call that shortens the lease may still be on its way."""
         self.tried = set()
+        self.first_ack = inf
         self.outcome = None
 
     def is_promised(self):
@@ -148,6 +149,9 @@ class Delivery:
     async def steps(self, count):
         for _ in range(count):
             await self.model.chance.choice([self.pause] * 3 + [self.extend, self.ack, self.retry])()
+
+    async def call(self, method, *arguments):
+        return await self.model.call(self.client, method, *arguments, doubted_since=self.first_ack)
 
     async def pause(self):
         await self.client.sleep(self.model.some_time())
@@ -171,8 +175,9 @@ class Delivery:
             if fails:
                 raise Boom
 
+        running = self.client.within(self.job, body)
         result = await model.observe(
-            self.client, ("with", self.job.value), self.client.within(self.job, body)
+            self.client, ("with", self.job.value), running, doubted_since=self.first_ack
         )
         if not left:
             self.check(result, self.is_promised(), may_be_misuse=bool(self.tried))
@@ -187,6 +192,8 @@ class Delivery:
         """Note that the consumer lets go of the job. Return whether it was promised until now."""
         was_promised = self.is_promised()
         self.tried.add(action)
+        if action == "ack":
+            self.first_ack = min(self.first_ack, self.model.world.now)
         self.record.may_be_acked |= action == "ack" and self.outcome != "retry"
         return was_promised
 
@@ -199,7 +206,7 @@ class Delivery:
 
     async def ack(self):
         was_promised = self.begin("ack")
-        self.acked(await self.model.call(self.client, self.job.ack), was_promised)
+        self.acked(await self.call(self.job.ack), was_promised)
 
     def acked(self, result, was_promised):
         self.check(result, was_promised, may_be_misuse="retry" in self.tried)
@@ -215,7 +222,7 @@ class Delivery:
         self.begin("retry")
         if record.delivery is self:
             record.not_before, record.due = -inf, inf
-        result = await model.call(self.client, self.job.retry, delay)
+        result = await self.call(self.job.retry, delay)
         self.check(result, was_promised, may_be_misuse="ack" in self.tried)
         if result.error is None:
             assert self.outcome != "ack", "an acknowledged job is returned"
@@ -229,7 +236,7 @@ class Delivery:
         was_promised = self.is_promised()
         if not self.in_block:
             self.promised = min(self.promised, model.world.now + seconds)
-        result = await model.call(self.client, self.job.extend, seconds)
+        result = await self.call(self.job.extend, seconds)
         self.check(result, was_promised, may_be_misuse=bool(self.tried))
         if result.error is None:
             assert self.outcome is None, "a settled job is extended"

@@ -1,6 +1,7 @@
 """What the models of all recipes share: clients with random outages, workers, and a database that fills."""
 
 import asyncio
+from math import inf
 from typing import NamedTuple
 
 from balsadb.errors import CommandError, LeaseLost, NotApplied, OutcomeUnknown, UsageError
@@ -94,13 +95,15 @@ class Scenario:
     def some_time(self):
         return self.unit * self.chance.choice([0, 0, 0.05, 0.3, 0.7, 0.95, 1.2, 2.5])
 
-    async def call(self, client, method, *arguments, adds=False):
-        """Call a method. Only one that `adds` data may lack room, and only one in an outage a server."""
+    async def call(self, client, method, *arguments, **options):
+        """Call a method, and `observe` it."""
         return await self.observe(
-            client, (method.__name__, *arguments), client.call(method, *arguments), adds
+            client, (method.__name__, *arguments), client.call(method, *arguments), **options
         )
 
-    async def observe(self, client, what, running, adds=False):
+    async def observe(self, client, what, running, adds=False, doubted_since=inf):
+        """Only a call that `adds` data may lack room. Only an outage during a call leaves it in doubt, or one
+        since `doubted_since` if it depends on an earlier call."""
         began = self.world.now
         self.world.note(self.name_of(client), *what)
         try:
@@ -112,5 +115,7 @@ class Scenario:
             assert result.error.code == "OOM", f"an error reply: {result.error}"
             assert adds, f"{what[0]} fails for lack of room"
             assert self.world.was_full(began), "no room in a database that is not full"
-        assert client.trouble(began) or not result.is_unreachable, "a call fails without an outage"
+        assert client.trouble(min(began, doubted_since)) or not result.is_unreachable, (
+            "a call fails without an outage"
+        )
         return result
