@@ -5,6 +5,7 @@ import redis
 
 from balsadb.testing import LocalCluster
 from local_proxy import local_proxy
+from proxy.wire import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -29,3 +30,15 @@ def test_info_role_and_hello_of_a_follower_become_those_of_a_primary():
                     assert role_in_hello(client) == "master"
                     text = "\r\nrole:slave\r\n"
                     assert client.pipeline(False).echo(text).info("server").execute()[0] == text
+
+
+def test_a_client_that_begins_with_hello_is_connected_to_the_leader():
+    def role_of_its_node():
+        with redis.Redis("127.0.0.1", proxy.port, protocol=3) as client:
+            return client.info("raft")["raft_role"]
+
+    with LocalCluster(nodes=3, settings={"election_timeout_ms": 2_000}) as cluster:
+        leader = cluster.servers[cluster.wait_leader() - 1]
+        with local_proxy(sorted(cluster.servers, key=lambda server: server == leader)) as proxy:
+            eventually(lambda: proxy.metric("members") == 3)
+            eventually(lambda: [role_of_its_node() for _ in range(5)] == ["leader"] * 5)

@@ -817,12 +817,12 @@ class ClerkCore:
                 self._use(preferred)
 
     def _preferred(self) -> Address | None:
-        """Return the leader, if this core may move to it."""
-        if not self._members or not self.options.prefer_leader or self.pinned or self.listening:
+        """Return the leader, if this core may move to it. Before it has a connection, nothing pins it."""
+        if not self._members or not self.options.prefer_leader or self.listening:
             return None
         leader = self._members[0]
         may_move = leader not in self._shut_out and self.server_selector.may_move_to(leader, self._now)
-        return leader if may_move else None
+        return leader if may_move and not (self.pinned and self._current) else None
 
     def _change_shard(self) -> bool:
         """Leave a shard that does not have the database, once the calls in flight there have ended."""
