@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import gc
-
 import pytest
 import redis
 
@@ -30,8 +28,11 @@ def app(request, url):
         while messages.subscribed:
             messages.get_message(timeout=0.1)
         yield app
-        gc.collect()  # results unsubscribe as they are freed
+        # A result unsubscribes as it is freed, and after a failed test would retry at nodes that are gone.
+        app.backend.result_consumer.subscribed_to.clear()
         app.backend.result_consumer.stop()
+        app.backend.result_consumer._pubsub = None
+        app.backend.client.connection_pool.disconnect()
 
 
 def finisher(app, *results, then=lambda: None):
