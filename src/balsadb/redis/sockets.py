@@ -82,10 +82,11 @@ class Driver(Base):
         settings["health_check_interval"] = 0  # heartbeats replace health checks
         self._options = ClerkOptions(
             connect_timeout=settings["socket_connect_timeout"],
-            discover="path" not in settings,  # a Unix socket may be all that this client is allowed to use
             calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
         )
+        if "path" in settings:  # a Unix socket may be all that this client is allowed to use
+            self._options = replace(self._options, discover=False)
         self._begin()
         super().__init__(**settings)
 
