@@ -334,7 +334,7 @@ def test_a_cluster_that_is_looked_for_at_the_usual_ports_need_not_have_all_of_th
     with FakeNode(1, role=b"leader") as one:
         one.lists = {b"voters": [1]}
         told_of(one)
-        monkeypatch.setattr("balsadb.client.config.servers.DEFAULT_SERVERS", f"{one.server},{NO_SERVER}")
+        monkeypatch.setattr("balsadb.client.config.resolution.DEFAULT_SERVERS", f"{one.server},{NO_SERVER}")
         status, out, _ = run("doctor")
         assert (status, "does not answer" in out) == (0, False)
         assert NO_SERVER not in run("status")[1]

@@ -22,7 +22,7 @@ from e2e.load import wait_until
 from e2e.shard_tools import page_of, split, status_of
 from local_proxy import local_proxy
 
-PASSWORD = "a password"
+PASSWORD = "five quick zebras jump"
 
 
 @contextlib.contextmanager

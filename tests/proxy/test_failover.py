@@ -238,8 +238,9 @@ def test_a_frozen_leader_is_only_a_pause_and_a_lost_majority_is_an_error():
 
         cluster.kill(leader % 3 + 1)
         wire.send("INCR n")
-        with pytest.raises(urllib.error.HTTPError, match="503"):
+        with pytest.raises(urllib.error.HTTPError, match="503") as unready:
             urllib.request.urlopen(f"{proxy.http}/readyz")
+        unready.value.close()
         assert wire.read().startswith((b"-CLUSTERDOWN ", b"-UNKNOWN "))
         assert proxy.metric("failures_total") == 1
         cluster.resume(leader)

@@ -96,7 +96,9 @@ def test_a_large_reply_is_gone_when_its_session_has_forgotten_it(newest):
     note.size = HELD_REPLY_BYTES_MAX + 1
     newest.ran(note)
     assert not note.has_source
-    assert sys.getrefcount(note) == 2
+    unshared = object()  # what a local variable and an argument count depends on the version of Python
+    counts = sys.getrefcount(note), sys.getrefcount(unshared)
+    assert counts[0] == counts[1]
 
 
 def test_a_note_that_its_session_forgot_still_serves_a_checkpoint_that_has_it(newest):
