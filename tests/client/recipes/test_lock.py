@@ -392,3 +392,30 @@ def test_a_clerk_that_is_closed_with_a_lock(servers, other):
     with BlockingClerk(servers) as clerk:
         clerk.lock("l", ttl=0.5).acquire()
     assert other.lock("l").acquire(timeout=3)
+
+
+def test_a_block_that_another_thread_ends_leaves_the_next_holders_lease(clerk, other):
+    lock = clerk.lock("l", ttl=60)
+    with ThreadPoolExecutor(1) as first, ThreadPoolExecutor(1) as second:
+        first.submit(lock.__enter__).result()
+        first.submit(lock.release).result()
+        second.submit(lock.__enter__).result()
+        lock.__exit__(None, None, None)
+        assert other.lock("l").locked()
+        second.submit(lock.__exit__, None, None, None).result()
+    assert not other.lock("l").locked()
+
+
+def test_a_block_releases_what_a_helper_task_has_released_and_acquired_for_it(servers):
+    async def let_others_in(lock):
+        await lock.release()
+        await lock.acquire()
+
+    async def main():
+        async with Clerk(servers) as clerk:
+            async with clerk.lock("l", ttl=60) as lock:
+                await asyncio.gather(let_others_in(lock))
+                assert lock.held
+            assert not await lock.locked()
+
+    asyncio.run(main())

@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Callable
 from typing import Final, NamedTuple, Self
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 _NUMBERS: Final = itertools.count()
 
@@ -56,13 +56,18 @@ class Holds:
         self._holds: list[Hold] = []
         self._blocks: list[Block] = []
         self._acquirers: WeakSet[object] = WeakSet()
+        self._helping: WeakKeyDictionary[object, Block] = WeakKeyDictionary()
+        """For a caller that has released the hold of another's block, that block."""
 
     def __reduce__(self) -> tuple[type[Self], tuple[()]]:
         """Pickle nothing: a lease stays with the process that acquired it."""
         return type(self), ()
 
     def add(self, hold: Hold, begins_block: bool) -> None:
-        """Record an acquisition."""
+        """Record an acquisition. A helper that has released a block's hold acquires for that block again."""
+        helped = None if hold.caller is None else self._helping.pop(hold.caller, None)
+        if helped is not None and helped in self._blocks and not begins_block:
+            hold.caller = helped.caller
         self._holds.append(hold)
         if hold.caller is not None:
             self._acquirers.add(hold.caller)
@@ -76,6 +81,12 @@ class Holds:
         except ValueError:
             return False
         return True
+
+    def note_release(self, hold: Hold, caller: object) -> None:
+        """Record who has released a hold."""
+        block = next((block for block in reversed(self._here()[1]) if block.covers(hold)), None)
+        if block is not None and caller is not None and caller is not block.caller:
+            self._helping[caller] = block
 
     def find(self, caller: object, to_release: bool = False) -> Hold | None:
         """Return the caller's latest hold, or else the latest that it may handle for another caller.
@@ -93,13 +104,15 @@ class Holds:
     def end_block(self, caller: object) -> Hold | None:
         """End the caller's innermost block, and return the hold to release, if any is left.
 
-        Exit stacks and fixtures may end a block that another caller began, or that `acquire` began.
+        Exit stacks and fixtures may end a block that another caller began, or that `acquire` began. Which
+        one they mean is unknown, so one without a valid lease goes first: no block at work loses its lease.
         """
         holds, blocks = self._here()
         own = [block for block in blocks if block.caller is caller]
         if not own and (not blocks or any(hold.caller is caller for hold in holds)):
             return self.find(caller, to_release=True)
-        block = (own or blocks)[-1]
+        idle = [one for one in blocks if not any(one.covers(hold) and hold.is_sure for hold in holds)]
+        block = (own or idle[:1] or blocks)[-1]
         self._blocks.remove(block)
         return next((hold for hold in reversed(holds) if block.covers(hold)), None)
 

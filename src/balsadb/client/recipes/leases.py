@@ -174,6 +174,7 @@ class LeasedSlots(Managed[AnyClerk]):
         hold = self._holds.find(caller, to_release=True)
         if hold is None or not self._holds.remove(hold):
             raise self._not_held()
+        self._holds.note_release(hold, caller)
         yield from self._give_back(hold)
 
     def _give_back(self, hold: Hold) -> Steps[None]:
