@@ -1,11 +1,13 @@
 """FT.AGGREGATE and its cursors."""
 
 import datetime
+import hashlib
 import shlex
 
 import pytest
 
 from balsadb.kv.search.aggregation import values
+from balsadb.kv.search.aggregation.functions import FUNCTIONS
 
 
 @pytest.fixture
@@ -155,3 +157,11 @@ def test_a_cursor_belongs_to_its_user_and_ends_when_idle_or_deleted(sales):
     sales.batch()
     assert "Cursor not found" in sales.read(f"FT.CURSOR READ i {brief}")
     assert [sales.read(f"FT.CURSOR DEL i {long}")[:11] for _ in range(2)] == ["+OK", "-ERR Cursor"]
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"), [(b"lower", "62b2b905689da2ae"), (b"upper", "8aabc5e3b8d5cd03")]
+)
+def test_every_python_changes_the_case_of_letters_alike(name, expected):
+    letters = " ".join(map(chr, [*range(0xD800), *range(0xE000, 0x20000)])).encode()
+    assert hashlib.sha256(FUNCTIONS[name][0](letters)).hexdigest()[:16] == expected

@@ -19,6 +19,10 @@ PIECES_MAX: Final = 65_536
 _DAY: Final = 86_400
 _SECONDS_MAX: Final = 253_402_300_800
 _DIRECTIVE: Final = re.compile(rb"%(.?)", re.DOTALL)
+_OLDER_LETTERS: Final = re.compile(
+    "[^\u019b\u0264\u1c89\u1c8a\ua7cb-\ua7cd\ua7da-\ua7dc\U00010d50-\U00010d85]+"
+)
+"""All but the letters that have another case only in a newer Unicode than that of Python 3.11."""
 
 
 def is_true(value: Value) -> bool:
@@ -110,7 +114,8 @@ def _of_letters(change: Callable[[str], str]) -> Callable[[Value], Value]:
         if not isinstance(value, bytes):
             return None
         _check_string(len(value))
-        return change(value.decode(errors="surrogateescape")).encode(errors="surrogateescape")
+        text = _OLDER_LETTERS.sub(lambda found: change(found[0]), value.decode(errors="surrogateescape"))
+        return text.encode(errors="surrogateescape")
 
     return run
 
