@@ -31,6 +31,8 @@ SHORT_ENDS = [
     wrapped(in_base64(50), 64).translate(None, b"=+/"),
     wrapped(in_base64(56), 64).translate(bytes.maketrans(b"+/", b"-_")),
     wrapped(secret(32).hex(), 60),
+    wrapped(secret(33).hex(), 64),
+    wrapped(base64.b32encode(secret(48)).decode(), 76),
 ]
 
 
@@ -74,7 +76,15 @@ def test_three_lines_are_refused_with_their_cause(size):
 def test_an_old_and_a_new_password_are_both_valid(lines):
     said = []
     found = read_passwords("\n".join(lines).encode(), "the file", said.append)
-    assert (found, count_passwords(found), said) == (tuple(line.encode() for line in lines), 2, [])
+    assert (found, count_passwords(found)) == (tuple(line.encode() for line in lines), 2)
+    assert [sentence for sentence in said if "wrapped" in sentence] == []
+
+
+@pytest.mark.parametrize(("other", "cautions"), [("---", 1), ("EOF", 1), (secret(32, 1).hex(), 0)])
+def test_a_weak_line_beside_a_strong_one_gets_a_caution(other, cautions):
+    said = []
+    read_passwords(f"{other}\n{secret(32).hex()}\n".encode(), "the file", said.append)
+    assert ["can be guessed" in sentence for sentence in said] == [True] * cautions
 
 
 @pytest.mark.parametrize(

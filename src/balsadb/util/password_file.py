@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.errors import UsageError
-from balsadb.util.password_strength import looks_wrapped
+from balsadb.util.password_strength import can_be_guessed, looks_wrapped
 from balsadb.util.text_file import plain, read_secret
 
 PASSWORD_VARIABLE: Final = "BALSADB_PASSWORD"
@@ -67,7 +67,11 @@ def read_passwords(
         raise UsageError(
             f"{what}: each line is a password, so there can be no comment; remove the line with #"
         )
-    return _unwrapped(passwords, what, caution) if looks_wrapped(passwords) else passwords
+    if looks_wrapped(passwords):
+        return _unwrapped(passwords, what, caution)
+    if len(set(map(can_be_guessed, passwords))) > 1 and not any(one.startswith(b"#") for one in passwords):
+        caution(f"{what}: each of its two lines is a password by itself, and one of them can be guessed")
+    return passwords
 
 
 def _unwrapped(lines: tuple[bytes, ...], what: str, caution: Callable[[str], object]) -> tuple[bytes, ...]:

@@ -11,9 +11,11 @@ BITS_MIN: Final = 60
 """A node delays wrong passwords of `default`, but answers tens of thousands a second."""
 
 _WRAPPED: Final = re.compile(
-    # openssl and base64, which may be followed by `tr` to get other characters or to remove the padding
-    rb"(?![0-9a-f]{64}\n)(?:(?:[\w+/-]{64}\n)+|(?:[\w+/-]{76}\n)+)(?:(?:[A-Za-z0-9+/]{4})+|[\w+/-]*=|[\w+/-]*==)"
+    # openssl, base64 and base32, perhaps followed by `tr` to get other characters or to remove the padding
+    rb"(?![0-9a-f]{64}\n)(?:(?:[\w+/-]{64}\n)+|(?:[\w+/-]{76}\n)+)"
+    rb"(?:(?:[A-Za-z0-9+/]{4})+|[\w+/-]*=+)"
     rb"|(?:[0-9a-f]{60}\n)+(?:[0-9a-f]{2})+"  # xxd -p
+    rb"|(?:[0-9a-f]{64}\n)+(?:[0-9a-f]{2}){1,3}"  # fold
     rb"|(?![0-9a-f]{64}\n)(?:[\w+/-]{54,76}\n)+[\w+/-]{1,6}"
 )
 _COMMON: Final = re.compile(
