@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import pickle
 import socket
 
 import pytest
@@ -11,7 +13,7 @@ import redis.asyncio
 
 import balsadb.redis.asyncio
 from balsadb import UsageError
-from balsadb.redis import Connection, ConnectionPool, Redis, SSLConnection
+from balsadb.redis import BlockingConnectionPool, Connection, ConnectionPool, Redis, SSLConnection
 from balsadb.testing import LocalCluster
 from installed import require_package
 from redis_py.comparison.places import observe
@@ -78,6 +80,12 @@ def test_a_contradiction_is_refused_by_name(make, name):
 
 def test_arguments_may_be_positional_as_in_redis_py():
     assert seen(Redis("db1", 7001, 2, "secret"), "db", "password") == (2, "secret")
+    pool = BlockingConnectionPool(5, 2, host="db1")
+    assert (pool.max_connections, pool.timeout) == (5, 2)
+
+
+def test_ssl_may_be_the_text_of_a_variable_as_in_redis_py():
+    assert [seen(Redis("db1", ssl=text), "tls") for text in ("", "True")] == [(False,), (True,)]
 
 
 def test_a_copy_of_the_settings_with_another_port_means_that_port():
@@ -88,6 +96,72 @@ def test_a_copy_of_the_settings_with_another_port_means_that_port():
 def test_a_pool_that_cannot_get_failover_is_named():
     with pytest.warns(RuntimeWarning, match="connection_pool: with this SentinelConnectionPool"):
         redis.Sentinel([("127.0.0.1", 1)]).master_for("mymaster", redis_class=Redis)
+
+
+class FindsItsPort(redis.Connection):
+    def connect(self):
+        self.port = 7005
+        super().connect()
+
+
+class CallsItsBase(redis.Connection):
+    def __init__(self, **settings):
+        redis.Connection.__init__(self, **settings)
+
+
+@pytest.mark.parametrize("kind", [FindsItsPort, CallsItsBase])
+def test_a_class_that_cannot_run_on_top_of_failover_stays_as_it_is(kind):
+    for make in (
+        ConnectionPool,
+        lambda **given: Redis(connection_pool=redis.ConnectionPool(**given)).connection_pool,
+    ):
+        with pytest.warns(RuntimeWarning, match=f"connection_class: with this {kind.__name__}"):
+            assert type(make(host="db1", port=7001, connection_class=kind).make_connection()) is kind
+
+
+@pytest.mark.parametrize("password", ["plain", "a/b+c", "a@b:c", "123?b"])
+def test_the_backend_prints_no_password(password):
+    require_package("celery")
+    import celery
+
+    import balsadb.redis.celery  # noqa: F401
+
+    with celery.Celery(backend=f"balsadb://me:{password}@db1:7001/1", set_as_current=False, fixups=[]) as app:
+        assert app.backend.as_uri() == "balsadb://me:**@db1:7001/1"
+        assert seen(app.backend.client, "password", "servers") == (password, (("db1", 7001),))
+        app.backend.url = f"balsadb://db1/1?password={password}&protocol=2"
+        assert app.backend.as_uri() == "balsadb://db1/1?password=**&protocol=2"
+
+
+class Provider(redis.UsernamePasswordCredentialProvider):
+    def __init__(self):
+        super().__init__("me", "provided")
+
+
+def test_what_celery_shows_of_a_list_of_brokers_is_json_without_passwords():
+    require_package("kombu")
+    import kombu
+    from kombu.utils.url import maybe_sanitize_url
+
+    import balsadb.redis.kombu  # noqa: F401
+
+    ours = f"balsadb://:hidden@a:1,b:2/3?heartbeat=10&credential_provider={__name__}:Provider"
+    connection = kombu.Connection(f"redis://first:pw@dead/1;{ours}")
+    connection.maybe_switch_next()
+    info = connection.clone().info()
+    assert (info["hostname"], info["virtual_host"], info["userid"], info["heartbeat"]) == (
+        "a:1,b:2",
+        "3",
+        None,
+        10,
+    )
+    shown = {**info, "password": "", "alternates": list(map(maybe_sanitize_url, info["alternates"]))}
+    assert "hidden" not in json.dumps(shown)
+
+
+def test_a_class_that_has_got_failover_can_be_pickled():
+    kind = ConnectionPool(connection_class=Losing).connection_class
+    assert pickle.loads(pickle.dumps(kind)) is kind
 
 
 def test_each_url_of_a_list_of_brokers_has_its_own_servers_and_tls():

@@ -25,6 +25,7 @@ import balsadb.redis.kombu  # noqa: F401  # the broker
 from balsadb.redis.connection import ConnectionPool, SSLConnection
 from balsadb.redis.kombu_poller import CHECK_SECONDS
 from balsadb.redis.kombu_settings import OWN_SCHEMES, in_words_of_redis_py, load_provider
+from balsadb.redis.settings import split_query
 
 
 class Results(PubSub):
@@ -122,7 +123,11 @@ class Backend(RedisBackend):
     def as_uri(self, include_password: bool = False) -> str:
         """Return the URL, with the password masked unless `include_password` is set."""
         url = self.url or ""
-        return url if include_password else re.sub(r"(://[^/]*?:)[^/]*@", r"\1**@", url)
+        if include_password:
+            return url
+        start, query = split_query(url)
+        query = re.sub(r"(?<=password=)[^&]*", "**", query)
+        return re.sub(r"(://[^:]*:).*@", r"\1**@", start) + (query and f"?{query}")
 
 
 for scheme in OWN_SCHEMES:

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import copyreg
 import warnings
+from abc import ABCMeta
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, NamedTuple
+from types import FunctionType
+from typing import Any, Final, NamedTuple
 
 from balsadb.errors import UsageError
 from balsadb.redis.failover import FailOver
 from balsadb.redis.settings import find_settings
+
+_ADDRESS: Final = frozenset({"host", "port", "path"})
 
 
 class Kinds(NamedTuple):
@@ -42,11 +47,30 @@ class Kinds(NamedTuple):
         return settings | {"connection_class": _with_failover(theirs, base)}
 
     def _find_base(self, theirs: Any) -> Any:
-        """Return our counterpart of a class; None if it has none, or finds its servers by Sentinel."""
+        """Return our counterpart of a class; None if it has none, or finds its servers by itself."""
         if not isinstance(theirs, type) or any("sentinel" in one.__module__ for one in theirs.__mro__):
             return None
         kinds = self.tls, self.unix, self.plaintext
-        return next((ours for ours in kinds if issubclass(theirs, ours.__bases__[-1])), None)
+        base = next((ours for ours in kinds if issubclass(theirs, ours.__bases__[-1])), None)
+        return base if base and (issubclass(theirs, FailOver) or _cooperates(theirs, base)) else None
+
+
+def _cooperates(theirs: Any, ours: Any) -> bool:
+    """Tell whether a program's subclass of redis-py's class can run on top of our failover.
+
+    It can't if it chooses its own server, or if it replaces one of our methods without calling `super()`.
+    """
+    mixins = [kind for kind in ours.__mro__ if kind not in ours.__bases__[-1].__mro__]
+    own = [item for kind in theirs.__mro__ if kind not in ours.__mro__ for item in vars(kind).items()]
+    for name, member in own:
+        if isinstance(member, FunctionType):
+            used = member.__code__.co_names
+            replaces_ours = "super" not in used and any(name in vars(kind) for kind in mixins)
+            if replaces_ours or not _ADDRESS.isdisjoint(used):
+                return False
+        elif name in _ADDRESS:
+            return False
+    return True
 
 
 @cache
@@ -54,7 +78,14 @@ def _with_failover(theirs: Any, ours: Any) -> Any:
     """Return a class that is both. A program's own methods come first, as if it had subclassed ours."""
     if theirs is None or issubclass(ours, theirs):
         return ours
-    return theirs if issubclass(theirs, FailOver) else type(theirs.__name__, (theirs, ours), {})
+    return theirs if issubclass(theirs, FailOver) else _Combined(theirs.__name__, (theirs, ours), {})
+
+
+class _Combined(ABCMeta):
+    """The class of a class that `_with_failover` has made. Pickle can't find that by its name."""
+
+
+copyreg.pickle(_Combined, lambda kind: (_with_failover, kind.__bases__))
 
 
 def _located(url: str, given: Mapping[str, Any]) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from functools import cached_property
 from typing import Any
 from urllib.parse import quote
 
+import kombu
 from kombu.transport import TRANSPORT_ALIASES
 from kombu.transport import redis as theirs
 
@@ -17,7 +18,7 @@ from balsadb.redis import connection as ours
 from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu_poller import Poller
-from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, configure
+from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, configure, load_provider, switch
 from balsadb.redis.kombu_take import Taking
 from balsadb.redis.kombu_unacked import QoS
 
@@ -66,6 +67,7 @@ class Channel(Taking):
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         options = self.connection.client.transport_options
         params = {**super()._connparams(asynchronous), **options.get(OPTIONS, {})}
+        load_provider(params)
         if asynchronous:
             poller, kind = self.connection.cycle, params["connection_class"]
 
@@ -129,5 +131,6 @@ class Transport(theirs.Transport):
         return f"balsadb{'s' if client.ssl else ''}://{login}{client.hostname}/{client.virtual_host}"
 
 
+kombu.Connection.switch = switch
 for scheme in OWN_SCHEMES:
     TRANSPORT_ALIASES[scheme] = f"{__name__}:Transport"

@@ -7,14 +7,13 @@ connection's attributes, from which kombu makes clones and the keys of its pools
 from __future__ import annotations
 
 import re
-from functools import partial
 from typing import Any, Final
 
 from kombu import Connection
 from kombu.utils.imports import symbol_by_name
 
 from balsadb.client.config.servers import SCHEMES
-from balsadb.redis.settings import find_settings, list_servers
+from balsadb.redis.settings import find_settings, list_servers, split_query
 
 OPTIONS: Final = "connection"
 """The transport option that holds a URL's other settings for redis-py."""
@@ -22,12 +21,30 @@ SCHEME_OF_TLS: Final = "balsadbs"
 OWN_SCHEMES: Final = "balsadb", SCHEME_OF_TLS
 _ATTRIBUTES: Final = {"userid": "username", "password": "password", "virtual_host": "db", "port": "port"}
 """Those of a kombu connection, with their names in redis-py."""
+_switch_of_kombu: Final = Connection.switch
 
 
 class Servers(str):
     """A connection's `hostname`. It tells clones what the program has said besides the URL."""
 
     given: dict[str, Any]
+
+
+class Alternate(str):
+    """One of several brokers. Its text has only the servers, since Celery can't mask our URLs."""
+
+    url: str
+
+    @classmethod
+    def of(cls, url: str) -> Alternate:
+        """Return the alternate for a URL."""
+        made = cls(split_query(url)[0].partition("://")[2].rpartition("@")[2].partition("/")[0])
+        made.url = url
+        return made
+
+
+def _is_ours(url: str) -> bool:
+    return url.startswith(tuple(f"{scheme}://" for scheme in OWN_SCHEMES))
 
 
 def in_words_of_redis_py(url: str) -> str:
@@ -57,9 +74,10 @@ def configure(client: Any) -> None:
         client.virtual_host = str(client.virtual_host)
         tls = {name: settings.pop(name) for name in list(settings) if name.startswith("ssl_")}
         client.ssl = settings.pop("ssl") and {"ssl_cert_reqs": "required", **tls}
+        client.heartbeat = float(settings.pop("heartbeat", 0)) or client.heartbeat
         client.transport_options = {**client.transport_options, OPTIONS: settings}
     client.given = client.hostname.given
-    client.switch = partial(_switch, client)
+    client.alt = [Alternate.of(url) if _is_ours(url) else url for url in client.alt]
 
 
 def _find_settings(client: Any) -> dict[str, Any]:
@@ -77,23 +95,29 @@ def _find_settings(client: Any) -> dict[str, Any]:
         settings = find_settings(
             None, {**client.transport_options.get(OPTIONS, {}), **arguments, "host": url}
         )
-    load_provider(settings)
     return settings
 
 
-def _switch(client: Any, url: str) -> None:
-    """Go to the next of several brokers. A URL inherits nothing from the one before; a bare host, all."""
-    scheme, mark, _ = url.partition("://")
-    if mark:
+def switch(client: Any, url: str) -> None:
+    """Go to the next of several brokers. This replaces kombu's method, which can't parse our URLs.
+
+    A URL inherits nothing from the one before it. A bare host inherits everything else.
+    """
+    url = url.url if isinstance(url, Alternate) else url
+    if isinstance(client.hostname, Servers):
+        client.given = client.hostname.given
+    if not (_is_ours(url) or hasattr(client, "given")):
+        _switch_of_kombu(client, url)
+        return
+    vars(client).setdefault("given", {**dict.fromkeys(_ATTRIBUTES), "ssl": client.ssl})
+    if "://" in url:
         client.transport_options = {**client.transport_options, OPTIONS: {}}
         attributes = client.given
     else:
         attributes = {name: getattr(client, name) for name in client.given}
     client._initial_params.update(attributes)
     vars(client).update(attributes)
-    if mark and scheme in OWN_SCHEMES:
-        Connection.switch(client, "")
+    _switch_of_kombu(client, "" if _is_ours(url) else url)
+    if _is_ours(url):
         client.hostname = url
-        client.transport_cls = scheme
-    else:
-        Connection.switch(client, url)
+        client.transport_cls = url.partition("://")[0]

@@ -24,8 +24,11 @@ class Pool(Base):
 
     kinds: ClassVar[Kinds]
 
-    def __init__(self, *, connection_class: Any = None, **settings: Any) -> None:
-        super().__init__(**self.kinds.settle(None, {"connection_class": connection_class, **settings}))
+    def __init__(self, *others: Any, connection_class: Any = None, **settings: Any) -> None:
+        named = inspect.signature(super().__init__).bind(*others).arguments if others else {}
+        super().__init__(
+            **self.kinds.settle(None, {"connection_class": connection_class, **named, **settings})
+        )
         refuse_cache(self)
 
     @classmethod
@@ -103,13 +106,13 @@ class Client(Base):
         return other.connection_pool
 
     def _take_pool(self, pool: Any) -> None:
-        """Give failover to a pool of redis-py, if it has made no connection yet."""
+        """Give failover to a pool of redis-py, if it has no cache and has made no connection yet."""
         if isinstance(pool, Pool) or issubclass(_class_of_connections(pool), FailOver):
             return
         kinds = self.pool, self.blocking_pool
         ours = next((kind for kind in kinds if type(pool) is kind.__bases__[-1]), None)
-        lists = "_connections", "_available_connections", "_in_use_connections"
-        if ours is None or any(getattr(pool, name, None) for name in lists):
+        states = "cache", "_connections", "_available_connections", "_in_use_connections"
+        if ours is None or any(getattr(pool, name, None) for name in states):
             warn_without_failover("connection_pool", type(pool))
         elif "path" in pool.connection_kwargs:
             ours._adopt(pool, {})
@@ -119,9 +122,10 @@ class Client(Base):
     @classmethod
     def from_url(cls, url: str, single_connection_client: bool = False, **settings: Any) -> Self:
         """Return a client for `balsadb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE`; with TLS `balsadbs://`."""
+        closes_pool = settings.pop("auto_close_connection_pool", None) is not False
         pool = cls.pool.from_url(url, **settings)
         client = cls(connection_pool=pool, single_connection_client=single_connection_client)
-        client.auto_close_connection_pool = True
+        client.auto_close_connection_pool = closes_pool
         return client
 
     def pubsub(self, **settings: Any) -> Any:

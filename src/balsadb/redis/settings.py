@@ -7,6 +7,7 @@ that only knows a host and a port. A pool keeps them as a `Host`.
 from __future__ import annotations
 
 import os
+import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import replace
@@ -24,6 +25,7 @@ from balsadb.errors import UsageError
 from balsadb.util.address import format_address, is_ip_address
 
 _RESOLVED: Final = "host", "port", "db", "username", "password", "ssl"
+_QUERY: Final = re.compile(r"\?(?=[^@]*$|[a-z_]{2,}=)")
 _UNVERIFIED: Final = None, "none", ssl.CERT_NONE
 
 
@@ -52,14 +54,22 @@ def list_servers(host: Host) -> str:
     return ",".join(format_address(*address) for address in host.servers)
 
 
+def split_query(url: str) -> tuple[str, str]:
+    """Return a URL without its query, and the query. A password may have a "?", and an option an "@"."""
+    found = _QUERY.search(url)
+    return (url, "") if found is None else (url[: found.start()], url[found.end() :])
+
+
 def find_settings(url: str | None, arguments: Mapping[str, Any]) -> dict[str, Any]:
     """Return redis-py's settings with a `Host`, and with `ssl` true or false. Raises UsageError.
 
     As in redis-py, a URL outranks the arguments. An argument that is None is not given. The result, taken as
     arguments, gives the same result.
     """
-    start, _, query = (url or "").partition("?")
+    start, query = split_query(url or "")
     options = parse_url(f"redis://?{query}")
+    if "ssl" in options:
+        raise UsageError("ssl is no option of a URL; one with TLS begins with balsadbs://")
     given = {**arguments, **options}
     in_url = Said() if url is None else read_url(start, "the URL")
     said = (replace(in_url, database=None) if "db" in options else in_url).over(_read_arguments(given))
@@ -91,8 +101,6 @@ def locate(kind: type, arguments: Mapping[str, Any]) -> tuple[tuple[Address, ...
 
 def _read_arguments(given: Mapping[str, Any]) -> Said:
     host, port, db, tls = (given.get(name) for name in ("host", "port", "db", "ssl"))
-    if isinstance(tls, str):
-        raise UsageError(f"ssl: {tls!r} is neither True nor False; a URL with TLS begins with balsadbs://")
     port = None if port in (None, "") or (host and not port) else read_port(port)
     if isinstance(host, Host) and port in (None, host.port):
         host = list_servers(host)
