@@ -15,7 +15,7 @@ newer ones as long as there are no users, and stops at the first format 2 entry 
 differently.
 
 Format 3 adds the database that each user's commands start in. It is written once the cluster reaches feature
-level 3 (`features.py`), and may hold any command of that level. Formats 4 and 5 have the same layout.
+level 3 (`features.py`), and may hold any command of that level. Later formats have the same layout.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ import msgspec
 
 from balsadb.errors import UnknownFormat
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT, TYPES, USERS
+from balsadb.kv.protocol.features import AGREED, NEWEST, TYPES, USERS
 
-FORMAT_VERSION: Final = TRANSPARENT
+FORMAT_VERSION: Final = NEWEST
 """The newest batch format version that this code can read and write."""
 PLAIN_VERSION: Final = 1
 """The batch format version below `features.TYPES`, if all commands come from the user `default`."""
@@ -58,13 +58,9 @@ _SELECTED_DECODER: Final = msgspec.msgpack.Decoder(SelectedBatch)
 _DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Any]]] = {
     PLAIN_VERSION: _DECODER,
     USERS: _CALLER_DECODER,
-    TYPES: _SELECTED_DECODER,
-    ROBUST: _SELECTED_DECODER,
-    TRANSPARENT: _SELECTED_DECODER,
+    **dict.fromkeys(AGREED, _SELECTED_DECODER),
 }
-_SELECTED: Final = bytes([TYPES])
-_ROBUST: Final = bytes([ROBUST])
-_TRANSPARENT: Final = bytes([TRANSPARENT])
+_VERSIONS: Final = [bytes([level]) for level in range(NEWEST + 1)]
 _WITH_USERS: Final = bytes([USERS])
 _PLAIN: Final = bytes([PLAIN_VERSION])
 
@@ -79,8 +75,7 @@ def encode_batch(
 ) -> bytes:
     """Encode a batch in the format of the cluster's feature level."""
     if level >= TYPES:
-        version = _TRANSPARENT if level >= TRANSPARENT else _ROBUST if level >= ROBUST else _SELECTED
-        return version + _ENCODER.encode((node, boot, sequence, commands, callers))
+        return _VERSIONS[level] + _ENCODER.encode((node, boot, sequence, commands, callers))
     if callers:
         named = [(caller.start, caller.count, caller.user, caller.born) for caller in callers]
         return _WITH_USERS + _ENCODER.encode((node, boot, sequence, commands, named))

@@ -2,9 +2,10 @@
 
 Every node applies every command in the log, so a command that some member's version does not know must never
 get there. Each node announces its highest *level* in its handshake with a peer. When all members support a
-higher level, the leader raises the cluster's level with a log entry, permanently. Until then, nodes reject
-commands that need the level. From then on, batches carry the level as their format version, so an older
-version stops with an error message instead of applying them differently.
+higher level and the operator finishes the upgrade, the leader raises the cluster's level with a log entry,
+permanently. Until then, nodes reject commands that need the level, and write nothing that an older version
+can't read. From then on, batches carry the level as their format version, so an older version stops with an
+error message instead of applying them differently.
 
 A new command needs a new level in its declaration (`Command.level`). A change in an existing command's effect
 needs a named behavior in `Features`, which the handler tests. Nothing else compares levels.
@@ -28,10 +29,18 @@ only on the log."""
 TRANSPARENT: Final = 5
 """Feature level 5: a proxy needs no permissions beyond those of its clients, memory has more limits, a
 cluster can have shards, and there are JSON documents and search indexes."""
-AGREED: Final = (TYPES, ROBUST, TRANSPARENT)
-"""The feature levels that a leader raises its cluster to once all members support them, ascending."""
-NEWEST: Final = TRANSPARENT
+LENIENT: Final = 6
+"""Feature level 6: a script's garbage does not count towards its memory."""
+AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT)
+"""The feature levels that a leader can raise its cluster to once all members support them, ascending."""
+NEWEST: Final = LENIENT
 """The highest level that this version supports."""
+HELD_FROM: Final = TRANSPARENT
+"""A cluster at this level or above stays there until its upgrade is finished. A lower one rises by itself.
+
+No later release may raise this: a cluster may never finish, and must still be able to go back."""
+FIRST_RELEASES: Final = {TYPES: "0.3.0", ROBUST: "0.4.0", TRANSPARENT: "0.5.0", LENIENT: "0.6.0"}
+"""The oldest release that supports each level."""
 UNSHARED: Final = NEWEST + 1
 """A pseudo feature level for node-local commands, such as SLOWLOG, that even members at the newest level may
 not know. No replicated decision may depend on these commands, so ACL rules can't name them and scripts can't

@@ -28,9 +28,11 @@ _DEADLINE_MS: Final = 3
 StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
-RECORDS_VERSION: Final = 5
+RECORDS_VERSION: Final = 6
 """Newest version of the record format. A backup's format depends only on this, not on
 `metadata.STATE_VERSION`."""
+RECORDS_VERSION_WITHOUT_LENIENT: Final = 5
+"""The record format version until the cluster reaches `features.LENIENT`. It has the newest layout."""
 RECORDS_VERSION_WITHOUT_TRANSPARENT: Final = 4
 """The record format version until the cluster reaches `features.TRANSPARENT`. It has the newest layout."""
 RECORDS_VERSION_WITHOUT_ROBUST: Final = 3

@@ -26,11 +26,12 @@ import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.protocol.event_classes import KNOWN_CLASSES
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT, features_at
+from balsadb.kv.protocol.features import LENIENT, ROBUST, TRANSPARENT, features_at
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.state.cluster_settings import ClusterSettings, are_valid
 from balsadb.kv.store.records import (
     RECORDS_VERSION,
+    RECORDS_VERSION_WITHOUT_LENIENT,
     RECORDS_VERSION_WITHOUT_ROBUST,
     RECORDS_VERSION_WITHOUT_TRANSPARENT,
     RECORDS_VERSION_WITHOUT_TYPES,
@@ -175,7 +176,7 @@ def _records_version(level: int) -> int:
     A release rejects a backup with a version that it does not know.
     """
     if level >= TRANSPARENT:
-        return RECORDS_VERSION
+        return RECORDS_VERSION if level >= LENIENT else RECORDS_VERSION_WITHOUT_LENIENT
     if level >= ROBUST:
         return RECORDS_VERSION_WITHOUT_TRANSPARENT
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
