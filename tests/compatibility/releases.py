@@ -12,8 +12,8 @@ ROOT = Path(__file__).parents[2]
 RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18", "0.4.0": "5e8db8bb", "0.5.0": "30176924"}
 """The commit of each, oldest first."""
 LAST = list(RELEASES)[-1]
-LAST_OF_A_LOWER_LEVEL = "0.4.0"
-"""An upgrade from it raises the feature level."""
+LAST_WITHOUT_FINISH = "0.4.0"
+"""An upgrade from it raises the feature level by itself."""
 
 
 def sources(version: str, target: Path, *also: str) -> Path:

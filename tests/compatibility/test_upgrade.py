@@ -20,13 +20,13 @@ import pytest
 
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, LAST_OF_A_LOWER_LEVEL, RELEASES, serve_of, sources
+from compatibility.releases import LAST, LAST_WITHOUT_FINISH, RELEASES, serve_of, sources
 from e2e.load import Appender, Connection, expected, wait_until
 from installed import unpack
 
 CALLS_ITSELF = {"0.4.0": "0.3.0"}
 FIRST = "0.1.0"
-TIERS = {LAST_OF_A_LOWER_LEVEL: pytest.mark.extra, LAST: pytest.mark.promise}
+TIERS = {LAST_WITHOUT_FINISH: pytest.mark.extra, LAST: pytest.mark.promise}
 """The upgrades that CI runs."""
 SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0"))
 APPENDS = 20

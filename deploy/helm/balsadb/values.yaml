@@ -44,7 +44,8 @@ resources:
   limits: {memory: 2Gi}
 
 # Further flags of `balsadb serve`, such as {cache-bytes: 1Gi, maxmemory: db1=2gb}. The ports and the
-# data directory are fixed.
+# data directory are fixed. With {auto-finish-upgrades: true} an upgrade needs no `balsadb upgrade finish`, and can't
+# be rolled back.
 settings: {}
 # For the nodes' containers, as `env` and `envFrom`.
 extraEnv: []

@@ -12,6 +12,7 @@ from enum import IntEnum
 from typing import Any, Final
 
 from balsadb.errors import BalsaError
+from balsadb.kv.protocol.features import FIRST_RELEASES, is_held
 from balsadb.util.validity import EXPIRED, WARNING_SECONDS, Validity
 
 SYNC_SLOW_US: Final = 50_000
@@ -625,10 +626,19 @@ def _clocks(cluster: Cluster) -> Iterator[Finding]:
 def _versions(cluster: Cluster) -> Iterator[Finding]:
     versions = {str(facts["version"]) for _, facts in _facts(cluster) if facts.get("version")}
     if len(versions) > 1:
-        remedy = "Fine for the time of an upgrade; finish it."
+        remedy = "Fine for the time of an upgrade; upgrade the other nodes too."
         yield Finding(
             Severity.NOTE, f"the nodes run different versions: {', '.join(sorted(versions))}", remedy
         )
+
+
+def _unfinished_upgrade(cluster: Cluster) -> Iterator[Finding]:
+    told = [facts for _, facts in _facts(cluster) if "feature_level" in facts]
+    level = max((facts["feature_level"] for facts in told), default=0)
+    if is_held(level, max((facts["supported_level"] for facts in told), default=0)):
+        back = f"so nodes can go back to {FIRST_RELEASES[level]}" if level in FIRST_RELEASES else "as before"
+        problem = f"the upgrade is not finished: the feature level is {level}, {back}"
+        yield Finding(Severity.NOTE, problem, "Once you trust the new release, run balsadb upgrade finish.")
 
 
 def _slow_code(cluster: Cluster) -> Iterator[Finding]:
@@ -687,6 +697,7 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _elections,
     _clocks,
     _versions,
+    _unfinished_upgrade,
     _slow_code,
     _shape,
 )

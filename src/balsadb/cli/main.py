@@ -27,6 +27,7 @@ from balsadb.cli.serve.command import serve
 from balsadb.cli.serve.grouped_help import GroupedHelp
 from balsadb.cli.shard import command as shard
 from balsadb.cli.streams import open_standard_streams
+from balsadb.cli.upgrade import command as upgrade
 from balsadb.client.tools.contact import Contact
 from balsadb.version import __version__, is_compiled
 
@@ -41,6 +42,7 @@ app = typer.Typer(
 
 app.add_typer(member.app, name="member")
 app.add_typer(shard.app, name="shard")
+app.add_typer(upgrade.app, name="upgrade")
 app.add_typer(certs.app, name="certs")
 Key = Annotated[str, typer.Argument(metavar="KEY", show_default=False)]
 Value = Annotated[str, typer.Argument(metavar="VALUE", show_default=False)]

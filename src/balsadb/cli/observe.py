@@ -12,9 +12,10 @@ from balsadb.cli.output import print_json
 from balsadb.cli.shard.listing import spell
 from balsadb.cli.shard.overview import Group, survey_shards
 from balsadb.cli.survey import answers_of, survey
+from balsadb.cli.upgrade.state import Upgrade, list_members
 from balsadb.client.tools.contact import Contact, reason
 from balsadb.errors import NoServer
-from balsadb.util.printable import printable
+from balsadb.util.printable import printable, say
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -44,6 +45,8 @@ NUMBERS = (
     "state_bytes",
     "memory_bytes",
     "disk_free_bytes",
+    "feature_level",
+    "supported_level",
 )
 TEXTS = ("role", "unready", "cluster_id", "client_address", "peer_address", "version")
 LISTS = ("voters", "learners")
@@ -60,6 +63,8 @@ def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None
     if not watch:
         groups = look()
         print_json(_describe(groups)) if as_json else _print(_status_table(groups))
+        if not as_json and (upgrade := Upgrade(list_members(groups))).is_pending:
+            say(upgrade.describe())
         if silent := [group.name for group in groups if group.name and group.is_silent]:
             raise NoServer(f"no server of the shard {', '.join(silent)} answers")
         return

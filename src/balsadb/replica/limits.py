@@ -113,6 +113,8 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """The node whose state wins when states differ and no majority agrees (rule S10); 0 for none."""
     cluster_settings: tuple[tuple[bytes, bytes], ...] = ()
     """(name, value) of the cluster-wide settings in this node's flags."""
+    finishes_upgrades: bool = False
+    """True if this node, as leader, raises the feature level as soon as all members support a higher one."""
     eviction_bytes_max: int = 128 * 1024 * 1024
     """Limit on the memory in which the leader tracks the use of keys, for the eviction policies."""
 

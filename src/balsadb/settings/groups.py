@@ -18,6 +18,7 @@ _GROUPS: Final = {
     "Timing": "election-* heartbeat-* read-leases watchdog-* rejoin-after",
     "Clusters with fixed ids": "id cluster join dial",
     "Shards": "shard",
+    "Upgrades": "auto-finish-upgrades",
     "Repair": "skip-entry trust-node",
     OTHER: "*",
 }

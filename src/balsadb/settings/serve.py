@@ -291,6 +291,10 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         choice("yes|no", "Answer reads without a round trip; trusts the clocks' rates.  [default: no]"),
     ] = None
+    auto_finish_upgrades: Annotated[
+        bool,
+        Setting("", "Finish an upgrade with its last node; no way back.", parse_truth, bool | None),
+    ] = False
     watchdog_ms: Annotated[
         int,
         number(

@@ -1,6 +1,6 @@
 {{/* The flags of `balsadb serve`. tests/deploy/test_chart_values.py checks that none is missing. */}}
 {{- define "balsadb.flags" -}}
-advertise backup-dir backup-every backup-keep cache-bytes certs client-idle-ms cluster cluster-enabled
+advertise auto-finish-upgrades backup-dir backup-every backup-keep cache-bytes certs client-idle-ms cluster cluster-enabled
 dashboard-commands data-dir dial election-timeout-ms heartbeat-ms http-listen id insecure join listen log-format
 master-names max-clients max-clients-per-address maxmemory maxmemory-policy name password-file peer-listen
 peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after request-timeout-ms

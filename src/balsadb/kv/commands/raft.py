@@ -39,6 +39,7 @@ RAFT: Final = (
         "Return a log index and a hash of the replicated state at that index",
         _DANGEROUS,
     ),
+    sub("FINISH", 2, _ADMIN, "Raise the feature level; for balsadb upgrade", _DANGEROUS, level=UNSHARED),
     sub("HELP", 2, "loading stale", "Print the subcommands"),
     sub("MEMBERS", 2, _ADMIN, "Return the members and their addresses", _DANGEROUS),
     sub("REMOVE", -3, _ADMIN, "Remove a server by its id", _DANGEROUS),

@@ -152,3 +152,8 @@ _BY_LEVEL: Final = [Features(level) for level in range(NEWEST + 1)]
 def features_at(level: int) -> Features:
     """Return the behaviors of a level, for code that has no state machine. Callers must not change them."""
     return _BY_LEVEL[min(level, NEWEST)]
+
+
+def is_held(level: int, supported: int = NEWEST) -> bool:
+    """Tell whether a cluster stays below the `supported` level until its upgrade is finished."""
+    return HELD_FROM <= level < supported

@@ -195,7 +195,8 @@ class Intake:
 
     def _queue_other(self, request: Request) -> ErrorReply | None:
         if request.kind is _CHANGE:
-            return self._queues.changes.add(request)
+            is_finish = request.commands[0][1].upper() == b"FINISH"
+            return self._queues.levels.finish(request) if is_finish else self._queues.changes.add(request)
         if request.kind is _WAIT:
             self._queue_wait(request)
         elif self.is_too_stale:

@@ -53,7 +53,7 @@ class Queues:
         self.reads = Reads(node, options)
         self.long = LongWrites(lambda request: machine.takes_long(request.commands))
         self.large = LargeWrites(requests, self.proposals, options)
-        self.levels = FeatureLevels(node.id, machine, self.proposals, self.large, membership)
+        self.levels = FeatureLevels(node, machine, self.proposals, self.large, membership, options)
         self.blocked = BlockedCommands(machine, waiters, requests, self.proposals, options.request_timeout_ms)
         self.waits = WaitCommands(node)
         self.shards = ShardRequests(node.id, machine, requests)

@@ -88,6 +88,14 @@ def unresolved(index: Index) -> ErrorReply:
     )
 
 
+UNFINISHED: Final = ErrorReply(
+    b"ERR the command needs a newer feature level: upgrade all nodes, and run balsadb upgrade finish"
+)
+NOT_LEADER: Final = ErrorReply(
+    b"TRYAGAIN only the leader finishes an upgrade; nothing was done", by_node=True
+)
+
+
 def too_new(holder: NodeId | None) -> ErrorReply:
     """Return the error reply for a command above the cluster's feature level.
 

@@ -29,7 +29,7 @@ class RequestKind(IntEnum):
     STALE_READ = 3
     """Reads of a READONLY connection, answered from whatever this node has applied."""
     CHANGE = 4
-    """One RAFT ADD, REMOVE, REPLACE or TRANSFER."""
+    """One RAFT ADD, FINISH, REMOVE, REPLACE or TRANSFER."""
     WAIT = 5
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6

@@ -1,4 +1,7 @@
-"""Tracks the members' feature levels, and delays writes until the cluster's level allows them (rule S4)."""
+"""Tracks the members' feature levels, decides when the cluster's level rises, and holds writes until then.
+
+See rule S4.
+"""
 
 from __future__ import annotations
 
@@ -8,15 +11,16 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.options import OPTIONS_MAX
 from balsadb.kv.commands.table import NEWEST_COMMAND, lookup
-from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED
+from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES, UNSHARED, is_held
 from balsadb.kv.protocol.limits import LEGACY
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
+from balsadb.raft.node import Node, Role
 from balsadb.raft.types import NodeId
 from balsadb.replica.cluster.membership import Membership
-from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
+from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX, ReplicaOptions
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
-from balsadb.replica.requests.refusals import too_new
+from balsadb.replica.requests.refusals import NOT_LEADER, UNFINISHED, UNKNOWN, too_new
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.replica.writes.large_writes import LargeWrites
 from balsadb.replica.writes.proposals import Proposals
@@ -54,17 +58,22 @@ class FeatureLevels(RequestQueue):
 
     def __init__(
         self,
-        node: NodeId,
+        node: Node,
         machine: StateMachine,
         proposals: Proposals,
         large: LargeWrites,
         membership: Membership,
+        options: ReplicaOptions,
     ) -> None:
+        self._node = node
+        self._finishes_upgrades = options.finishes_upgrades
+        self._finishing: list[Request] = []
+        """The requests of RAFT FINISH. The level is raised only while one of them waits."""
         self._large = large
         self._machine = machine
         self._proposals = proposals
         self._membership = membership
-        self.by_node: dict[NodeId, int] = {node: NEWEST}
+        self.by_node: dict[NodeId, int] = {node.id: NEWEST}
         """The highest feature level of each node, as announced when it last connected."""
         self._early: list[Request] = []
         """Requests held until the cluster's feature level rises to one that all members already support."""
@@ -76,12 +85,34 @@ class FeatureLevels(RequestQueue):
 
     def hold(self, request: Request) -> ErrorReply | None:
         """Hold a request until the feature level rises, or return an error if a member can't support it."""
+        if is_held(self._machine.level) and not self._finishes_upgrades:
+            return UNFINISHED
         older = self._find_older(_needed(request))
         if older is not None:
             return too_new(older)
         self._early.append(request)  # the leader is about to raise the level
         request.order.kind = RequestKind.LONG_WRITE  # the connection's later requests wait
         return None
+
+    def finish(self, request: Request) -> ErrorReply | None:
+        """Take a RAFT FINISH, which is answered once the newest level is applied, or return its error."""
+        if self._machine.level < NEWEST:
+            if self._node.role is not Role.LEADER:
+                return NOT_LEADER
+            if (older := self._find_older(NEWEST)) is not None:
+                return too_new(older)
+        self._finishing.append(request)
+        return None
+
+    def find_due(self) -> int:
+        """Return the feature level that a leader should raise its cluster to now; 0 if none."""
+        level = self._machine.level
+        if is_held(level) and not (self._finishing or self._finishes_upgrades):
+            return 0
+        if self._node.configuration != self._membership.configuration and is_held(level):
+            return 0  # the node that is being added may run an older release
+        common = self.find_common()
+        return common if common > level else 0
 
     def find_common(self) -> int:
         """Return the highest feature level that all members have announced support for; 0 if none."""
@@ -106,16 +137,19 @@ class FeatureLevels(RequestQueue):
 
     def is_idle(self) -> bool:
         """Tell whether no request waits for a higher level."""
-        return not self._early
+        return not (self._early or self._finishing)
 
     def has_work(self) -> bool:
         """Return False: a request moves on when an entry raises the level."""
         return False
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
-        """Remove and return the requests that have timed out waiting for a feature level."""
+        """Remove and return the requests of RAFT FINISH that are done, and all that have timed out."""
         self.follow_log()
         late: Answers = []
+        is_newest = self._machine.level >= NEWEST
+        while self._finishing and (is_newest or self._finishing[0].deadline_ms <= late_ms):
+            late.append((self._finishing.pop(0), OK if is_newest else UNKNOWN))
         while self._early and self._early[0].deadline_ms <= late_ms:
             request = self._early.pop(0)
             late.append((request, too_new(self._find_older(_needed(request)))))
@@ -125,4 +159,6 @@ class FeatureLevels(RequestQueue):
         """Remove and return the affected requests."""
         ended = ending.refuse(self._early)
         self._early = [request for request in self._early if not ending.affects(request)]
+        ended += [(request, ending.unknown) for request in self._finishing if ending.affects(request)]
+        self._finishing = [request for request in self._finishing if not ending.affects(request)]
         return ended

@@ -75,6 +75,8 @@ class OwnEntries:
 
     def tick(self) -> None:
         """As leader, propose the internal entries that are due."""
+        if self._proposals.level > self._machine.level and self.idle:
+            self._proposals.level = self._machine.level  # the entry that was to raise it has timed out
         if self._node.role is Role.LEADER:
             if self._machine.applied_term == self._node.term:
                 self._bind_members()
@@ -95,12 +97,10 @@ class OwnEntries:
             node.propose_entry(EntryKind.MEMBERSHIP, encode_configuration(bound))
 
     def _raise_level(self) -> None:
-        """Raise the cluster's feature level once all members support a higher one."""
-        if self._machine.level < NEWEST and self.idle:
-            common = self._levels.find_common()
-            if common > self._machine.level:
-                self._proposals.level = common
-                self.write([RAISE_LEVEL, b"%d" % common])
+        """Raise the cluster's feature level if that is due."""
+        if self._machine.level < NEWEST and self.idle and (level := self._levels.find_due()):
+            self._proposals.level = level
+            self.write([RAISE_LEVEL, b"%d" % level])
 
     def _configure(self) -> None:
         """Apply the cluster-wide settings in this node's flags, and go on measuring or indexing keys.

@@ -177,6 +177,7 @@ class NodeData:
             skip_entry=config.skip_entry,
             trust_node=config.trust_node,
             cluster_settings=config.cluster_settings,
+            finishes_upgrades=config.auto_finish_upgrades,
             eviction_bytes_max=config.cache_bytes // 2,
         )
         presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))

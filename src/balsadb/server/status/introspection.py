@@ -10,6 +10,7 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.types import Configuration, Millis, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.server.auth.credentials import Credentials
@@ -31,7 +32,7 @@ from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.status.fault_facts import fault_facts
 from balsadb.server.status.history import History
 from balsadb.server.status.shard_facts import ShardFacts, list_shards
-from balsadb.server.telemetry.change_reporter import ChangeReporter
+from balsadb.server.telemetry.change_reporter import ChangeReporter, LevelReporter
 from balsadb.server.telemetry.counters import Stages
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.telemetry.latency import SYNC
@@ -95,6 +96,7 @@ class Introspection:
         self._change_reporter = ChangeReporter(
             core, self._connected, parts.addresses, is_parting=self._is_parting
         )
+        self._level_reporter = LevelReporter()
         self._shard_facts = ShardFacts()
         self.reach = Reach(core, self._connected, round(TICK_SECONDS * 1000))
         self.reports = 0
@@ -145,6 +147,8 @@ class Introspection:
         self.history.take(now_ms, self.parts.clock.wall_ms(), leads=raft.leader == raft.id)
         self.reach.look(now_ms)
         self._shard_facts.look(self.parts.replica.view.shards, now_ms)
+        if not self.parts.replica.loading:
+            self._level_reporter.look(self.parts.replica.view.features.level)
 
     # ---------------------------------------------------------------- answers
 
@@ -173,6 +177,8 @@ class Introspection:
         return {
             "version": __version__,
             "compiled": _COMPILED,
+            "feature_level": parts.replica.view.features.level,
+            "supported_level": NEWEST,
             "time_ms": parts.clock.wall_ms(),
             "unready": parts.view.status().unready or "",
             **times,

@@ -22,6 +22,7 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.roles import Role
 from balsadb.server.clients.commands.info import raft_role
 from balsadb.server.clients.commands.view import NodeStatus
@@ -83,6 +84,9 @@ class NodeCollector(Collector):
             "Which node this is.",
             {"version": __version__, "node": str(status.id), "cluster": status.cluster_id},
         )
+        level = self._introspection.parts.view.level
+        yield _gauge("feature_level", "The cluster's feature level, as this node has applied it.", level)
+        yield _gauge("supported_level", "The newest feature level that this node's release supports.", NEWEST)
         yield from self._raft(status)
         yield from self._members(status)
         yield from self._commands()

@@ -1,12 +1,13 @@
-"""Logs membership changes, and peer connections that were established or lost.
+"""Logs changes of the members and of the feature level, and peer connections that were established or lost.
 
-The check runs once per turn, so shorter-lived changes are missed.
+The checks run periodically, so shorter-lived changes are missed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Set
 
+from balsadb.kv.protocol.features import FIRST_RELEASES, NEWEST, is_held
 from balsadb.raft.core import Core
 from balsadb.raft.types import NodeId
 from balsadb.server.telemetry.event_log import event_log
@@ -65,3 +66,24 @@ class ChangeReporter:
             cluster_id=new.cluster_id.hex() or None,
             index=self._core.configurations.index,
         )
+
+
+class LevelReporter:
+    """Logs that an upgrade waits to be finished, and that it was."""
+
+    def __init__(self, say: Callable[..., None] = event_log.say) -> None:
+        self._say = say
+        self._level = 0
+
+    def look(self, level: int) -> None:
+        """Log the feature level if it is held, or was before."""
+        if level != self._level and is_held(level):
+            message = (
+                f"the upgrade is not finished: nodes can go back to {FIRST_RELEASES[level]} "
+                "until balsadb upgrade finish"
+            )
+            self._say("upgrade", feature_level=level, supported_level=NEWEST, message=message)
+        elif level != self._level and is_held(self._level):
+            message = f"the upgrade is finished: all nodes need {FIRST_RELEASES[level]} or later"
+            self._say("upgrade", feature_level=level, supported_level=NEWEST, message=message)
+        self._level = level

@@ -49,7 +49,7 @@ def _reply(value: int | str | tuple[int, ...] | None) -> Reply:
 
 
 def _elsewhere(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Unreachable: the dispatcher sends ADD, DIGEST, REMOVE, REPLACE, SHARD and TRANSFER to the replica.
+    # Unreachable: the dispatcher sends these subcommands to the replica.
     return ErrorReply(b"ERR RAFT %b can only be answered by the whole cluster" % argv[1].upper())
 
 
@@ -58,6 +58,7 @@ RAFT: Final = Container(
     {
         b"ADD": _elsewhere,
         b"DIGEST": _elsewhere,
+        b"FINISH": _elsewhere,
         b"MEMBERS": _members,
         b"REMOVE": _elsewhere,
         b"REPLACE": _elsewhere,

@@ -57,8 +57,8 @@ _ONLY_LISTENING: Final = (
     b"in this context"
 )
 
-CHANGES: Final = frozenset({b"ADD", b"REMOVE", b"REPLACE", b"TRANSFER"})
-"""Subcommands of RAFT that change the membership or transfer leadership."""
+CHANGES: Final = frozenset({b"ADD", b"FINISH", b"REMOVE", b"REPLACE", b"TRANSFER"})
+"""Subcommands of RAFT that change the membership, the feature level or the leader."""
 _WITH_PASSWORDS: Final = frozenset({b"ACL", b"AUTH", b"HELLO"})
 """Commands that may carry a password."""
 _ONCE: Final = COMMANDS[b"ONCE"]

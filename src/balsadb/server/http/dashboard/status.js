@@ -86,6 +86,12 @@ function backups(status) {
   return found;
 }
 
+/** Return the notice about an upgrade that waits to be finished, as [level, sentence]. */
+function upgrade(status) {
+  if (!(status.ready && status.feature_level < status.supported_level)) return [];
+  return [["good", `The upgrade is not finished: the feature level is ${status.feature_level} of ${status.supported_level}, so nodes can go back. To finish it, run balsadb upgrade finish.`]];
+}
+
 /** Return the notices about disk space, as [level, sentence]. */
 function disks(status) {
   const found = [];
@@ -121,7 +127,7 @@ function headline(status) {
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = [...faults(status), ...disks(status), ...certificates(status), ...others(status), ...backups(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...disks(status), ...certificates(status), ...others(status), ...backups(status), ...upgrade(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   // The members don't talk to a node outside the cluster, so their silence says nothing about them.

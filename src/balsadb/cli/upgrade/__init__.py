@@ -1,0 +1,1 @@
+"""`balsadb upgrade`: shows the state of an upgrade, and finishes it."""

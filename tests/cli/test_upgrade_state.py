@@ -1,0 +1,42 @@
+"""What `balsadb upgrade status` concludes from the nodes' answers."""
+
+import pytest
+
+from balsadb.cli.upgrade.state import Member, Upgrade
+
+
+def new(node, level, shard=""):
+    return Member(shard, f"db{node}:7001", node, "0.6.0", level, 6)
+
+
+def old(node, shard=""):
+    return Member(shard, f"db{node}:7001", node, "0.5.0")
+
+
+def down(node, shard=""):
+    return Member(shard, f"db{node}:7001", error="connection refused")
+
+
+@pytest.mark.parametrize(
+    ("members", "is_finished", "can_go_back", "said"),
+    [
+        ([old(1)], False, None, "no node runs 0.6.0"),
+        ([new(1, 5), old(2)], False, True, "can go back to 0.5.0. To finish it, upgrade and start all nodes"),
+        ([new(1, 5), new(2, 5)], False, True, "To finish it, run balsadb upgrade finish"),
+        ([new(1, 5, "home"), down(4, "cache")], False, None, "a shard does not tell its level"),
+        ([new(1, 6, "home"), new(4, 5, "cache")], False, False, "repeat balsadb upgrade finish"),
+        ([new(1, 6, "home"), down(4, "cache")], False, False, "repeat balsadb upgrade finish"),
+        ([new(1, 6), new(2, 6), down(3)], True, False, "the upgrade is finished"),
+    ],
+)
+def test_the_state(members, is_finished, can_go_back, said):
+    upgrade = Upgrade(members)
+    assert (upgrade.is_finished, upgrade.can_go_back) == (is_finished, can_go_back)
+    assert said in upgrade.describe()
+
+
+def test_each_node_that_is_old_or_down_is_an_obstacle():
+    assert Upgrade([new(1, 5, "home"), old(2, "home"), down(4, "cache")]).obstacles() == [
+        "node 2 of shard home still runs 0.5.0",
+        "db4:7001 of shard cache does not answer (connection refused)",
+    ]
