@@ -84,4 +84,5 @@ _READERS = {
     b"zset": lambda ask, key: {m: float(score) for m, score in _named(_scan(ask, "ZSCAN", key)).items()},
     b"hash": _hash,
     b"stream": _stream,
+    b"ReJSON-RL": lambda ask, key: ask("JSON.GET", key),
 }
