@@ -92,6 +92,16 @@ def test_a_clerks_transaction_does_not_run_in_part_without_the_permission_for_mu
     assert node.ask("EXISTS a b") == b":0\r\n"
 
 
+def test_a_clerks_transaction_needs_no_permission_for_exec_unless_a_rule_takes_it_away(node, cluster):
+    node.ask("ACL SETUSER former on >word ~* +@read +@write +multi")
+    with BlockingClerk(cluster.servers, username="former", password="word") as clerk:
+        clerk.transaction().put("a", 1).put("b", 1).run()
+        node.ask("ACL SETUSER former -exec")
+        with pytest.raises(CommandError, match="'exec'"):
+            clerk.transaction().put("a", 2).put("b", 2).run()
+    assert node.ask("MGET a b") == b"*2\r\n$1\r\n1\r\n$1\r\n1\r\n"
+
+
 def test_a_client_that_is_logged_in_outlives_its_password(proxy, node):
     with user(node, proxy.port, "app", "+@all") as wire:
         node.ask("ACL SETUSER app resetpass >next")

@@ -148,7 +148,7 @@ def goes_with(name: bytes) -> bytes | None:
 class Permissions:
     """The compiled permissions of one user."""
 
-    __slots__ = ("_all_keys", "_allowed", "_channels", "_patterns", "_split", "_user")
+    __slots__ = ("_all_keys", "_allowed", "_channels", "_patterns", "_split", "_user", "wraps_exec")
 
     def __init__(
         self, user: bytes, rules: Iterable[bytes], patterns: Iterable[bytes], channels: Iterable[bytes] = ()
@@ -156,6 +156,7 @@ class Permissions:
         """Compile command `rules`, such as `+@read` and `-get`, and key `patterns`, such as `~app:*`."""
         self._user = user
         allowed: set[bytes] = set()
+        denied: set[bytes] = set()
         for rule in rules:
             if rule == b"+@all":
                 allowed |= NAMES.keys()
@@ -163,7 +164,10 @@ class Permissions:
                 allowed |= commands_of(rule[1:])
             else:
                 allowed -= commands_of(rule[1:])
+                denied.update(() if rule == b"-@all" else commands_of(rule[1:]))
         self._allowed = frozenset(allowed)
+        self.wraps_exec = ONCE in allowed and EXEC not in denied
+        """True if `+once` suffices for a transaction in a session, as in 0.4.0: no rule takes EXEC away."""
         self._split = [split_pattern(pattern) for pattern in patterns]
         self._all_keys = any(found == (READ | WRITE, b"*") for found in self._split)
         self._patterns = [(uses, Glob(pattern)) for uses, pattern in self._split]

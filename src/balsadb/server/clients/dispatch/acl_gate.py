@@ -84,7 +84,7 @@ class AclGate:
         for argv in islice(commands, CHECKED_COMMANDS_MAX):
             meant = self._meant(argv)
             refusal = account.refuse(meant)
-            if refusal is None:
+            if refusal is None or (account.permissions.wraps_exec and _is_wrapped_exec(argv)):
                 allowed.append(argv)
                 continue
             if allowed:
@@ -102,6 +102,11 @@ class AclGate:
         if len(argv) > 2 and word(argv[0]) == b"CLERK" and word(argv[1]) == b"WATCH":
             return [b"WATCH", *argv[2::2]]
         return unwrap_once(argv) if self._state.tag else argv
+
+
+def _is_wrapped_exec(argv: list[bytes]) -> bool:
+    inner = unwrap_once(argv)
+    return inner is not argv and word(inner[0]) == b"EXEC"
 
 
 class AuthGate:
