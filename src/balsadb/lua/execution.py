@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from balsadb.lua.compiler.generated import Globals
 from balsadb.lua.compiler.loader import Chunk
+from balsadb.lua.memory.limit import check_held
 from balsadb.lua.runtime.failure import LimitExceeded, LuaError, last_place
 from balsadb.lua.runtime.host import Host
 from balsadb.lua.runtime.limits import ITEM_STEPS, LINE_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
@@ -32,6 +33,7 @@ INTERNAL_ERRORS: Final = ArithmeticError, AttributeError, LookupError, TypeError
 """Exceptions that indicate a bug in the interpreter or in a command. They normally propagate, because the bug
 may affect only this node, which must not decide the script's result alone. Below feature level 4
 (`Host.is_legacy`) they become an error reply instead."""
+_check_held: Final = check_held
 _get_recursion_limit: Final = sys.getrecursionlimit
 _set_recursion_limit: Final = sys.setrecursionlimit
 
@@ -64,7 +66,7 @@ class Program:
         memory: int = UNLIMITED_MEMORY,
     ) -> Any:
         """Run the program and return its reply. Raises ScriptError."""
-        run = Run(host, steps, memory)
+        run = Run(host, steps, memory, _check_held)
         # Raise the recursion limit, so that the script's result never depends on the caller's stack depth.
         _set_recursion_limit(_get_recursion_limit() + FRAMES_MAX)
         try:

@@ -90,6 +90,7 @@ class Library:
             give_globals(run, LOADING)
         self._chunk.main()(run)
         run.registered = None
+        run.functions = found
         if not self._chunk.are_fixed:
             give_globals(run, FUNCTION)
         return found

@@ -1,4 +1,4 @@
-"""From feature level 5 on, `script-max-memory` bounds what a script allocates and writes."""
+"""`script-max-memory` bounds what a script allocates and writes at level 5, and what it holds at level 6."""
 
 from __future__ import annotations
 
@@ -6,20 +6,25 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.protocol.features import ROBUST
+from balsadb.kv.protocol.features import LENIENT, ROBUST, TRANSPARENT
 from balsadb.lua.runtime import run
 from kv.conftest import Fed
 
 LIMIT = 1024 * 1024
 ENDED = f"-ERR script ended because it allocated more than {LIMIT} bytes; nothing was done"
+HELD = f"-ERR script ended because it held more than {LIMIT} bytes; nothing was done"
 START = "local t, n, s = {}, 0, ('x'):rep(1000) while true do n = n + 1 "
 
 
-@pytest.fixture
-def fed() -> Fed:
-    fed = Fed()
-    assert fed.do("CONFIG.SET script-max-memory 1mb script-max-steps 1000000") == "+OK"
+@pytest.fixture(params=[pytest.param(TRANSPARENT, marks=pytest.mark.extra), LENIENT])
+def fed(request) -> Fed:
+    fed = Fed(request.param)
+    assert fed.do("CONFIG.SET script-max-memory 1mb script-max-steps 2000000") == "+OK"
     return fed
+
+
+def ended(fed: Fed) -> str:
+    return HELD if fed.machine.features.held_memory else ENDED
 
 
 def peak_of(fed: Fed, source: str) -> tuple[str, int]:
@@ -65,7 +70,7 @@ def peak_of(fed: Fed, source: str) -> tuple[str, int]:
 )
 def test_an_endless_script_ends_near_the_limit(fed, body):
     reply, peak = peak_of(fed, f"{START}{body} end")
-    assert reply.startswith(ENDED)
+    assert reply.startswith(ended(fed))
     assert peak < 1.5 * LIMIT
     assert fed.do("DBSIZE") == 0
 
@@ -73,7 +78,7 @@ def test_an_endless_script_ends_near_the_limit(fed, body):
 def test_keyspace_notifications_count_too(fed):
     assert fed.do("CONFIG.SET notify-keyspace-events KEA") == "+OK"
     reply, peak = peak_of(fed, f"{START}redis.call('INCR', 'n') end")
-    assert reply.startswith(ENDED)
+    assert reply.startswith(ended(fed))
     assert peak < 1.5 * LIMIT
 
 
@@ -93,6 +98,7 @@ def test_work_that_keeps_no_memory_does_not_count(fed, body):
     assert fed.do([b"EVAL", source.encode(), b"0"]) == 1
 
 
+@pytest.mark.parametrize("fed", [TRANSPARENT], indirect=True)
 def test_the_count_is_a_replicated_format(fed):
     """A string of 1,000 bytes, two tables with three elements, a function, an upvalue and a written key."""
     source = (
@@ -107,8 +113,8 @@ def test_the_count_is_a_replicated_format(fed):
 def test_functions_and_reads_have_the_limit_too(fed):
     body = b"return #('x'):rep(2e6)"
     fed.do([b"FUNCTION", b"LOAD", b"#!lua name=a\nredis.register_function('f', function () %b end)" % body])
-    assert fed.do("FCALL f 0").startswith(ENDED)
-    assert fed.read([b"EVAL_RO", body, b"0"]).startswith(ENDED)
+    assert fed.do("FCALL f 0").startswith(ended(fed))
+    assert fed.read([b"EVAL_RO", body, b"0"]).startswith(ended(fed))
 
 
 def test_level_4_has_neither_the_setting_nor_the_limit():

@@ -43,9 +43,10 @@ from balsadb.kv.protocol.reply import (
 )
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scripts import Scripts
-from balsadb.kv.store.overlay import OverlayStore
+from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStore
 from balsadb.kv.store.work_meter import COMMAND_UNITS
 from balsadb.lua.execution import Program, ScriptError
+from balsadb.lua.memory.garbage import COLLECTOR
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.host import Forms, Host
 from balsadb.lua.runtime.limits import ITEM_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
@@ -81,10 +82,11 @@ _ANY_SLOT: Final = -3
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_STEPS: Final = 16
 """Steps of a script that count as one unit of work (`WorkMeter`)."""
-_STRING_BYTES: Final = 320
-_COLLECTION_BYTES: Final = 1_024
+_STRING_BYTES: Final = STRING_BYTES
+_COLLECTION_BYTES: Final = COLLECTION_BYTES
 _ELEMENT_BYTES: Final = 128
 """What a key or an element that a script writes counts towards its memory, besides its write budget."""
+_MESSAGE_BYTES: Final = 256
 
 
 class _Exhausted(Exception):
@@ -204,6 +206,20 @@ class _Commands(Host):
         self._written = max(before, self._inner.spent + keys + elements)
         return self._written - before
 
+    def counts_garbage(self) -> bool:
+        return not self._inner.features.held_memory
+
+    def pending_bytes(self) -> int:
+        inner = self._inner
+        changes = inner.records
+        assert isinstance(changes, OverlayStore)
+        size = changes.held_bytes(inner.meter)
+        for message in inner.observed.messages:
+            inner.meter.add(1)
+            size += _MESSAGE_BYTES + len(message.channel) + len(message.content)
+        # Both are upper bounds: `size` has whole pages and values, and `_written` has every overwrite.
+        return min(size, self._written)
+
     def worked(self, steps: int) -> None:
         self._inner.meter.add(steps // _UNIT_STEPS)
 
@@ -245,7 +261,7 @@ def run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) 
             _start_collecting()
         space.state.scripts.steps += program.steps
         if program.steps > _GARBAGE_STEPS:
-            gc.collect(0)
+            COLLECTOR.after_script()
 
 
 def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) -> Reply:

@@ -143,6 +143,9 @@ class Features:
 
         self.shards = level >= TRANSPARENT
         """A database can move to a shard of its own."""
+
+        self.held_memory = level >= LENIENT
+        """`script-max-memory` limits what a script holds. Before, its garbage counts too."""
         self.limits = self.newest_limits if self.large_limits else LEGACY
 
 

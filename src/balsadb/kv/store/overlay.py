@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import InvariantError
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import Range, is_page
-from balsadb.kv.store.pages import Page, Value
+from balsadb.kv.store.pages import Collection, Page, Value
 from balsadb.kv.store.records import Record
 from balsadb.kv.store.work_meter import WorkMeter
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
+
+STRING_BYTES: Final = 320
+COLLECTION_BYTES: Final = 1_024
+"""What a written key counts towards a script's memory, besides its name and value."""
+_EXPIRY_BYTES: Final = 96
+_PAGE_COPIES: Final = 2
+"""A changed page takes up to this many times its `size`, with spare room in its lists and its patch."""
 
 
 class OverlayStore(Records):
@@ -139,6 +146,22 @@ class OverlayStore(Records):
     def __len__(self) -> int:
         """Return the number of records, including pages."""
         return self._grown if self._cleared else len(self._base) + self._grown
+
+    def held_bytes(self, meter: WorkMeter) -> int:
+        """Return an estimate of the buffered writes' memory, the same on all replicas."""
+        size = STRING_BYTES * len(self._dropped)
+        for key, cell in self._changes.items():
+            meter.add(1)
+            if cell is None:
+                size += STRING_BYTES + len(key)
+            elif is_page(key) or isinstance(cell.value, Collection):
+                size += COLLECTION_BYTES + len(key) + _PAGE_COPIES * len(cell.value)
+            else:
+                size += STRING_BYTES + len(key) + len(cell.value)
+        for entry in self._expiry_changes:
+            meter.add(1)
+            size += _EXPIRY_BYTES + len(entry)
+        return size
 
     def merge(self, meter: WorkMeter) -> None:
         """Apply the buffered writes to the underlying store."""

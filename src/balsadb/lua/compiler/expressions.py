@@ -11,6 +11,7 @@ import math
 from typing import Final, Protocol
 
 from balsadb.lua.runtime.failure import runtime_error
+from balsadb.lua.runtime.holders import holding
 from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.operations import (
     NAMELESS,
@@ -171,9 +172,11 @@ class Index(Expression):
         table, key = self.parts
         return f"{table.fast(pool)}[{charged(key, pool)}]"
 
+    @holding("owner")
     def value(self, run: Run, scope: Scope) -> Value:
         table, key = self.parts
-        return index(run, table.value(run, scope), key.value(run, scope), table.name)
+        owner = table.value(run, scope)
+        return index(run, owner, key.value(run, scope), table.name)
 
 
 class Arithmetic(Expression):
@@ -201,9 +204,11 @@ class Arithmetic(Expression):
                 return f"power(run, {a}, {b})"
         return f"({a} {self.operator.decode()} {b})"
 
+    @holding("a", "b")
     def value(self, run: Run, scope: Scope) -> Value:
         left, right = self.parts
-        a, b = left.value(run, scope), right.value(run, scope)
+        a = left.value(run, scope)
+        b = right.value(run, scope)
         return arithmetic(run, EVENTS[self.operator], a, b, (left.name, right.name))
 
 
@@ -272,10 +277,12 @@ class Concatenation(Expression):
         text, again = twice(part, pool)
         return f"({again} if type({text}) is bytes else number_text({again}))"
 
+    @holding("values")
     def value(self, run: Run, scope: Scope) -> Value:
-        return concatenate(
-            run, [part.value(run, scope) for part in self.parts], [part.name for part in self.parts]
-        )
+        values = []
+        for part in self.parts:
+            values.append(part.value(run, scope))  # noqa: PERF401 - a comprehension's list is in no variable
+        return concatenate(run, values, [part.name for part in self.parts])
 
 
 class Condition(Expression):
@@ -310,8 +317,10 @@ class Comparison(Condition):
         is_easy = right.is_number or isinstance(right, Constant)
         return f"({left.fast(pool) if is_easy else charged(left, pool)} {operator} {right.fast(pool)})"
 
+    @holding("left", "right")
     def holds(self, run: Run, scope: Scope) -> bool:
-        left, right = (part.value(run, scope) for part in self.parts)
+        left = self.parts[0].value(run, scope)
+        right = self.parts[1].value(run, scope)
         match self.operator:
             case b"==":
                 return equal(run, left, right)
@@ -365,6 +374,7 @@ class Logical(Expression):
         left, right = (part.test(pool) for part in self.parts)
         return f"({left} {'and' if self.is_and else 'or'} {right})"
 
+    @holding("value")
     def value(self, run: Run, scope: Scope) -> Value:
         left, right = self.parts
         value = left.value(run, scope)
@@ -384,9 +394,11 @@ class Store(Expression):
             f"contains(owner, slot) or run.allocate({ELEMENT_BYTES}); owner[slot] = stored"
         )
 
+    @holding("target", "place")
     def value(self, run: Run, scope: Scope) -> Value:
         table, key, value = self.parts
-        target, place = table.value(run, scope), key.value(run, scope)
+        target = table.value(run, scope)
+        place = key.value(run, scope)
         store(run, target, place, value.value(run, scope), table.name)
 
 

@@ -391,7 +391,8 @@ class FunctionWriter(ExpressionWriter):
         if known:
             while len(names) < 2:
                 names.append(self.module.temporary())
-            start = self.enter_loop(f"for {names[0]}, {names[1]} in {known}:")
+            # The iterator gets a name, so that `lua.memory.census` finds its table.
+            start = self.enter_loop(f"for {names[0]}, {names[1]} in ({self.module.temporary()} := {known}):")
             self.lines[-1] = (*self.lines[-1][:2], site)
             for name in names[2:]:
                 self.put(f"{name} = None")

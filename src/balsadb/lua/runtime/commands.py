@@ -86,9 +86,16 @@ def _result(run: Run, reply: Any) -> Value:
         return float(reply)
     if reply is None and not run.resp3:
         return _FALSE
-    found = from_reply(run, reply)
+    found = _converted(run, reply)
     if type(reply) is run.host.forms().error:
         raise LuaError(found)
+    return found
+
+
+def _converted(run: Run, reply: Any) -> Value:
+    run.converting = run.allocated
+    found = from_reply(run, reply)
+    run.converting = -1
     return found
 
 
@@ -99,4 +106,4 @@ def pcall(run: Run, values: list[Value]) -> Value:
         words = arguments_of(run, values)
     except LuaError as error:
         return error.value
-    return from_reply(run, _ask(run, words))
+    return _converted(run, _ask(run, words))

@@ -69,6 +69,14 @@ class Host:
         """Return how much the memory of the script's writes has grown since this method was last called."""
         return 0
 
+    def counts_garbage(self) -> bool:
+        """Return whether all that a script has allocated counts as its memory, as below feature level 6."""
+        return False
+
+    def pending_bytes(self) -> int:
+        """Return the memory of the script's writes, without those that later ones have replaced."""
+        return 0
+
     def worked(self, steps: int) -> None:
         """Note that the script has run `steps` more steps. The host may suspend the script here."""
 

@@ -37,6 +37,12 @@ ELEMENT_BYTES: Final = 160
 FUNCTION_BYTES: Final = 384
 """What a new table, element and function count towards a script's memory, on every build of Python. An
 element includes a number or a short string; an upvalue counts as one too."""
+FRAME_BYTES: Final = 768
+"""The memory of a new coroutine, and of each call in which it is suspended."""
+REMOVED_BYTES: Final = 96
+"""The memory of an element that was set to nil. Its table keeps the key."""
+SLOT_BYTES: Final = 32
+"""The memory of a value in a list outside tables, such as `...`."""
 STRING_BYTES_MAX: Final = 256 * 1024 * 1024
 """Maximum length of a string, from feature level 4 on. It bounds the time to copy a string, during which a
 script can't be suspended."""

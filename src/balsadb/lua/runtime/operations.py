@@ -12,6 +12,7 @@ from typing import Final
 
 from balsadb.lua.runtime.arrays import length
 from balsadb.lua.runtime.failure import described, runtime_error
+from balsadb.lua.runtime.holders import holding
 from balsadb.lua.runtime.limits import ELEMENT_BYTES, LIBRARY_CALL_DEPTH, SHORT_BYTES_MAX
 from balsadb.lua.runtime.mathematics import power
 from balsadb.lua.runtime.numbers import to_number, to_string
@@ -71,6 +72,7 @@ def first(result: Value) -> Value:
     return result
 
 
+@holding()
 def call(run: Run, function: Function, *arguments: Value) -> Value:
     """Call a Lua value from a library function or as a metamethod, and return its results."""
     if type(function) is not FunctionType:
@@ -126,6 +128,7 @@ def index(run: Run, value: Value, key: Value, name: Name = NAMELESS) -> Value:
     raise runtime_error(b"loop in gettable")
 
 
+@holding()
 def store(run: Run, target: Value, key: Value, value: Value, name: Name = NAMELESS) -> None:
     """Do `target[key] = value`."""
     charge_string(run, key)
@@ -234,6 +237,7 @@ def arithmetic(run: Run, event: bytes, left: Value, right: Value, names: tuple[N
     return first(call(run, handler, left, right))
 
 
+@holding()
 def concatenate(run: Run, values: list[Value], names: list[Name]) -> Value:
     """Return `a .. b .. c`, evaluated from the right as in Lua, with `__concat` where it applies."""
     values = values[:]

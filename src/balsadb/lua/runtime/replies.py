@@ -108,7 +108,10 @@ def to_reply(run: Run, value: Value, depth: int = 0) -> Any:
         return 1 if value is TRUE else None
     if type(value) not in TABLES:
         return None
-    if depth > REPLY_DEPTH_MAX:
+    if not depth:
+        run.result = value
+        run.converting = run.allocated
+    elif depth > REPLY_DEPTH_MAX:
         raise LuaError(error_table(b"ERR reached lua stack limit"))
     run.spend(20 + 4 * len(value))
     run.allocate(_ITEM_BYTES * (1 + len(value)))

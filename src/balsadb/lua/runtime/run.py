@@ -39,6 +39,8 @@ class LibraryState:
     def __init__(self) -> None:
         self.names: dict[Value, int] = {}
         """The serial numbers that `tostring` prints instead of addresses."""
+        self.forgotten = 0
+        """How many serial numbers belong to garbage, and are no longer in `names`."""
         self.patterns: set[bytes] = set()
         """The patterns whose compilation has been charged in this run."""
         self.traversals: dict[Table, Traversal] = {}
@@ -59,11 +61,27 @@ class Run:
     """The script's ARGV. Unset for FCALL, which passes keys and arguments as parameters."""
     environment: Table
     """The globals table. It is set only for scripts that access their environment dynamically."""
+    functions: dict[bytes, Registered]
+    """The functions of the library. Set only for FCALL."""
+    result: Value
+    """The table that the script has returned. Set only while that is converted to a reply."""
+    converting: int = -1
+    """While a reply is converted from or to a Lua value, `allocated` at the start; otherwise -1."""
 
-    def __init__(self, host: Host, steps: int = STEPS_MAX, memory: int = UNLIMITED_MEMORY) -> None:
-        self._memory_max = memory
+    def __init__(
+        self,
+        host: Host,
+        steps: int = STEPS_MAX,
+        memory: int = UNLIMITED_MEMORY,
+        check_held: Callable[[Run, int], None] | None = None,
+    ) -> None:
+        """`check_held` decides whether a script goes on beyond `allowed`. Without it, none does."""
+        self.memory_max = memory
         self.allocated = 0
-        """The bytes allocated so far. Garbage counts too, since nodes may free it at different times."""
+        """The bytes allocated so far, garbage included."""
+        self.allowed = memory
+        """The highest value of `allocated` that needs no check."""
+        self._check_held = check_held
         self.steps_max = steps
         self.steps = min(steps, PORTION_STEPS)
         """The steps left until `refill` must be called; negative if that is overdue."""
@@ -98,9 +116,15 @@ class Run:
     def allocate(self, size: int) -> None:
         """Count `size` bytes towards the limit on memory. Raises LimitExceeded beyond it."""
         self.allocated += size
-        if self.allocated > self._memory_max:
+        if self.allocated > self.allowed:
+            self._check_memory(size)
+
+    def _check_memory(self, size: int) -> None:
+        check_held = self._check_held
+        if check_held is None or self.host.counts_garbage():
             text = b"ERR script ended because it allocated more than %d bytes; nothing was done"
-            raise LimitExceeded(text % self._memory_max + b" (the limit is script-max-memory)")
+            raise LimitExceeded(text % self.memory_max + b" (the limit is script-max-memory)")
+        check_held(self, size)
 
     def allocate_table(self, elements: int) -> None:
         """Count a new table towards the limit on memory."""

@@ -10,6 +10,7 @@ from typing import Any, Final
 from balsadb.lua.compiler.expressions import FAILED, Expression
 from balsadb.lua.runtime.arrays import array, length, ordered_keys
 from balsadb.lua.runtime.failure import wrong_type
+from balsadb.lua.runtime.holders import holding
 from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.loops import counted
 from balsadb.lua.runtime.numbers import COUNTED, number_of, number_text
@@ -110,8 +111,10 @@ def pairs_of(run: Run, table: Value = ABSENT, *_: Value) -> Iterator[tuple[Value
     return _pairs(run, table)
 
 
+@holding(shared=("keys",))
 def _pairs(run: Run, table: Table) -> Iterator[tuple[Value, Value]]:
-    for key in ordered_keys(run, table):
+    keys = ordered_keys(run, table)
+    for key in keys:
         value = get(table, key)
         if value is not None:
             yield key, value
@@ -127,6 +130,7 @@ def ipairs_of(run: Run, table: Value = ABSENT, *_: Value) -> Iterator[tuple[floa
     return _ipairs(table)
 
 
+@holding()
 def _ipairs(table: Table) -> Iterator[tuple[float, Value]]:
     for number in chain(COUNTED, count(COUNTED[-1] + 1)):
         value = get(table, number)
@@ -151,6 +155,7 @@ def inherit(run: Run, function: Any, maker: Any) -> None:
         function.environment = found
 
 
+@holding()
 def invoke(run: Run, function: Value, *arguments: Value) -> Generator[Value, Value, Value]:
     """Call a function inside a coroutine, so that the callee can yield."""
     twin = getattr(function, "twin", None)

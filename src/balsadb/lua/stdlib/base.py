@@ -17,6 +17,7 @@ from balsadb.lua.runtime.failure import (
     not_callable,
     where,
 )
+from balsadb.lua.runtime.holders import holding
 from balsadb.lua.runtime.limits import ELEMENT_BYTES
 from balsadb.lua.runtime.numbers import COUNTED, number_text, parse_number, to_number, to_string
 from balsadb.lua.runtime.operations import call, charge_string, first, is_true, metamethod, metatable_of
@@ -97,11 +98,12 @@ def setmetatable(run: Run, value: Value = ABSENT, metatable: Value = ABSENT, *_:
         raise error(b"cannot change a protected metatable")
     if isinstance(table, FrozenTable):
         raise LuaError(b"Attempt to modify a readonly table")
-    if metatable is None:
-        table.__class__ = Table
-    else:
+    if metatable is not None:
         table.__class__ = TableWithMetatable
         table.metatable = metatable
+    elif type(table) is TableWithMetatable:
+        del table.metatable
+        table.__class__ = Table  # type: ignore[assignment]
     return table
 
 
@@ -293,8 +295,9 @@ def plain_text(run: Run, value: Value) -> bytes:
         return b"nil"
     # Lua's `tostring` shows an object's address, which would differ between nodes. So show a serial number,
     # assigned when the object is first converted to a string.
-    names = run.notes.names
-    return b"%b: 0x%012x" % (TYPE_NAMES[type(value)], names.setdefault(value, len(names) + 1))
+    notes = run.notes
+    number = notes.names.setdefault(value, notes.forgotten + len(notes.names) + 1)
+    return b"%b: 0x%012x" % (TYPE_NAMES[type(value)], number)
 
 
 # --------------------------------------------------------------------------------- errors
@@ -333,16 +336,21 @@ _HANDLED_MAX: Final = 221
 """Maximum number of calls to an `xpcall` handler that keeps raising errors itself, as in Lua."""
 
 
+@holding("value")
 def xpcall(run: Run, function: Value = ABSENT, handler: Value = ABSENT, *_: Value) -> Value:
     arguments.given(2, handler)
     depth = run.depth
     try:
         result = call(run, function)
     except (LuaError, TypeError) as found:
-        return FALSE, _handled(run, caught(run, found), handler, depth)
-    return (TRUE, *spread(result))
+        value = caught(run, found)
+    else:
+        return (TRUE, *spread(result))
+    # The handler runs outside `except`, where the traceback would keep the failed calls' variables alive.
+    return FALSE, _handled(run, value, handler, depth)
 
 
+@holding()
 def _handled(run: Run, value: Value, handler: Value, depth: int) -> Value:
     """Call an `xpcall` handler and return its result. Errors in the handler are passed to it again."""
     for _ in range(_HANDLED_MAX if type(handler) is FunctionType else 0):

@@ -11,7 +11,8 @@ from collections.abc import Generator
 from typing import Final
 
 from balsadb.lua.runtime.failure import LuaError, bad_argument, where
-from balsadb.lua.runtime.limits import LIBRARY_CALL_DEPTH
+from balsadb.lua.runtime.holders import holding
+from balsadb.lua.runtime.limits import FRAME_BYTES, LIBRARY_CALL_DEPTH
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.support import spread
 from balsadb.lua.runtime.values import ABSENT, FALSE, TRUE, TYPE_NAMES, Function, Value
@@ -34,8 +35,6 @@ class Coroutine:
 
 TYPE_NAMES[Coroutine] = b"thread"
 _NEW_STEPS: Final = 50
-_FRAME_BYTES: Final = 768
-"""The memory of a new coroutine, and of each call in which it is suspended."""
 
 
 def _coroutine(value: Value) -> Coroutine:
@@ -44,6 +43,7 @@ def _coroutine(value: Value) -> Coroutine:
     return value
 
 
+@holding()
 def _resume(run: Run, coroutine: Coroutine, values: tuple[Value, ...]) -> tuple[bool, tuple[Value, ...]]:
     """Resume a coroutine. Return whether it succeeded, and its yielded values, results or error."""
     if coroutine.status != b"suspended":
@@ -63,7 +63,7 @@ def _resume(run: Run, coroutine: Coroutine, values: tuple[Value, ...]) -> tuple[
         coroutine.status = b"suspended"
         if not run.is_legacy:
             before, coroutine.depth = coroutine.depth, run.depth - depth - LIBRARY_CALL_DEPTH
-            run.allocate(_FRAME_BYTES * max(0, coroutine.depth - before))
+            run.allocate(FRAME_BYTES * max(0, coroutine.depth - before))
         return True, given
     except StopIteration as end:
         coroutine.status = b"dead"
@@ -77,11 +77,15 @@ def _resume(run: Run, coroutine: Coroutine, values: tuple[Value, ...]) -> tuple[
             outer.status = b"running"
 
 
+RESUMING: Final = _resume.__code__
+"""The code that calls the first function of a coroutine."""
+
+
 def create(run: Run, function: Value = ABSENT, *_: Value) -> Value:
     if not hasattr(function, "twin"):
         raise bad_argument(1, b"Lua function expected")
     run.spend(_NEW_STEPS)
-    run.allocate(_FRAME_BYTES)
+    run.allocate(FRAME_BYTES)
     return Coroutine(function)
 
 
@@ -94,7 +98,7 @@ def wrap(run: Run, function: Value = ABSENT, *_: Value) -> Value:
     if not hasattr(function, "twin"):
         raise bad_argument(1, b"Lua function expected")
     run.spend(_NEW_STEPS)
-    run.allocate(_FRAME_BYTES)
+    run.allocate(FRAME_BYTES)
     coroutine = Coroutine(function)
 
     def resumed(run: Run, *values: Value) -> Value:

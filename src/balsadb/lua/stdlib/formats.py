@@ -7,6 +7,7 @@ import re
 from typing import Final
 
 from balsadb.lua.runtime.failure import bad_argument, error
+from balsadb.lua.runtime.holders import building
 from balsadb.lua.runtime.numbers import to_long, to_unsigned
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import ABSENT, Value
@@ -20,8 +21,10 @@ _QUOTED: Final = {b'"': b'\\"', b"\\": b"\\\\", b"\n": b"\\\n", b"\r": b"\\r", b
 _SPECIAL: Final = re.compile(rb'["\\\n\r\0]')
 
 
+@building
 def format_(run: Run, template: Value = ABSENT, *values: Value) -> Value:
     text = arguments.string(1, template)
+    start_bytes = run.allocated  # noqa: F841
     parts: list[bytes] = []
     at = position = 0
     while True:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.lua.runtime.failure import bad_argument, error, wrong_type
+from balsadb.lua.runtime.holders import building
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import FALSE, NULL, TRUE, Boolean, FrozenTable, Function, Table, Value
 from balsadb.lua.stdlib import arguments, json_decoder, json_encoder
@@ -21,12 +22,15 @@ _NEW_BYTES: Final = 4_096
 def _functions(settings_of: Callable[[Run], Settings]) -> dict[bytes, Function]:
     """Return a set of `cjson` functions that share one Settings object."""
 
+    @building
     def encode(run: Run, *values: Value) -> Value:
         if len(values) != 1:
             raise bad_argument(1, b"expected 1 argument")
         run.surcharge(_CALL_STEPS)
+        start_bytes = run.allocated  # noqa: F841
         return json_encoder.encode(run, settings_of(run), values[0])
 
+    @building
     def decode(run: Run, *values: Value) -> Value:
         if len(values) != 1:
             raise bad_argument(1, b"expected 1 argument")
@@ -35,6 +39,7 @@ def _functions(settings_of: Callable[[Run], Settings]) -> dict[bytes, Function]:
             raise error(b"JSON parser does not support UTF-16 or UTF-32")
         run.spend_scan(len(text))
         run.surcharge(_CALL_STEPS)
+        start_bytes = run.allocated  # noqa: F841
         return json_decoder.decode(run, settings_of(run), text)
 
     def encode_sparse_array(run: Run, *values: Value) -> Value:

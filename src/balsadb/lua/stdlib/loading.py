@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from balsadb.lua.runtime.failure import LuaSyntaxError, error
+from balsadb.lua.runtime.holders import holding
 from balsadb.lua.runtime.operations import call, first
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import ABSENT, Value
@@ -21,6 +22,7 @@ def loadstring(run: Run, source: Value = ABSENT, name: Value = ABSENT, *_: Value
     return _load(run, text, arguments.string(2, name, text))
 
 
+@holding("parts")
 def load(run: Run, reader: Value = ABSENT, name: Value = ABSENT, *_: Value) -> Value:
     chunk = arguments.string(2, name, b"=(load)")
     arguments.function(1, reader)

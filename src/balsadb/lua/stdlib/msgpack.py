@@ -9,6 +9,7 @@ from typing import Final
 
 from balsadb.lua.runtime.arrays import border, indexes, present_keys
 from balsadb.lua.runtime.failure import bad_argument, error
+from balsadb.lua.runtime.holders import building
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.text_builder import TextBuilder
 from balsadb.lua.runtime.values import ABSENT, FALSE, TABLES, TRUE, Table, Value, get
@@ -85,9 +86,11 @@ def _pack_table(run: Run, table: Table, parts: TextBuilder, level: int) -> None:
         _pack(run, get(table, key), parts, level + 1)
 
 
+@building
 def pack(run: Run, *values: Value) -> Value:
     if not values:
         raise bad_argument(0, b"MessagePack pack needs input.")
+    start_bytes = run.allocated  # noqa: F841
     parts = TextBuilder(run)
     for value in values:
         _pack(run, value, parts, 0)
@@ -165,6 +168,7 @@ class _Unpacker:
         return table
 
 
+@building
 def _unpack(run: Run, value: Value, limit: int, start: int) -> Value:
     data = arguments.string(1, value)
     if start < 0 or limit < 0:
@@ -173,6 +177,7 @@ def _unpack(run: Run, value: Value, limit: int, start: int) -> Value:
         raise error(b"Start offset %d greater than input length %d." % (start, len(data)))
     everything = not limit and not start
     reader = _Unpacker(run, data, start)
+    start_bytes = run.allocated  # noqa: F841
     found: list[Value] = []
     while reader.place < len(data) and (everything or len(found) < limit):
         found.append(reader.value())

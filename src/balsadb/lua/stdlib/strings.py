@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.lua.runtime.failure import bad_argument, error
+from balsadb.lua.runtime.holders import building, holding
 from balsadb.lua.runtime.limits import BYTES_A_STEP, FUNCTION_BYTES
 from balsadb.lua.runtime.numbers import to_string
 from balsadb.lua.runtime.operations import call, first, index, is_true
@@ -153,6 +154,7 @@ def gmatch(run: Run, value: Value = ABSENT, source: Value = ABSENT, *_: Value) -
     return next_match
 
 
+@holding("parts")
 def gsub(
     run: Run,
     value: Value = ABSENT,
@@ -195,7 +197,7 @@ def _replacer(run: Run, replacement: Value) -> Callable[[Match], bytes]:
     if plain is not None and b"%" not in plain:
         return lambda match: plain
     if plain is not None:
-        return lambda match: _filled(plain, match)
+        return lambda match: _filled(run, plain, match)
 
     def replace(match: Match) -> bytes:
         if type(replacement) in TABLES:
@@ -216,8 +218,10 @@ _REFERENCE_STEPS: Final = 4
 _REFERENCE: Final = re.compile(rb"%(.?)", re.DOTALL)
 
 
-def _filled(template: bytes, match: Match) -> bytes:
+@building
+def _filled(run: Run, template: bytes, match: Match) -> bytes:
     """Substitute captures for `%0` to `%9` in a replacement string."""
+    start_bytes = run.allocated  # noqa: F841
 
     def fill(reference: re.Match[bytes]) -> bytes:
         sign = reference[1]

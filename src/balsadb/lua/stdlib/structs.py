@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from balsadb.lua.runtime.failure import bad_argument, error
+from balsadb.lua.runtime.holders import building
 from balsadb.lua.runtime.numbers import to_long, to_unsigned
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.values import ABSENT, Value
@@ -99,8 +100,10 @@ def _single(number: float, order: str) -> bytes:
         return struct.pack(f"{order}f", math.copysign(math.inf, number))
 
 
+@building
 def pack(run: Run, format_: Value = ABSENT, *values: Value) -> Value:
     reader = _Format(run, arguments.string(1, format_))
+    start_bytes = run.allocated  # noqa: F841
     parts: list[bytes] = []
     position = 2
     for kind, size, padding, order in reader.items():
@@ -129,6 +132,7 @@ def pack(run: Run, format_: Value = ABSENT, *values: Value) -> Value:
     return b"".join(parts)
 
 
+@building
 def unpack(
     run: Run, format_: Value = ABSENT, text: Value = ABSENT, start: Value = ABSENT, *_: Value
 ) -> Value:
@@ -136,6 +140,7 @@ def unpack(
     reader.position = arguments.long(3, start, 1) - 1
     if reader.position < 0:
         raise bad_argument(3, b"offset must be 1 or greater")
+    start_bytes = run.allocated  # noqa: F841
     found: list[Value] = []
     for kind, size, _padding, order in reader.items():
         run.spend(_ITEM_STEPS)

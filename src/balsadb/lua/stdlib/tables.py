@@ -7,6 +7,7 @@ from typing import Final
 
 from balsadb.lua.runtime.arrays import border, indexes, ordered_keys
 from balsadb.lua.runtime.failure import LuaError, error
+from balsadb.lua.runtime.holders import building, holding
 from balsadb.lua.runtime.numbers import to_string
 from balsadb.lua.runtime.operations import call, charge_string, first, is_true, less, put
 from balsadb.lua.runtime.run import Run
@@ -29,6 +30,7 @@ def _set(run: Run, table: Table, place: int, value: Value) -> None:
     put(run, table, float(place), value)
 
 
+@building
 def concat(
     run: Run,
     value: Value = ABSENT,
@@ -44,6 +46,7 @@ def concat(
     if end < start:
         return b""
     run.surcharge(_CALL_STEPS)
+    start_bytes = run.allocated  # noqa: F841
     groups: list[bytes] = []
     parts: list[bytes] = []
     size = total = 0
@@ -78,11 +81,13 @@ def _joined(run: Run, between: bytes, parts: list[bytes], size: int, total: int)
     return between.join(parts)
 
 
+@holding(shared=("keys",))
 def foreach(run: Run, value: Value = ABSENT, function: Value = ABSENT, *_: Value) -> Value:
     table = arguments.table(1, value)
     called = arguments.function(2, function)
     run.spend(len(table))
-    for key in ordered_keys(run, table):
+    keys = ordered_keys(run, table)
+    for key in keys:
         run.tick()
         item = get(table, key)
         if item is not None:
@@ -92,6 +97,7 @@ def foreach(run: Run, value: Value = ABSENT, function: Value = ABSENT, *_: Value
     return ()
 
 
+@holding()
 def foreachi(run: Run, value: Value = ABSENT, function: Value = ABSENT, *_: Value) -> Value:
     table = arguments.table(1, value)
     called = arguments.function(2, function)
@@ -155,6 +161,7 @@ def remove(run: Run, value: Value = ABSENT, position: Value = ABSENT, *_: Value)
 # --------------------------------------------------------------------------------- sorting
 
 
+@holding(shared=("items",))
 def sort(run: Run, value: Value = ABSENT, order: Value = ABSENT, *_: Value) -> Value:
     """Sort with the same comparisons as Lua, so that an inconsistent order function gives the same result."""
     table = arguments.table(1, value)

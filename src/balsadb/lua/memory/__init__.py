@@ -1,0 +1,1 @@
+"""Measures what a running script holds, and frees the rest."""

@@ -1,0 +1,39 @@
+"""Decides whether a script that has allocated its limit on memory may go on."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+from balsadb.lua.memory.census import Census
+from balsadb.lua.memory.garbage import COLLECTOR
+from balsadb.lua.runtime.failure import LimitExceeded
+from balsadb.lua.runtime.run import Run
+
+_PAUSE_SHARE: Final = 4
+"""A script may allocate at least 1/_PAUSE_SHARE of its limit between two counts. So their time is linear in
+what it allocates, however close to the limit it stays."""
+
+
+def check_held(run: Run, size: int) -> None:
+    """Count what a script holds, with the `size` bytes that it is allocating, and raise `run.allowed`.
+
+    Raises LimitExceeded if it holds more than its limit.
+    """
+    most = run.memory_max
+    writes = run.host.pending_bytes()
+    values = _count(run, size, most - writes)
+    if writes + values > most:
+        text = b"ERR script ended because it held more than %d bytes; nothing was done"
+        raise LimitExceeded(text % most + b" (the limit is script-max-memory)")
+    COLLECTOR.during_script(values)
+    run.allowed = run.allocated + max(most - writes - values, most // _PAUSE_SHARE)
+
+
+def _count(run: Run, size: int, most: int) -> int:
+    """Return the bytes of a script's values, or any number above `most` if they take more."""
+    census = Census(run, most)
+    census.count(sys._getframe(), size)
+    if census.size <= most:
+        census.forget_unreachable()
+    return census.size
