@@ -79,8 +79,9 @@ class ClientPort(asyncio.Protocol):
         self._parser = CommandParser()
         self._order = ConnectionOrder(self)
         counts = CommandCounts()
-        self._dispatcher = Dispatcher(self.state, cast(NodeView, _View(server.replica)), counts)
-        self._replies = ReplyQueue(counts)
+        view = cast(NodeView, _View(server.replica))
+        self._dispatcher = Dispatcher(self.state, view, counts)
+        self._replies = ReplyQueue(counts, view)
         self._backlog: list[list[bytes]] = []
         self._is_held = False
         """True while the backlog waits for the replies to all earlier commands."""
