@@ -24,6 +24,7 @@ from fuzz.commands.machines import encoded
 from fuzz.commands.seeds import run_seed
 from fuzz.commands.steps import START_MS
 from fuzz.kit import Target
+from fuzz.levels.large import GARBAGE, garbage_script
 from fuzz.mutation import Mutator
 from lua.programs import program
 
@@ -107,6 +108,20 @@ def scripts(seed: int) -> Iterator[str]:
         yield log.write(b"EVAL", source, b"0")
 
 
+def memory(seed: int) -> Iterator[str]:
+    """Run scripts with garbage, and find the longest string that fits beside what each holds."""
+    log = Log()
+    log.write(b"CONFIG.SET", b"script-max-memory", b"1mb")
+    name = list(GARBAGE)[seed % len(GARBAGE)]
+    yield log.write(b"EVAL", garbage_script(name, 2**21), b"0")
+    source = garbage_script(name, 200_000).replace(b"return {n,", b"return {#('x'):rep(ARGV[1]),")
+    size = 0
+    for bit in reversed(range(20)):
+        text = log.write(b"EVAL", source, b"0", b"%d" % (size + 2**bit))
+        size += 0 if "held more than" in text else 2**bit
+    yield f"{name} leaves {size} bytes"
+
+
 def searches(seed: int) -> Iterator[str]:
     """Index damaged texts, and search them with damaged queries and expressions."""
     log = Log()
@@ -144,7 +159,7 @@ def inline_commands(seed: int) -> Iterator[str]:
 def main(first: int, count: int) -> None:
     print("lower case", brief(repr(lower_case()).encode()))
     for seed in range(first, first + count):
-        for kind in commands, scripts, searches, documents, inline_commands:
+        for kind in commands, scripts, memory, searches, documents, inline_commands:
             for text in kind(seed):
                 print(f"seed {seed} {kind.__name__} {text}")
 
