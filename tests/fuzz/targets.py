@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fuzz import (
     backup_files,
+    cbor_items,
     client_connections,
     command_batches,
     identity_files,
@@ -36,6 +37,7 @@ TARGETS: dict[str, Target] = {
         identity_files.TARGET,
         backup_files.TARGET,
         value_payloads.TARGET,
+        cbor_items.TARGET,
         json_texts.TEXTS,
         json_texts.PATHS,
         search_queries.TARGET,

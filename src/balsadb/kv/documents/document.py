@@ -10,9 +10,8 @@ from typing import Any, Final
 
 from balsadb.kv.documents.paths import Path
 from balsadb.kv.documents.selection import STEPS_MIN, Node, Selection
-from balsadb.kv.documents.text import WINDOW_BYTES, Codec
+from balsadb.kv.documents.text import WINDOW_BYTES, Codec, too_long
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import JSON, Collection, Leaf, make_leaf
 
@@ -138,4 +137,4 @@ class Document:
 
     def _check_size(self, size: int) -> None:
         if size > (most := self._space.limits.value_bytes):
-            raise CommandFailed(ErrorReply(b"ERR a JSON document may have %d bytes; nothing was done" % most))
+            raise CommandFailed(too_long(most))

@@ -27,7 +27,7 @@ _UNIT_BYTES: Final = 256
 # msgspec's own messages differ between its versions, and a session stores the reply.
 INVALID: Final = ErrorReply(b"ERR invalid JSON: expected one value in UTF-8, with finite numbers")
 _HAS_BOM: Final = ErrorReply(b"ERR invalid JSON: it begins with a byte order mark; send UTF-8 without one")
-_TOO_DEEP: Final = ErrorReply(b"ERR JSON may be nested %d levels deep" % DEPTH_MAX)
+TOO_DEEP: Final = ErrorReply(b"ERR JSON may be nested %d levels deep" % DEPTH_MAX)
 _BOMS: Final = b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"
 
 _BRACKET: Final = re.compile(rb"[][{}]")
@@ -37,6 +37,11 @@ _decode: Final = msgspec.json.Decoder().decode
 _validate: Final = msgspec.json.Decoder(msgspec.Raw).decode
 encode: Final = msgspec.json.Encoder().encode
 """Returns the compact text of a value that is known to be small."""
+
+
+def too_long(most: int) -> ErrorReply:
+    """Return the error for a document of more than `most` bytes."""
+    return ErrorReply(b"ERR a JSON document may have %d bytes; nothing was done" % most)
 
 
 class Codec:
@@ -65,7 +70,7 @@ class Codec:
         for _, window in self._windows(text):
             depths = list(accumulate(memoryview(window.translate(_STEPS, _OTHERS)).cast("b"), initial=depth))
             if max(depths) > DEPTH_MAX:
-                raise CommandFailed(_TOO_DEEP)
+                raise CommandFailed(TOO_DEEP)
             depth = depths[-1]
 
     def _windows(self, text: bytes) -> Iterator[tuple[int, bytes]]:

@@ -146,6 +146,9 @@ class Features:
 
         self.held_memory = level >= LENIENT
         """`script-max-memory` limits what a script holds. Before, its garbage counts too."""
+        self.cbor_documents = level >= LENIENT
+        """RESTORE accepts the JSON documents of Redis 8.8 and later, which are in CBOR."""
+
         self.limits = self.newest_limits if self.large_limits else LEGACY
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
+from balsadb.kv.rdb import cbor
 from balsadb.kv.rdb.payload import write_length
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 
@@ -13,21 +15,31 @@ _END, _SIGNED, _UNSIGNED, _FLOAT, _DOUBLE, _STRING = 0, 1, 2, 3, 4, 5
 _LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 MODULE: Final = 7
 """The RDB type byte of a module's value."""
-_JSON_ID: Final = sum(_LETTERS.index(letter) << 58 - 6 * at for at, letter in enumerate("ReJSON-RL")) | 3
-"""RedisJSON's type name, and the version of its encoding in which a document is one string of JSON."""
-JSON_HEAD: Final = write_length(_JSON_ID) + write_length(_STRING)
+_JSON_ID: Final = sum(_LETTERS.index(letter) << 58 - 6 * at for at, letter in enumerate("ReJSON-RL"))
+"""RedisJSON's type name. The ten bits below it are the version of the encoding."""
+JSON_HEAD: Final = write_length(_JSON_ID | 3) + write_length(_STRING)
+"""What precedes a document that is one string of JSON text."""
+CBOR_HEAD: Final = write_length(_JSON_ID | 4) + write_length(_STRING)
+"""What precedes a document that is one string of CBOR, as from Redis 8.8 on. It is as long as `JSON_HEAD`."""
 JSON_TAIL: Final = write_length(_END)
-"""What precedes and follows the string of a document."""
+"""What follows either string."""
 
 
 def read_json(reader: Reader) -> bytes:
-    """Return the text of a module's value. Raises BadPayloadError unless it is a JSON document."""
-    if not reader.features.documents or reader.take(len(JSON_HEAD)) != JSON_HEAD:
+    """Return the text of a module's value.
+
+    Raises BadPayloadError unless it is a JSON document, and CommandFailed if its CBOR exceeds a limit.
+    """
+    head = reader.take(len(JSON_HEAD)) if reader.features.documents else b""
+    is_cbor = head == CBOR_HEAD and reader.features.cbor_documents
+    if head != JSON_HEAD and not is_cbor:
         raise BadPayloadError("an unknown type")
-    text = reader.string()
+    data = reader.string()
     if reader.take(len(JSON_TAIL)) != JSON_TAIL:
         raise BadPayloadError("something stands behind the value")
-    return text
+    if is_cbor:
+        return cbor.to_json(data, reader.meter, reader.items_max, min(reader.string_max, VALUE_BYTES_MAX))
+    return data
 
 
 def _name(bits: int, letters: int) -> str:
