@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from balsadb.client.blocking import BlockingClerk
@@ -12,7 +13,9 @@ from balsadb.client.tools.contact import Contact, MissingFlags, make_clerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
+from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_whole
+from balsadb.kv.rdb.modules import CBOR_HEAD, MODULE
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.migration import slices
 from balsadb.migration.batches import Command, batches, size_of
@@ -21,6 +24,7 @@ BATCH_BYTES: Final = 4 * 1024 * 1024
 """Maximum size of a pipeline, unless it has a single command. A larger value is written in slices."""
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
+_CBOR_DOCUMENT: Final = bytes([MODULE]) + CBOR_HEAD
 _PROBE_SECONDS: Final = 10.0
 _HELLO_SECONDS: Final = 2.0
 
@@ -122,6 +126,7 @@ class Target:
     def write(self, database: int, keys: Sequence[Stored]) -> dict[bytes, str]:
         """Write or replace keys; return those that can't be written, and why."""
         failed = {one.key: KEY_TOO_LONG for one in keys if len(one.key) > KEY_BYTES_MAX}
+        keys = [_with_json_text(one) for one in keys]
         small = [one for one in keys if len(one.payload) <= BATCH_BYTES and one.key not in failed]
         large = [one for one in keys if len(one.payload) > BATCH_BYTES and one.key not in failed]
         restores = (("RESTORE", one.key, one.date_ms, one.payload, "REPLACE", "ABSTTL") for one in small)
@@ -133,8 +138,10 @@ class Target:
             try:
                 content = load_whole(one.payload)
                 self.write_slices(database, one.key, slices.of_content(content), one.date_ms)
-            except (BadPayloadError, CommandFailed) as error:
+            except BadPayloadError as error:
                 failed[one.key] = f"its value can't be read: {error}"
+            except CommandFailed as error:
+                failed[one.key] = f"its value can't be read: {error.refusal.text.decode()}"
             except CommandError as error:
                 if not is_refusal(error):
                     raise
@@ -173,6 +180,14 @@ class Target:
         """Close all connections, which interrupts calls that are blocked in other threads."""
         for clerk in list(self._clerks.values()):
             clerk.close()
+
+
+def _with_json_text(one: Stored) -> Stored:
+    """Convert a document in CBOR, which RESTORE refuses below feature level 6, to one in JSON text."""
+    if one.payload.startswith(_CBOR_DOCUMENT):
+        with suppress(BadPayloadError, CommandFailed):  # reported after RESTORE has refused it too
+            return one._replace(payload=dump(load_whole(one.payload)))
+    return one
 
 
 def is_refusal(error: BaseException) -> bool:

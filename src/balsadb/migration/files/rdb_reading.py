@@ -33,6 +33,7 @@ _TYPES_END: Final = 0x80
 _LAST_USE: Final = 107
 """An opcode that Redis Enterprise writes before each key of a database on flash storage."""
 _EARLY_MODULE, _MODULE, _PATH_HASH, _ARRAY = 6, 7, 23, 28
+_DOCUMENT_HEADS: Final = modules.JSON_HEAD, modules.CBOR_HEAD
 _HEADER: Final = re.compile(rb"REDIS(\d{4})|VALKEY(\d{3})")
 TRAILER: Final = re.compile(rb"([0-9a-f]{40})?\s*")
 """Allowed after an RDB file: the EOF marker of diskless replication, or trailing whitespace."""
@@ -213,7 +214,7 @@ class RdbFile:
     def _read_key(self, kind: int, database: int, date_ms: int) -> Stored | Unsupported:
         source = self._source
         key = source.string()
-        is_json = kind == _MODULE and source.peek(len(modules.JSON_HEAD)) == modules.JSON_HEAD
+        is_json = kind == _MODULE and source.peek(len(modules.JSON_HEAD)) in _DOCUMENT_HEADS
         if (kind in (_MODULE, _ARRAY) and not is_json) or (kind == _PATH_HASH and self._is_valkey):
             return Unsupported(database, key, date_ms, self._skip_value(kind))
         if kind in hash_templates.TYPES:

@@ -193,6 +193,16 @@ def _xnack(scratch: Scratch, argv: list[bytes]) -> None:
         group.deliver(id, NOBODY, scratch.space.state.ahead_ms, times)
 
 
+# ------------------------------------------------------------------- documents
+
+
+def _json_set(scratch: Scratch, argv: list[bytes]) -> None:
+    """Run JSON.SET without FPHA, with which Redis rounds arrays of floats to save memory."""
+    options = _options(argv[4:], {b"NX": 0, b"XX": 0, b"FPHA": 1})
+    options.pop(b"FPHA", None)
+    scratch.run([*argv[:4], *options])
+
+
 def _ignore(scratch: Scratch, argv: list[bytes]) -> None:
     """Ignore a command that changes nothing that BalsaDB stores."""
 
@@ -208,5 +218,6 @@ TRANSLATIONS: Final[dict[bytes, Callable[[Scratch, list[bytes]], None]]] = {
     b"XDELEX": _xdelex,
     b"XACKDEL": _xackdel,
     b"XNACK": _xnack,
+    b"JSON.SET": _json_set,
     **dict.fromkeys((b"XCFGSET", b"XIDMPRECORD", b"PING", b"PUBLISH", b"SPUBLISH", b"REPLCONF"), _ignore),
 }
