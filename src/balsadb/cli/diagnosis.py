@@ -651,6 +651,15 @@ def _slow_code(cluster: Cluster) -> Iterator[Finding]:
         )
 
 
+def _slow_checksums(cluster: Cluster) -> Iterator[Finding]:
+    if slow := [node for node, facts in _facts(cluster) if facts.get("slow_checksums")]:
+        yield Finding(
+            Severity.WARNING,
+            f"checksums run in pure Python on {_nodes(slow)}: a large write can outlast the election timeout",
+            "With the server's environment active: pip install fastcrc; then restart the node.",
+        )
+
+
 def _shape(cluster: Cluster) -> Iterator[Finding]:
     facts, voters = cluster.facts, len(cluster.voters)
     if facts.get("outgoing_voters") or facts.get("promote"):
@@ -692,6 +701,7 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _backups,
     _disks,
     _memory,
+    _slow_checksums,
     _turns,
     _lags,
     _elections,

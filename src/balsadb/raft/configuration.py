@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
-import google_crc32c
 import msgspec
 
 from balsadb.errors import InvariantError, ProtocolError
 from balsadb.raft.types import Configuration, Index, NodeId
+from balsadb.util import crc32c
 from balsadb.util.messagepack import Decoder
 
 _DECODER: Final = Decoder(Configuration)
@@ -30,7 +30,7 @@ def fingerprint(configuration: Configuration) -> int:
     does not know it. A configuration lists all removed ids, so a cluster never has the same configuration
     twice, unless a client address changes and changes back.
     """
-    return int(google_crc32c.value(encode_configuration(configuration)))
+    return crc32c.value(encode_configuration(configuration))
 
 
 def decode_configuration(payload: bytes) -> Configuration:

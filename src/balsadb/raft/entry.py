@@ -19,10 +19,9 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-import google_crc32c
-
 from balsadb.errors import ProtocolError
 from balsadb.raft.types import NUMBER_MAX, Entry, EntryKind, Index, Millis, Term
+from balsadb.util import crc32c
 
 RECORD_ENTRY: Final = 1
 """WAL record kind of a log entry. The other record kinds are defined in `balsadb.storage`."""
@@ -54,7 +53,7 @@ def encode_entry(term: Term, index: Index, time_ms: Millis, kind: EntryKind, pay
     if len(payload) > PAYLOAD_BYTES_MAX:
         raise ValueError(f"payload of {len(payload)} bytes exceeds {PAYLOAD_BYTES_MAX}")
     body = _BODY.pack(RECORD_ENTRY, term, index, time_ms, kind)
-    checksum = google_crc32c.extend(google_crc32c.value(body), payload)
+    checksum = crc32c.extend(crc32c.value(body), payload)
     frame = _FRAME.pack(len(body) + len(payload), checksum)
     return Entry(term, index, time_ms, kind, b"".join((frame, body, payload)))
 
@@ -66,7 +65,7 @@ def decode_entry(encoded: bytes) -> Entry:
     length, checksum = _FRAME.unpack_from(encoded)
     if length != len(encoded) - _FRAME.size or length > PAYLOAD_BYTES_MAX + _BODY.size:
         raise ProtocolError(f"entry says {length} bytes and has {len(encoded) - _FRAME.size}")
-    if google_crc32c.value(encoded[_FRAME.size :]) != checksum:
+    if crc32c.value(encoded[_FRAME.size :]) != checksum:
         raise ProtocolError("entry fails its checksum")
     record, term, index, time_ms, kind = _BODY.unpack_from(encoded, _FRAME.size)
     if record != RECORD_ENTRY or kind not in _KINDS:

@@ -13,7 +13,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol, cast
 
-import google_crc32c
 from msgspec import structs
 
 from balsadb.errors import DataError, EntriesLost, LocalFault
@@ -60,6 +59,7 @@ from balsadb.storage.directory.opening import open_log
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
 from balsadb.storage.state.transfer import Outgoing
 from balsadb.storage.wal.log import Wal, WalOptions, WalWrite
+from balsadb.util import crc32c
 
 FILE_OPERATIONS_MAX = 12
 """A process that is killed during recovery or a write dies within this many file operations."""
@@ -634,4 +634,4 @@ def _entries(write: WalWrite) -> list[tuple[int, int, int]]:
 
 
 def _identity(entry: Entry) -> tuple[int, int, int]:
-    return entry.index, entry.term, google_crc32c.value(entry.encoded)
+    return entry.index, entry.term, crc32c.value(entry.encoded)

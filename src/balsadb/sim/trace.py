@@ -6,8 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
-import google_crc32c
-
 from balsadb.raft.messages import (
     Append,
     AppendResponse,
@@ -24,6 +22,7 @@ from balsadb.raft.messages import (
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.messages import ApplyReport, KeyUses, PeerMessage
 from balsadb.sim.failures import SafetyViolation
+from balsadb.util import crc32c
 
 TOLD_MAX = 40
 """Maximum number of events in a failure report. The most recent ones are shown."""
@@ -50,7 +49,7 @@ class Event(NamedTuple):
 def extend_hash(trace_hash: int, now_us: int, what: str) -> int:
     """Add an event to the hash of a trace, which must be the same in every run of a seed."""
     assert " object at 0x" not in what, f"an address differs between runs: {what}"
-    extended: int = google_crc32c.extend(trace_hash, f"{now_us} {what}".encode())
+    extended: int = crc32c.extend(trace_hash, f"{now_us} {what}".encode())
     return extended
 
 

@@ -10,8 +10,6 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-import google_crc32c
-
 from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.core import Core
@@ -58,6 +56,7 @@ from balsadb.sim.workloads.sessions import SessionClient
 from balsadb.sim.workloads.types import TypesClient
 from balsadb.sim.workloads.users import AclClient
 from balsadb.sim.workloads.visitor import Visitor
+from balsadb.util import crc32c
 
 SAFETY_US = 6_000_000
 """Length of the safety phase."""
@@ -329,7 +328,7 @@ class World:
     def _deliver(self, message: PeerMessage) -> None:
         now = self.scheduler.now_us
         what = f"{now} {message.source}->{message.target} {type(message).__name__} {message.term}"
-        self._hash = google_crc32c.extend(self._hash, what.encode())
+        self._hash = crc32c.extend(self._hash, what.encode())
         self._events.append((now, message))
         self.members.delivered(message)
         self.servers[message.target].receive(message)

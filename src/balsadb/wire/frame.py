@@ -17,13 +17,13 @@ import struct
 from collections.abc import Sequence
 from typing import Annotated, Final, TypeAlias
 
-import google_crc32c
 import msgspec
 from msgspec import Meta
 
 from balsadb.errors import InvariantError, ProtocolError
 from balsadb.raft.types import NodeId
 from balsadb.replica.messages import PeerMessage
+from balsadb.util import crc32c
 from balsadb.util.pieces import Pieces
 from balsadb.wire.handshake import PROTOCOL_VERSION, Challenge, Greeting, Hello, Proof, Refused, Welcome
 from balsadb.wire.transfer import Transfer
@@ -85,7 +85,7 @@ _transfer_decoder: Final[msgspec.msgpack.Decoder[Transfer]] = msgspec.msgpack.De
 
 def _encode_frame(group: int, frame_type: int, body: bytes) -> bytes:
     head = _GROUP_TYPE.pack(group, frame_type)
-    checksum = google_crc32c.extend(google_crc32c.value(head), body)
+    checksum = crc32c.extend(crc32c.value(head), body)
     return b"".join((_LENGTH_CHECKSUM.pack(len(head) + len(body), checksum), head, body))
 
 
@@ -230,7 +230,7 @@ class FrameDecoder:
                 raise ProtocolError("a peer goes on before its greeting was accepted")
 
     def _read_frame(self, head: bytes, body: bytes, checksum: int) -> _Frame:
-        if google_crc32c.extend(google_crc32c.value(head), body) != checksum:
+        if crc32c.extend(crc32c.value(head), body) != checksum:
             raise ProtocolError("a peer frame fails its checksum")
         group, frame_type = _GROUP_TYPE.unpack(head)
         if group != self._group:

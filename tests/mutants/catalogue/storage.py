@@ -86,12 +86,12 @@ STORAGE = (
         400,
         (
             "storage.wal.records:Codec.sound",
-            "return bool(google_crc32c.extend(start, body) == checksum)",
+            "return bool(crc32c.extend(start, body) == checksum)",
             "return True",
         ),
         (
             "raft.entry:decode_entry",
-            "if google_crc32c.value(encoded[_FRAME.size :]) != checksum:",
+            "if crc32c.value(encoded[_FRAME.size :]) != checksum:",
             "if False:",
         ),
         first=82,

@@ -257,9 +257,7 @@ REACHED = Edit("storage.wal.log_end:check_reached", "replay.batch < end.batch", 
 WEAKNESSES = {
     "the checksum of META is not checked": (
         "flip",
-        Edit(
-            "storage.directory.meta:decode_meta", "if google_crc32c.value(content) != checksum:", "if False:"
-        ),
+        Edit("storage.directory.meta:decode_meta", "if crc32c.value(content) != checksum:", "if False:"),
     ),
     "the length of a segment is not checked": (
         "truncate",

@@ -186,6 +186,6 @@ def test_a_later_format_is_left_to_the_version_that_wrote_it():
     from balsadb.storage.wal import log_end
 
     body = log_end._BODY.pack(log_end.MAGIC, 2, STORE, 1, 1, 1, 0)
-    sector = (body + log_end._CHECKSUM.pack(log_end.google_crc32c.value(body))).ljust(SECTOR, b"\0")
+    sector = (body + log_end._CHECKSUM.pack(log_end.crc32c.value(body))).ljust(SECTOR, b"\0")
     with pytest.raises(DataError, match="format version 2"):
         decode_end(END, sector * 2, STORE)

@@ -12,13 +12,13 @@ from __future__ import annotations
 
 from typing import Final
 
-import google_crc32c
 import msgspec
 
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.streams import outline
+from balsadb.util import crc32c
 
-_EXTEND: Final = google_crc32c.extend
+_EXTEND: Final = crc32c.extend
 
 
 def _outline(value: object) -> object:

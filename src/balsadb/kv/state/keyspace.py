@@ -12,8 +12,6 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-import google_crc32c
-
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.errors import (
     DISKS_FULL,
@@ -45,6 +43,7 @@ from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
+from balsadb.util import crc32c
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -57,7 +56,7 @@ saves copying the value."""
 def noted(value: Value) -> object:
     """Return the form in which a value enters the running checksum (`kv.state.checksum`)."""
     if isinstance(value, bytes):
-        return value if len(value) <= _NOTED_BYTES_MAX else google_crc32c.value(value)
+        return value if len(value) <= _NOTED_BYTES_MAX else crc32c.value(value)
     if isinstance(value, EditedString):
         # For a string that was edited in place, the length is enough here: `edit` adds the changed
         # bytes to the running checksum separately.

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import google_crc32c
-
 from balsadb.raft.types import Index, NodeId, Term
 from balsadb.sim.failures import SafetyViolation
+from balsadb.util import crc32c
 
 
 class StateMachineSafety:
@@ -25,7 +24,7 @@ class StateMachineSafety:
     def applied(self, node: NodeId, index: Index, term: Term, payload: bytes, now: Term) -> None:
         """Check an entry of `term` that a server applies while its current term is `now`."""
         self.known[index] = min(now, self.known.get(index, now))
-        found = (term, google_crc32c.value(payload))
+        found = (term, crc32c.value(payload))
         first = self.entries.setdefault(index, found)
         if first != found:
             raise SafetyViolation(

@@ -9,13 +9,13 @@ from __future__ import annotations
 import random
 from itertools import pairwise
 
-import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, StorageError
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.storage.state.transfer import Incoming, Outgoing
+from balsadb.util import crc32c
 from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, StateFile
 
 PIECES = (1, 2, 5)
@@ -115,7 +115,7 @@ class SimulatedIncoming(Incoming):
 
 
 def _describe(name: str, data: bytes) -> StateFile:
-    return StateFile(name, len(data), google_crc32c.value(data))
+    return StateFile(name, len(data), crc32c.value(data))
 
 
 def _encode(base: MemoryBackend) -> bytes:

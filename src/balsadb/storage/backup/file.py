@@ -21,7 +21,6 @@ from collections.abc import Callable, Iterator
 from itertools import takewhile
 from typing import BinaryIO, Final, Protocol, TypeAlias
 
-import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
@@ -46,6 +45,7 @@ from balsadb.storage.backup.merged import MergedState
 from balsadb.storage.backup.parts import PartInfo, is_part
 from balsadb.storage.state.reading import is_record
 from balsadb.storage.state.rocksdb import StateStore
+from balsadb.util import crc32c
 from balsadb.util.messagepack import Decoder
 
 SUFFIX: Final = ".balsa"
@@ -232,7 +232,7 @@ class _Writer:
 
     def write(self, store: State) -> Summary:
         content = _ENCODER.encode(self._info)
-        self._seed = google_crc32c.value(content)
+        self._seed = crc32c.value(content)
         self._put(_HEADER.pack(MAGIC, FORMAT_VERSION, len(content), self._seed), content)
         keys = 0
         pairs: list[Pair] = []
@@ -257,7 +257,7 @@ class _Writer:
 
     def _block(self, pairs: list[Pair]) -> None:
         body = _ENCODER.encode(pairs)
-        self._put(_BLOCK.pack(len(body), google_crc32c.extend(self._seed, body)), body)
+        self._put(_BLOCK.pack(len(body), crc32c.extend(self._seed, body)), body)
         self._blocks += 1
         if self._after_block is not None:
             self._after_block()
@@ -299,7 +299,7 @@ class BackupReader:
         if length > INFO_BYTES_MAX:
             raise self._damage(12, f"a description of {length} bytes is announced")
         content = self._take(length, "its description")
-        if google_crc32c.value(content) != self._seed:
+        if crc32c.value(content) != self._seed:
             raise self._damage(_HEADER.size, "the description fails its checksum")
         try:
             info = _INFO_DECODER.decode(content)
@@ -326,7 +326,7 @@ class BackupReader:
             if length > bytes_max:
                 raise self._damage(start, f"a block of {length} bytes is announced")
             body = self._take(length, "a block")
-            if google_crc32c.extend(self._seed, body) != checksum:
+            if crc32c.extend(self._seed, body) != checksum:
                 raise self._damage(start, "a block fails its checksum")
             try:
                 pairs = _DECODER.decode(body)

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 import struct
 
-import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError
 from balsadb.raft.types import NodeId
 from balsadb.storage.wal.recovery import REPLACE
+from balsadb.util import crc32c
 from balsadb.util.messagepack import Decoder
 
 FORMAT_VERSION = 1
@@ -73,7 +73,7 @@ _DECODER = Decoder(Meta)
 def encode_meta(meta: Meta) -> bytes:
     """Encode `meta` as the content of the `META` file."""
     content = msgspec.msgpack.encode(meta)
-    return _HEADER.pack(MAGIC, FORMAT_VERSION, len(content), google_crc32c.value(content)) + content
+    return _HEADER.pack(MAGIC, FORMAT_VERSION, len(content), crc32c.value(content)) + content
 
 
 def decode_meta(path: str, data: bytes) -> Meta:
@@ -91,7 +91,7 @@ def decode_meta(path: str, data: bytes) -> Meta:
     content = data[_HEADER.size :]
     if len(content) != length:
         raise DataError(path, 12, f"{length} bytes are announced and {len(content)} are there", REPLACE)
-    if google_crc32c.value(content) != checksum:
+    if crc32c.value(content) != checksum:
         raise DataError(path, _HEADER.size, "the content fails its checksum", REPLACE)
     try:
         meta = _DECODER.decode(content)

@@ -14,13 +14,13 @@ from __future__ import annotations
 import os
 import shutil
 
-import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, ProtocolError, StorageError
 from balsadb.storage.io.failures import failure
 from balsadb.storage.io.files import Files, free_bytes
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
+from balsadb.util import crc32c
 from balsadb.wire.transfer import CHUNK_BYTES_MAX, Chunk, Offer, Resume, StateFile
 
 READ_BYTES = 1 << 20
@@ -217,7 +217,7 @@ def _describe(directory: str, name: str, *, sync: bool = False) -> StateFile:
     checksum = length = 0
     with open(f"{directory}/{name}", "rb") as source:
         while piece := source.read(READ_BYTES):
-            checksum = google_crc32c.extend(checksum, piece)
+            checksum = crc32c.extend(checksum, piece)
             length += len(piece)
         if sync:
             os.fsync(source.fileno())

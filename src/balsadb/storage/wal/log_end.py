@@ -18,7 +18,6 @@ import struct
 import threading
 from collections.abc import Sequence
 
-import google_crc32c
 import msgspec
 
 from balsadb.errors import DataError, StorageError
@@ -26,6 +25,7 @@ from balsadb.storage.io.files import File, Files
 from balsadb.storage.wal.records import SECTOR_BYTES
 from balsadb.storage.wal.recovery import REPLACE, RESTORE, Replay
 from balsadb.storage.wal.segments import SegmentName
+from balsadb.util import crc32c
 
 NAME = "END"
 FORMAT_VERSION = 1
@@ -59,7 +59,7 @@ class LogEnd(msgspec.Struct, frozen=True, gc=False):
 def encode_end(store_id: bytes, number: int, end: LogEnd) -> bytes:
     """Encode one of the two sectors of `END`. The sector with the higher `number` is the newer one."""
     body = _BODY.pack(MAGIC, FORMAT_VERSION, store_id, number, end.sequence, end.batch, end.lost)
-    return (body + _CHECKSUM.pack(google_crc32c.value(body))).ljust(SECTOR_BYTES, b"\0")
+    return (body + _CHECKSUM.pack(crc32c.value(body))).ljust(SECTOR_BYTES, b"\0")
 
 
 def decode_end(path: str, data: bytes, store_id: bytes) -> tuple[int, LogEnd]:
@@ -80,7 +80,7 @@ def decode_end(path: str, data: bytes, store_id: bytes) -> tuple[int, LogEnd]:
 def _decode_sector(path: str, sector: bytes) -> tuple[int, bytes, LogEnd] | None:
     magic, version, owner, number, sequence, batch, lost = _BODY.unpack_from(sector)
     (checksum,) = _CHECKSUM.unpack_from(sector, _BODY.size)
-    if magic != MAGIC or google_crc32c.value(sector[: _BODY.size]) != checksum:
+    if magic != MAGIC or crc32c.value(sector[: _BODY.size]) != checksum:
         return None
     if version > FORMAT_VERSION:
         problem = f"it has format version {version}, and this program knows {FORMAT_VERSION}"

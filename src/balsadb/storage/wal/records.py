@@ -20,11 +20,10 @@ from __future__ import annotations
 import struct
 from typing import Final, NamedTuple
 
-import google_crc32c
-
 from balsadb.raft.entry import RECORD_ENTRY
 from balsadb.raft.types import HardState, Index
 from balsadb.storage.wal.log_start import CompactionMark
+from balsadb.util import crc32c
 
 __all__ = [
     "BATCH_HEADER_BYTES",
@@ -112,7 +111,7 @@ class SegmentHeader(NamedTuple):
             mark.index,
             mark.term,
         )
-        record = FRAME.pack(len(body), google_crc32c.value(body)) + body
+        record = FRAME.pack(len(body), crc32c.value(body)) + body
         return record + FILLS[SECTOR_BYTES - len(record)]
 
 
@@ -130,7 +129,7 @@ def decode_segment_header(data: bytes) -> SegmentHeader | None:
         return None
     length, checksum = FRAME.unpack_from(data)
     body = data[FRAME.size : FRAME.size + length]
-    if length < _SEGMENT_START.size or length > SECTOR_BYTES or google_crc32c.value(body) != checksum:
+    if length < _SEGMENT_START.size or length > SECTOR_BYTES or crc32c.value(body) != checksum:
         return None
     kind, magic, version = _SEGMENT_START.unpack_from(body)
     if kind != RECORD_SEGMENT or magic != MAGIC:
@@ -151,7 +150,7 @@ class Codec:
     __slots__ = ("_seed",)
 
     def __init__(self, store_id: bytes) -> None:
-        self._seed: int = google_crc32c.value(store_id)
+        self._seed: int = crc32c.value(store_id)
         """CRC of the store id, which seeds the checksums of all records except log entries."""
 
     def hard_state(self, state: HardState) -> bytes:
@@ -183,7 +182,7 @@ class Codec:
         if len(body) != _BATCH.size or body[0] != RECORD_BATCH:
             return None
         length, checksum = FRAME.unpack_from(data, at)
-        if length != _BATCH.size or google_crc32c.extend(self._seed, body) != checksum:
+        if length != _BATCH.size or crc32c.extend(self._seed, body) != checksum:
             return None
         _, number, size, records, zero_sectors = _BATCH.unpack(body)
         return BatchHeader(number, size, records, zero_sectors)
@@ -191,10 +190,10 @@ class Codec:
     def sound(self, body: bytes, checksum: int) -> bool:
         """Tell whether a record's body (kind and content, not empty) has this checksum."""
         start = 0 if body[0] == RECORD_ENTRY else self._seed
-        return bool(google_crc32c.extend(start, body) == checksum)
+        return bool(crc32c.extend(start, body) == checksum)
 
     def _record(self, body: bytes) -> bytes:
-        return FRAME.pack(len(body), google_crc32c.extend(self._seed, body)) + body
+        return FRAME.pack(len(body), crc32c.extend(self._seed, body)) + body
 
 
 def decode_hard_state(body: bytes) -> HardState | None:
