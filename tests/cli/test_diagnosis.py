@@ -214,6 +214,15 @@ def test_settings_that_need_more_memory_than_the_cgroup_allows(limit, found):
     assert [finding.problem for finding in findings] == [problem] * found
 
 
+@pytest.mark.parametrize(
+    ("limit", "vectors", "found"), [(0, GIB, 0), (GIB, 0, 0), (GIB, GIB, 1), (2 * GIB, GIB, 0)]
+)
+def test_vectors_that_do_not_fit_beside_the_rest(limit, vectors, found):
+    node = well(1, memory_limit_bytes=limit, memory_needed_bytes=GIB, memory_vectors_bytes=vectors)
+    problem = "searches by vectors could take node 1 to 2.0 GiB of memory, and the cgroup allows 1.0 GiB"
+    assert [finding.problem for finding in diagnose([node, well(2), well(3)])] == [problem] * found
+
+
 def test_checksums_in_pure_python():
     finding = only(
         diagnose([well(1), well(2, slow_checksums=1), well(3, slow_checksums=0)]), Severity.WARNING

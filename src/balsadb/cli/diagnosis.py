@@ -540,6 +540,15 @@ def _memory(cluster: Cluster) -> Iterator[Finding]:
                 "Raise that limit, or lower --cache-bytes or script-max-memory (CONFIG SET). "
                 "Every node runs every script, so the kernel could kill them all at one log entry.",
             )
+    alike = _alike(cluster, "memory_limit_bytes", "memory_needed_bytes", "memory_vectors_bytes")
+    for (limit, needed, vectors), nodes in alike.items():
+        if vectors and needed <= limit < needed + vectors:  # nodes before 0.6.0 report no vectors
+            yield Finding(
+                Severity.WARNING,
+                f"searches by vectors could take {_nodes(nodes)} to {_bytes(needed + vectors)} of memory, "
+                f"and the cgroup allows {_bytes(limit)}",
+                "Raise that limit, or lower --vector-cache-bytes, which only indexes with vectors use.",
+            )
 
 
 def _backups(cluster: Cluster) -> Iterator[Finding]:

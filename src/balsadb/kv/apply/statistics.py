@@ -8,6 +8,7 @@ from itertools import takewhile
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import NAMED, key_prefix, unquoted
+from balsadb.kv.store.pages import SEARCH_INDEX
 
 
 class Statistics:
@@ -54,6 +55,11 @@ class Statistics:
     def keys_by_type(self) -> dict[str, int]:
         """The estimated number of keys of each type."""
         return self._space.databases.by_type(self._space.store.key_count.estimate)
+
+    @property
+    def has_search_index(self) -> bool:
+        """Whether any database has a search index."""
+        return any(self._space.databases.count_of(database, SEARCH_INDEX) for database in range(DATABASES))
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
         """Yield all keys of a database in byte order."""

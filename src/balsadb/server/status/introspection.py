@@ -192,6 +192,7 @@ class Introspection:
             "state_bytes": parts.checkpoints.store.properties([size]).get(size, 0),
             "memory_bytes": resident_bytes(),
             "memory_needed_bytes": BASE_BYTES + parts.cache_bytes + settings.script_memory,
+            "memory_vectors_bytes": _vectors_bytes(parts.replica),
             "memory_limit_bytes": cgroup_limit(),
             "disk_bytes": volume.f_frsize * volume.f_blocks,
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
@@ -322,3 +323,9 @@ def change_facts(configuration: Configuration) -> dict[str, Any] | None:
         "removing": sorted(removing),
         "step": "the voters are being changed" if joint else "the new nodes are catching up",
     }
+
+
+def _vectors_bytes(replica: Replica) -> int:
+    """Return the memory that searches by vectors may take. Only the disk knows which indexes have vectors."""
+    machine = replica.machine
+    return machine.state.search_cache.bytes_max if machine.statistics.has_search_index else 0
