@@ -69,7 +69,7 @@ trust-node unix-socket unix-socket-mode vector-cache-bytes watchdog-ms
 {{- end }}
 {{- range $name, $value := $all }}
 {{- if kindIs "string" $value }}
-{{- if has $name (list "cache-bytes" "maxmemory" "snapshot-log-bytes") }}
+{{- if has $name (list "cache-bytes" "maxmemory" "snapshot-log-bytes" "vector-cache-bytes") }}
 {{- $value = include "balsadb.bytes" $value }}
 {{- else if has $name (list "backup-every" "rejoin-after") }}
 {{- $value = include "balsadb.duration" $value }}
