@@ -5,7 +5,9 @@ from __future__ import annotations
 import time
 from typing import Final
 
-_MONOTONIC: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+_STEADY: Final[int] = getattr(time, "CLOCK_MONOTONIC_RAW", time.CLOCK_MONOTONIC)
+"""On macOS `CLOCK_MONOTONIC` can step back, which would lengthen a read lease. The raw clock can't."""
+_MONOTONIC: Final[int] = getattr(time, "CLOCK_BOOTTIME", _STEADY)
 """On Linux, the monotonic clock that keeps running during suspend.
 
 Otherwise a suspend would extend TTLs and make stale data look fresh.
