@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.search import vector_format
+from balsadb.kv.search import vector_format, vector_query
 from balsadb.kv.search.vectors import search
 
 
@@ -210,6 +210,24 @@ def test_a_query_vector_must_have_the_size_of_the_field(fed):
     create(fed, 2)
     assert "size (4) does not match index's expected size (8)" in ask(fed, "*=>[KNN 1 @v $q]", [1])
     assert ask(fed, "*=>[KNN 1 @v $q AS d]", [1, 2]) == ask(fed, "@v:[VECTOR_RANGE 1 $q]", [1, 2], "") == {}
+
+
+@pytest.mark.parametrize("failure", [RuntimeError, ImportError])
+def test_a_node_that_can_not_import_numpy_says_why_and_tries_only_once(fed, monkeypatch, failure):
+    tries = []
+
+    def refuse(name):
+        tries.append(name)
+        raise failure("built for\n(X86_V2)")
+
+    monkeypatch.setattr(vector_query, "import_module", refuse)
+    create(fed, 2)
+    store(fed, [[1, 2]])
+    said = "-ERR a search by vectors needs numpy, which this node can't import: "
+    said += f"{failure.__name__}: built for (X86_V2)"
+    assert [ask(fed, "*=>[KNN 1 @v $q AS d]", [1, 2]) for _ in range(2)] == [said, said]
+    assert tries == ["numpy"]
+    assert fed.read("FT.SEARCH i @t:{0} NOCONTENT") == [1, b"0"]
 
 
 @pytest.mark.slow

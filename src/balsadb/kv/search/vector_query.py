@@ -155,9 +155,28 @@ def _parse_vector(scanner: Scanner, space: Keyspace, index: Index, name: bytes) 
         text = b"ERR query vector blob size (%d) does not match index's expected size (%d)"
         raise search_error(text % (len(data), format.size))
     check_unlogged(space, b"a search by vectors")
-    if not space.state.search_cache.has_numpy:
-        space.meter.offload("numpy", _IMPORT_UNITS, lambda _: import_module("numpy"))
-        space.state.search_cache.has_numpy = True
+    _load_numpy(space)
     from balsadb.kv.search.vectors.search import VectorSearch
 
     return VectorSearch(space, index, field, format, data)
+
+
+def _load_numpy(space: Keyspace) -> None:
+    """Import numpy once. Raises CommandFailed if that has failed: it can't be tried twice in a process."""
+    cache = space.state.search_cache
+    if not cache.has_numpy and not cache.numpy_problem:
+        cache.numpy_problem = space.meter.offload("numpy", _IMPORT_UNITS, _try_numpy)
+        cache.has_numpy = not cache.numpy_problem
+    if cache.numpy_problem:
+        raise search_error(
+            b"ERR a search by vectors needs numpy, which this node can't import: %b", cache.numpy_problem
+        )
+
+
+def _try_numpy(meter: WorkMeter) -> bytes:
+    """Return why numpy can't be imported, or nothing. Its wheels refuse processors below x86-64-v2."""
+    try:
+        import_module("numpy")
+    except (ImportError, RuntimeError) as error:
+        return " ".join([f"{type(error).__name__}:", *str(error).split()]).encode(errors="replace")
+    return b""

@@ -20,6 +20,8 @@ class SearchCache:
         self.cursors_opened = 0
         self.has_numpy = False
         """True once numpy is imported."""
+        self.numpy_problem = b""
+        """Why numpy can't be imported, once that has been tried."""
 
     def forget_index(self, id: int) -> None:
         """Free the memory of an index that is being dropped."""
