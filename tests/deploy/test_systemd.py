@@ -16,12 +16,15 @@ from pathlib import Path
 import pytest
 import redis
 
+from balsadb.server.bootstrap import Bootstrap
 from balsadb.server.config import make_config
 from balsadb.server.node import DRAIN_SECONDS_MAX
+from balsadb.server.peers import joining
 from balsadb.server.runtime.failure import EXIT_FAULT
 from balsadb.server.telemetry import systemd
 from balsadb.testing import free_ports
 from balsadb.util.address import parse_address
+from deploy.settings import parse_serve
 from installed import require, require_ability
 from operations_page import GUIDES, settings
 
@@ -126,6 +129,39 @@ def test_a_node_has_started_once_it_serves_or_has_waited_for_the_others(
         return message
 
     assert asyncio.run(first_message()) == b"READY=1\nSTATUS=" + status
+
+
+def test_a_new_node_of_a_shard_has_started_while_it_waits_for_its_cluster(manager, monkeypatch, tmp_path):
+    async def refuse(address, words, ports):
+        raise ConnectionRefusedError("nobody listens")
+
+    monkeypatch.setattr(joining, "ask", refuse)
+    monkeypatch.setattr(systemd, "START_SECONDS_MAX", 0)
+    monkeypatch.setattr(systemd, "LOOK_SECONDS", 0.01)
+    node, peer, parent = (f"127.0.0.1:{port}" for port in free_ports(3))
+    flags = f"serve --shard cache --data-dir {tmp_path} --listen {node} --peer-listen {peer} --join {parent}"
+    bootstrap = Bootstrap(parse_serve(flags.split(), {}))
+
+    async def reason() -> bytes:
+        waiting = asyncio.create_task(bootstrap.identify())
+        while b"--join" not in (message := await asyncio.to_thread(manager.recv, 1024)):
+            pass
+        waiting.cancel()
+        return message
+
+    assert asyncio.run(reason()).decode() == f"READY=1\nSTATUS=no cluster answers at --join {parent}"
+
+
+def test_a_status_is_one_line(manager, monkeypatch):
+    monkeypatch.setattr(systemd, "START_SECONDS_MAX", 0)
+
+    async def first_message() -> bytes:
+        reporting = asyncio.create_task(systemd.report(lambda: "it says\nSTOPPING=1"))
+        message = await asyncio.to_thread(manager.recv, 1024)
+        reporting.cancel()
+        return message
+
+    assert asyncio.run(first_message()) == b"READY=1\nSTATUS=it says STOPPING=1"
 
 
 def test_a_message_that_nobody_takes_does_no_harm(monkeypatch, tmp_path):

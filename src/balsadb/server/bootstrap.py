@@ -25,6 +25,7 @@ from balsadb.server.auth.credentials import Credentials
 from balsadb.server.config import ServeConfig, parse_members
 from balsadb.server.node import Node
 from balsadb.server.peers.shard_discovery import make_discovery
+from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory import former
 from balsadb.storage.directory.meta import Meta
@@ -53,7 +54,17 @@ class Bootstrap:
         """True if the node got its id at this start."""
 
     async def identify(self) -> ServeConfig:
-        """Return the settings with the id and the initial members under which the node starts."""
+        """Return the settings with the id and the initial members under which the node starts.
+
+        A new node may wait for its cluster without limit, so systemd is told why meanwhile.
+        """
+        reporting = asyncio.create_task(systemd.report(lambda: self._discovery.waits_for), name="systemd")
+        try:
+            return await self._identify()
+        finally:
+            reporting.cancel()
+
+    async def _identify(self) -> ServeConfig:
         config = self._config
         meta = former.read_identity(config.data_dir, self._files)
         self._has_claimed = False

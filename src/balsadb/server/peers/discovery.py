@@ -63,6 +63,8 @@ class Discovery:
         self._servers = [format_address(peer, port) for peer in config.peers if peer != config.name]
         self._called = config.name or config.peer_address
         self._said: set[str] = set()
+        self.waits_for = "looking for the cluster"
+        """The latest new reason for waiting."""
 
     async def look(self) -> View | None:
         """Return the most reliable view of a peer that belongs to a cluster, or None if none answers."""
@@ -127,6 +129,7 @@ class Discovery:
         """Log a reason for waiting, once."""
         if message not in self._said:
             self._said.add(message)
+            self.waits_for = message
             event_log.say_always("not-added-yet", "warning", message=message)
 
     async def _introduce(self, view: View, trust: PeerTrust) -> str:

@@ -11,8 +11,8 @@ from typing import Final
 
 SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
 START_SECONDS_MAX: Final = 5.0
-"""How long after its ports have opened a node counts as started even if it can't serve. The first nodes of a
-cluster can't until the others run, and those may be started only after `systemctl start` has returned."""
+"""How long after its ports have opened, or it has begun to look for its cluster, a node counts as started
+even if it can't serve. It may need nodes that are started only after `systemctl start` has returned."""
 START_LOOK_SECONDS: Final = 0.05
 LOOK_SECONDS: Final = 1.0
 
@@ -35,5 +35,6 @@ async def report(unready: Callable[[], str | None]) -> None:
         await asyncio.sleep(START_LOOK_SECONDS)
     while True:
         # Repeated, since systemd drops messages when its queue is full.
-        notify(f"READY=1\nSTATUS={unready() or 'ready'}")
+        status = " ".join((unready() or "ready").split())  # each line would be an assignment
+        notify(f"READY=1\nSTATUS={status}")
         await asyncio.sleep(LOOK_SECONDS)
