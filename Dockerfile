@@ -9,10 +9,13 @@ WORKDIR /src
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev
 COPY pyproject.toml hatch_build.py README.md ./
 COPY src ./src
+# The versions of the libraries that CI has tested.
+COPY .ci/constraints.txt ./
 # Compiled (docs/architecture/native.md); the compiler stays behind in this stage. Releases are built with
 # --build-arg BALSADB_NATIVE=pgo, which adds the profile-guided second pass.
 ARG BALSADB_NATIVE=1
-RUN python -m venv /opt/balsadb && /opt/balsadb/bin/pip install --no-cache-dir '.[s3]'
+RUN python -m venv /opt/balsadb \
+    && /opt/balsadb/bin/pip install --no-cache-dir --constraint constraints.txt '.[s3]'
 
 FROM python:3.11-slim-bookworm
 RUN groupadd --system --gid 10001 balsadb \

@@ -9,6 +9,7 @@ import re
 import socket
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -67,6 +68,19 @@ def test_it_has_two_stages_of_one_pinned_image_and_only_the_environment_is_taken
     assert [rest for name, rest in FINAL if name == "COPY"] == ["--from=build /opt/balsadb /opt/balsadb"]
 
 
+def test_it_installs_the_versions_that_ci_has_tested():
+    [install] = [rest for name, rest in STEPS if name == "RUN" and "pip install" in rest]
+    assert ("COPY", ".ci/constraints.txt ./") in STEPS
+    assert "--constraint constraints.txt '.[s3]'" in install
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    needed = {
+        re.match(r"[\w.-]+", one)[0]
+        for one in project["dependencies"] + project["optional-dependencies"]["s3"]
+    }
+    pinned = re.findall(r"(?m)^([\w-]+)==", (ROOT / ".ci/constraints.txt").read_text())
+    assert {name.replace(".", "-") for name in needed} <= set(pinned)
+
+
 def test_it_runs_as_a_user_who_owns_nothing_but_the_volume():
     uid, gid = only("USER").split(":")
     assert int(uid) > 0
@@ -108,13 +122,13 @@ def test_the_builder_gets_only_what_it_copies():
     copies = [rest for name, rest in STEPS if name == "COPY" and "--from" not in rest]
     copied = {word for rest in copies for word in rest.split()}
     wanted = copied - {"./", "./src"}
-    assert wanted == {"pyproject.toml", "hatch_build.py", "README.md", "src"}
+    assert wanted == {"pyproject.toml", "hatch_build.py", "README.md", "src", ".ci/constraints.txt"}
     names = subprocess.run(
         [require("git"), "ls-files"], cwd=ROOT, capture_output=True, text=True
     ).stdout.splitlines()
     if not names:
         pytest.skip("this is no checkout")
-    assert {name.split("/")[0] for name in names if let_in(name.split("/")[0])} == wanted
+    assert {part for name in names for part in (name, name.split("/")[0]) if let_in(part)} == wanted
     assert not let_in("deploy")
     assert not let_in(".git")
 
