@@ -29,7 +29,7 @@ jobs:
       - uses: ./.github/actions/prepare
       - run: .ci/run
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: logs
           path: build/
@@ -47,7 +47,7 @@ jobs:
           python-version: "3.13"
       - run: make test
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: logs-macos
           path: build/

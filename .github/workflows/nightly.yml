@@ -36,7 +36,7 @@ jobs:
         run: pip install --constraint .ci/constraints.txt uv && UV_PYTHON_BIN_DIR=/usr/local/bin uv python install 3.14
       - run: make ${{ matrix.make }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.name }}
           path: |

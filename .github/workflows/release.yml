@@ -45,7 +45,7 @@ jobs:
           persist-credentials: false
       - name: Build the sdist, and the wheel from it
         run: pipx run build --outdir dist ${{ matrix.folder }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.package }}.plain
           path: dist/
@@ -63,7 +63,7 @@ jobs:
           persist-credentials: false
       - name: Build a wheel for each Python, as pyproject.toml says
         run: pipx run --spec 'cibuildwheel>=3.0' cibuildwheel --platform linux --archs native --output-dir dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: balsadb.${{ matrix.runner }}
           path: dist/
@@ -89,7 +89,7 @@ jobs:
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
           docker run --rm "balsadb:$ARCH" --version | grep compiled
           docker save --output "$ARCH.tar" "balsadb:$ARCH"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: image.${{ matrix.arch }}
           path: ${{ matrix.arch }}.tar
@@ -107,7 +107,7 @@ jobs:
     permissions:
       id-token: write  # trusted publishing
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           pattern: ${{ matrix.package }}.*
           merge-multiple: true
@@ -120,7 +120,7 @@ jobs:
     permissions:
       packages: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           pattern: image.*
           merge-multiple: true

@@ -14,7 +14,7 @@ runs:
     - name: Install actionlint, which Debian does not have
       run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
       shell: bash
-    - uses: azure/setup-helm@v4
+    - uses: azure/setup-helm@v5
       with:
         version: v4.2.0
     - run: .ci/install
