@@ -646,8 +646,8 @@ def _unfinished_upgrade(cluster: Cluster) -> Iterator[Finding]:
     level = max((facts["feature_level"] for facts in told), default=0)
     if is_held(level, max((facts["supported_level"] for facts in told), default=0)):
         back = f"so nodes can go back to {FIRST_RELEASES[level]}" if level in FIRST_RELEASES else "as before"
-        problem = f"the upgrade is not finished: the feature level is {level}, {back}"
-        yield Finding(Severity.NOTE, problem, "Once you trust the new release, run balsadb upgrade finish.")
+        remedy = "Once you trust the new release, run balsadb upgrade finish."
+        yield Finding(Severity.NOTE, f"the upgrade is not finished: feature level {level}, {back}", remedy)
 
 
 def _slow_code(cluster: Cluster) -> Iterator[Finding]:

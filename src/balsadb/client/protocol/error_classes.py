@@ -76,6 +76,7 @@ _BY_BEGINNING: Final = (
     (b"ERR DISCARD without MULTI", ErrorClass.REFUSED),
     (b"ERR WATCH inside MULTI", ErrorClass.REFUSED),
     (b"ERR too many keys are watched", ErrorClass.REFUSED),
+    (b"ERR the command needs a newer feature level", ErrorClass.REFUSED),
     (b"ERR Protocol error", ErrorClass.REFUSED),
     (b"OOM the cluster's disks have no room ", ErrorClass.REFUSED),
     # These errors come from the state machine, but reject the ONCE wrapper, so the wrapped command did not

@@ -30,7 +30,7 @@ TRANSPARENT: Final = 5
 """Feature level 5: a proxy needs no permissions beyond those of its clients, memory has more limits, a
 cluster can have shards, and there are JSON documents and search indexes."""
 LENIENT: Final = 6
-"""Feature level 6: a script's garbage does not count towards its memory."""
+"""Feature level 6: a script's garbage does not count towards its memory, and RESTORE reads newer JSON."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT)
 """The feature levels that a leader can raise its cluster to once all members support them, ascending."""
 NEWEST: Final = LENIENT

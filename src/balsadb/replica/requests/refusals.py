@@ -89,7 +89,8 @@ def unresolved(index: Index) -> ErrorReply:
 
 
 UNFINISHED: Final = ErrorReply(
-    b"ERR the command needs a newer feature level: upgrade all nodes, and run balsadb upgrade finish"
+    b"ERR the command needs a newer feature level: upgrade all nodes, and run balsadb upgrade finish",
+    by_node=True,
 )
 NOT_LEADER: Final = ErrorReply(
     b"TRYAGAIN only the leader finishes an upgrade; nothing was done", by_node=True
