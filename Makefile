@@ -42,7 +42,8 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-without-linux test-same-results test-levels test-ecosystem check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
+	test-without-linux test-same-results test-levels test-last-release test-ecosystem \
+	check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -114,7 +115,7 @@ test-all:
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-alone mutants ci test-native-alone \
 		test-native-long test-oldest-libraries test-newest-python test-same-results test-levels test-without-linux \
-		test-properties sim
+		test-last-release test-properties sim
 
 # `make test` with Linux's own files and calls hidden, as a stand-in for macOS.
 test-without-linux: $(TEST)
@@ -144,6 +145,10 @@ test-newest-python test-oldest-libraries: $(TOOLS)
 # The fuzzer's inputs must give equal replies and checksums on the oldest and the newest Python.
 test-same-results: $(TOOLS)
 	.ci/other-pythons $(BIN)/uv same-results $(if $(RUNS),--seeds $(RUNS)) $(if $(SEED),--seed $(SEED))
+
+# The last release's own tests, and the examples of its manual, against this version.
+test-last-release: $(TOOLS)
+	PYTHONPATH=tests $(BIN)/python -m compatibility.last_release
 
 # What succeeds at an older feature level must get the same reply at the newest one.
 test-levels: $(TEST)

@@ -1,0 +1,58 @@
+"""Runs the last release's own tests, and the examples of its manual, against this version.
+
+    make test-last-release
+    PYTHONPATH=tests python -m compatibility.last_release tests/proxy    only some, by their paths there
+
+may_differ.toml lists the tests that need not pass, each with its reason.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from compatibility.releases import LAST, ROOT, sources
+
+HERE = Path(__file__).parent
+OF_THE_INTERFACE = ("client", "proxy", "redis_py", "lua", "kv/commands", "kv/documents", "kv/search")
+INTERNAL = ("client/core", "client/protocol", "proxy/comparison/test_faults.py")
+"""These drive or patch classes that no program can use."""
+OF_THE_MANUAL = ("readme", "tutorial", "examples", "django_page")
+WORKERS = min((os.cpu_count() or 1) + 1, 8)
+
+
+def unpack_beside_our_sources(target: Path) -> None:
+    """Make a checkout of the last release whose `src` is ours."""
+    shutil.rmtree(sources(LAST, target, "."))
+    (target / "src").symlink_to(ROOT / "src")
+    shutil.copy(HERE / "plugin.py", target / "tests/last_release_plugin.py")
+    shutil.copy(HERE / "may_differ.toml", target / "tests")
+
+
+def run(checkout: Path, *arguments: str) -> int:
+    options = ["-q", "-rfE", "-n", str(WORKERS), "--hypothesis-profile=quick", "-p", "last_release_plugin"]
+    options += [f"--ignore=tests/{path}" for path in INTERNAL]
+    options += ["--failed-logs", str(ROOT / "build/failed-tests")]
+    environment = os.environ | {"PYTHONPATH": str(checkout / "tests")}
+    return subprocess.call(
+        [sys.executable, "-m", "pytest", *options, *arguments], cwd=checkout, env=environment
+    )
+
+
+def main(paths: list[str]) -> int:
+    with tempfile.TemporaryDirectory() as directory:
+        checkout = Path(directory)
+        unpack_beside_our_sources(checkout)
+        if paths:
+            return run(checkout, "-m", "not alone", *paths)
+        tests = run(checkout, "-m", "not long and not alone", *(f"tests/{one}" for one in OF_THE_INTERFACE))
+        examples = run(checkout, *(f"tests/e2e/test_{name}.py" for name in OF_THE_MANUAL))
+        return tests or examples
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

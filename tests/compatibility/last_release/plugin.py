@@ -1,0 +1,27 @@
+"""A pytest plugin for the last release's tests. It expects those of may_differ.toml to fail."""
+
+import importlib
+import tomllib
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+import pytest
+
+LISTS = tomllib.loads(Path(__file__).with_name("may_differ.toml").read_text())
+
+
+def pytest_configure():
+    """Put back the internal names that test files import, so that their other tests can run."""
+    for old, new in LISTS["moved"].items():
+        module, _, name = old.partition(":")
+        source, _, found = new.partition(":")
+        setattr(
+            importlib.import_module(module), name, new and getattr(importlib.import_module(source), found)
+        )
+
+
+def pytest_collection_modifyitems(items):
+    for item in items:
+        for pattern, reason in LISTS["tests"].items():
+            if fnmatchcase(item.nodeid, f"tests/{pattern}"):
+                item.add_marker(pytest.mark.xfail(reason=reason, strict=False))
