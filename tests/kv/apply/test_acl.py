@@ -9,6 +9,7 @@ from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.permissions import Permissions, is_known
 from balsadb.kv.apply.runners import LOGGED, READS
+from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch, encode_batch
 from balsadb.kv.protocol.batch_types import Caller, CallerBatch
 from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT
@@ -350,6 +351,23 @@ def test_sessions_need_no_permission_from_level_5_on(rules):
     assert ruled.run(f"ONCE {id} 4 1 INCR a") == ruled.run("SESSION OPEN m 1000000") == GONE
 
 
+def test_a_user_without_permissions_may_run_no_subcommand():
+    nobody = Permissions(b"alice", [], [])
+    calls = [
+        [name, one.name, *[b"1"] * (abs(one.arity) - 2)]
+        for name, command in COMMANDS.items()
+        if name != b"SESSION" and name != b"CLERK"
+        for one in command.subcommands
+    ]
+    assert [b"RAFT", b"FINISH"] in calls
+    assert [argv for argv in calls if nobody.refuse(argv) is None] == []
+
+
+def test_scripts_at_level_5_do_not_know_that_finish_needs_a_permission():
+    """A node of 0.5.0 beside this one would diverge."""
+    assert Permissions(b"alice", [], []).refuse([b"RAFT", b"FINISH"], TRANSPARENT) is None
+
+
 def test_an_exec_inside_once_needs_its_permission():
     wrapped = words("ONCE id 1 1 exec")
     assert plain(Permissions(b"alice", [b"+multi"], []).refuse(wrapped)) == no("exec")
@@ -403,8 +421,8 @@ def test_older_nodes_can_read_everything_until_there_is_a_user():
     batch = decode_batch(asked)
     assert isinstance(batch, CallerBatch)
     assert batch.askers == [Caller(0, 1, b"alice", 5)]
-    with pytest.raises(UnknownFormat, match="format 6 and this BalsaDB reads format 5 at most"):
-        decode_batch(b"\x06" + asked[1:])
+    with pytest.raises(UnknownFormat, match="format 7 and this BalsaDB reads format 6 at most"):
+        decode_batch(b"\x07" + asked[1:])
 
 
 def test_a_script_that_only_reads_has_the_rights_of_its_user(ruled):

@@ -111,6 +111,13 @@ SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
 """The commands that ACL rules may name below feature level `features.TYPES`. This set never changes."""
 
 
+def _name_at(command: Command, argv: Sequence[bytes], level: int) -> bytes | None:
+    """Like `name_of`, at a feature level. RAFT FINISH is as final as a removal, and needs that permission."""
+    if command.name == b"RAFT" and argv[1][:7].upper() == b"FINISH" and features_at(level).finish_permission:
+        return b"RAFT|REMOVE"
+    return name_of(command, argv)
+
+
 def is_known(rule: bytes, level: int) -> bool:
     """Tell whether all members at a feature level know the command or category that an ACL rule names."""
     if rule[:1] == b"@":
@@ -188,7 +195,7 @@ class Permissions:
                 return self.refuse([EXEC], level) if is_exec else None
             if command.name in (SLOTS_READ, SLOTS_WRITE):
                 return None if argv[2].upper().startswith(b"SLOTS.") else self.refuse(argv[2:], level)
-            name = name or name_of(command, argv)
+            name = name or _name_at(command, argv, level)
         if name is None:
             return None
         if name not in self._allowed:

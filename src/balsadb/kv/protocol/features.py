@@ -146,6 +146,8 @@ class Features:
 
         self.held_memory = level >= LENIENT
         """`script-max-memory` limits what a script holds. Before, its garbage counts too."""
+        self.finish_permission = level >= LENIENT
+        """Scripts and ACL DRYRUN know that RAFT FINISH needs a permission. Nodes check it at every level."""
         self.cbor_documents = level >= LENIENT
         """RESTORE accepts the JSON documents of Redis 8.8 and later, which are in CBOR."""
 
