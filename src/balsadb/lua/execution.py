@@ -10,7 +10,14 @@ from balsadb.lua.compiler.loader import Chunk
 from balsadb.lua.memory.limit import check_held
 from balsadb.lua.runtime.failure import LimitExceeded, LuaError, last_place
 from balsadb.lua.runtime.host import Host
-from balsadb.lua.runtime.limits import ITEM_STEPS, LINE_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
+from balsadb.lua.runtime.limits import (
+    CHUNK_NAME_BYTES_MAX,
+    ITEM_STEPS,
+    LINE_STEPS,
+    SOURCE_STEPS,
+    STEPS_MAX,
+    UNLIMITED_MEMORY,
+)
 from balsadb.lua.runtime.numbers import to_string
 from balsadb.lua.runtime.replies import to_reply
 from balsadb.lua.runtime.run import FRAMES_MAX, Run
@@ -128,6 +135,8 @@ def give_globals(run: Run, known: Globals) -> None:
 def _load(run: Run, source: bytes, name: bytes) -> Function:
     """Compile source that a script passes to `load` or `loadstring`, and charge steps for it."""
     run.spend(len(source) * SOURCE_STEPS)
+    if not run.host.counts_garbage():
+        name = name[:CHUNK_NAME_BYTES_MAX]  # the chunk keeps it, and that counts as no memory
     chunk = Chunk(source, name, SCRIPT, run.host, is_loaded=True)
     run.spend(chunk.lines * LINE_STEPS)
     return chunk.main()

@@ -242,3 +242,12 @@ def test_many_references_to_a_copy_are_compared_once():
 def test_a_mark_names_only_variables_that_exist():
     with pytest.raises(NameError, match="no variable parts"):
         holding("parts")(lambda run: None)
+
+
+@pytest.mark.parametrize("name", ["b .. i", "zero"])
+def test_loaded_chunks_keep_no_long_names(name):
+    reply, peak = peak_of(
+        "local b, t = big():rep(2), {} local zero = b .. '\\0' "
+        f"for i = 1, 100 do t[i] = loadstring('return 1', {name}) end return #t"
+    )
+    assert (reply, peak < 4 * LIMIT) == (100, True)

@@ -70,7 +70,7 @@ class Chunk:
         indexes."""
         sites = (Site(0), *(site for _, _, site in module.lines))
         self._namespace: dict[str, Any] = {**NAMESPACE, **module.values, "chunk": name}
-        self._namespace |= {"source": full_name.partition(b"\0")[0], "sites": sites}
+        self._namespace |= {"source": full_name, "sites": sites}
         self._main = self._make()
 
     def main(self) -> Function:

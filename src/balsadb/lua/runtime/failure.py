@@ -183,4 +183,4 @@ def last_place(trace: TracebackType | None) -> tuple[bytes, int] | None:
         if frame.f_code.co_filename == GENERATED:
             place = frame.f_globals["source"], frame.f_globals["sites"][trace.tb_lineno].line
         trace = trace.tb_next
-    return place
+    return place and (place[0].partition(b"\0")[0], place[1])

@@ -6,6 +6,8 @@ from typing import Final
 
 SOURCE_BYTES_MAX: Final = 1024 * 1024
 """Maximum size of a script's source."""
+CHUNK_NAME_BYTES_MAX: Final = 1_024
+"""From feature level 6 on, `load` and `loadstring` keep this much of a name, which only errors show."""
 LINES_MAX: Final = 200_000
 """Maximum number of generated Python lines. A typical line of Lua becomes three to ten."""
 FUNCTION_LINES_MAX: Final = 20_000
