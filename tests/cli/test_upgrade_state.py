@@ -2,11 +2,13 @@
 
 import pytest
 
-from balsadb.cli.upgrade.state import Member, Upgrade
+from balsadb.cli.shard.overview import Group
+from balsadb.cli.upgrade.state import Member, Upgrade, list_members
+from cli.test_diagnosis import silent, well
 
 
 def new(node, level, shard=""):
-    return Member(shard, f"db{node}:7001", node, "0.6.0", level, 6)
+    return Member(shard, f"db{node}:7001", node, "0.6.0", level, 6, is_leader=node in (1, 4), is_ready=True)
 
 
 def old(node, shard=""):
@@ -23,7 +25,8 @@ def down(node, shard=""):
         ([old(1)], False, None, "no node runs 0.6.0"),
         ([new(1, 5), old(2)], False, True, "can go back to 0.5.0. To finish it, upgrade and start all nodes"),
         ([new(1, 5), new(2, 5)], False, True, "To finish it, run balsadb upgrade finish"),
-        ([new(1, 5, "home"), down(4, "cache")], False, None, "a shard does not tell its level"),
+        ([new(1, 5, "home"), down(4, "cache")], False, None, "unknown whether"),
+        ([down(1), new(2, 5), down(3)], False, None, "unknown whether"),
         ([new(1, 6, "home"), new(4, 5, "cache")], False, False, "repeat balsadb upgrade finish"),
         ([new(1, 6, "home"), down(4, "cache")], False, False, "repeat balsadb upgrade finish"),
         ([new(1, 6), new(2, 6), down(3)], True, False, "the upgrade is finished"),
@@ -38,5 +41,13 @@ def test_the_state(members, is_finished, can_go_back, said):
 def test_each_node_that_is_old_or_down_is_an_obstacle():
     assert Upgrade([new(1, 5, "home"), old(2, "home"), down(4, "cache")]).obstacles() == [
         "node 2 of shard home still runs 0.5.0",
-        "db4:7001 of shard cache does not answer (connection refused)",
+        "db4:7001 of shard cache does not answer",
     ]
+
+
+def test_only_members_count_and_a_silent_one_keeps_its_id():
+    levels = {"feature_level": 5, "supported_level": 6, "voters": (1, 2, 3)}
+    answers = [well(1, **levels), well(2, **levels), silent(3), well(4, **levels), silent(5)]
+    members = list_members([Group(answers)])
+    assert [one.id for one in members] == [1, 2, 3]
+    assert Upgrade(members).obstacles() == ["node 3 does not answer"]

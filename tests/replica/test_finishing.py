@@ -4,6 +4,8 @@ import pytest
 
 from balsadb.kv.protocol.features import HELD_FROM, NEWEST, ROBUST, TRANSPARENT
 from balsadb.kv.protocol.reply import OK
+from balsadb.raft.messages import AppendResponse, VoteRequest, VoteResponse
+from balsadb.raft.node import Role
 from balsadb.replica.requests.refusals import NOT_LEADER, UNFINISHED
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig, write_of
@@ -53,6 +55,27 @@ def test_a_refused_finish_has_no_effect_later():
     rig.replica.levels[1] = NEWEST
     rig.tick(20)
     assert rig.machine.level == TRANSPARENT
+
+
+def test_the_level_does_not_rise_while_a_member_is_down():
+    def tick(*following):
+        for message in rig.sent:
+            if isinstance(message, VoteRequest):
+                rig.replica.step(VoteResponse(3, 1, message.term, True, message.pre))
+        rig.sent.clear()
+        for node in following if rig.node.role is Role.LEADER else ():
+            rig.replica.step(AppendResponse(node, 1, rig.node.term, rig.node.last_index, False))
+        rig.tick()
+
+    rig = Rig(1, (1, 2, 3), TRANSPARENT, finishes_upgrades=True)
+    rig.replica.levels.update(dict.fromkeys((1, 2, 3), NEWEST))
+    for _ in range(60):
+        tick(3)
+    assert rig.machine.level == TRANSPARENT
+    assert finish(rig)[0].text.startswith(b"TRYAGAIN node 2 does not follow")
+    for _ in range(10):
+        tick(2, 3)
+    assert rig.machine.level == NEWEST
 
 
 def test_a_follower_does_not_finish():

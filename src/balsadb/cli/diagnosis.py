@@ -12,7 +12,7 @@ from enum import IntEnum
 from typing import Any, Final
 
 from balsadb.errors import BalsaError
-from balsadb.kv.protocol.features import FIRST_RELEASES, is_held
+from balsadb.kv.protocol.features import is_held
 from balsadb.util.validity import EXPIRED, WARNING_SECONDS, Validity
 
 SYNC_SLOW_US: Final = 50_000
@@ -644,10 +644,10 @@ def _versions(cluster: Cluster) -> Iterator[Finding]:
 def _unfinished_upgrade(cluster: Cluster) -> Iterator[Finding]:
     told = [facts for _, facts in _facts(cluster) if "feature_level" in facts]
     level = max((facts["feature_level"] for facts in told), default=0)
-    if is_held(level, max((facts["supported_level"] for facts in told), default=0)):
-        back = f"so nodes can go back to {FIRST_RELEASES[level]}" if level in FIRST_RELEASES else "as before"
-        remedy = "Once you trust the new release, run balsadb upgrade finish."
-        yield Finding(Severity.NOTE, f"the upgrade is not finished: feature level {level}, {back}", remedy)
+    is_current = any(facts.get("ready") for facts in told)  # else the level may have risen unnoticed
+    if is_current and is_held(level, max((facts["supported_level"] for facts in told), default=0)):
+        remedy = "balsadb upgrade status tells whether nodes can go back. End it with balsadb upgrade finish."
+        yield Finding(Severity.NOTE, f"the upgrade is not finished: feature level {level}", remedy)
 
 
 def _slow_code(cluster: Cluster) -> Iterator[Finding]:

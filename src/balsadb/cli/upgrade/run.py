@@ -61,11 +61,15 @@ def finish_upgrade(contact: Contact, seconds: float) -> None:
         with suppress(NoServer):
             upgrade = _look(contact, patience)
     say(upgrade.describe())
+    for obstacle in upgrade.obstacles():
+        say(f"{obstacle}; it needs the new release to return")
 
 
 def _ask_leaders(contact: Contact, upgrade: Upgrade, seconds: float) -> str:
     """Ask each leader that is behind to raise the level. Return what may keep the upgrade from finishing."""
     problems = upgrade.obstacles()
+    if problems and upgrade.can_go_back is not False:
+        return "; ".join(problems)
     for one in upgrade.members:
         try:
             if one.is_leader and one.level != upgrade.target:

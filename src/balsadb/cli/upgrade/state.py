@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from balsadb.cli.diagnosis import Answer, Cluster
 from balsadb.cli.shard.overview import Group
 from balsadb.kv.protocol.features import FIRST_RELEASES, is_held
 
@@ -20,6 +21,7 @@ class Member:
     level: int | None = None
     supported_level: int | None = None
     is_leader: bool = False
+    is_ready: bool = False
     error: str = ""
 
     def __str__(self) -> str:
@@ -28,22 +30,35 @@ class Member:
 
 
 def list_members(groups: Sequence[Group]) -> list[Member]:
-    """Return the nodes of all shards, with those that wait for a split."""
-    return [
-        Member(
-            group.name,
-            answer.address,
-            facts.get("id"),
-            str(facts.get("version", "")),
-            facts.get("feature_level"),
-            facts.get("supported_level"),
-            facts.get("role") == "leader",
-            "" if facts else answer.error or "no answer",
-        )
-        for group in groups
-        for answer in (*group.answers, *(answer for _, answer in group.newcomers))
-        for facts in [answer.facts or {}]
-    ]
+    """Return the members of all shards and the nodes that wait for a split, but no other addresses."""
+    members = []
+    for group in groups:
+        cluster = Cluster(group.answers)
+        ids = {*cluster.voters, *cluster.facts.get("learners", ())} - {one.id for one, _ in group.newcomers}
+        silent = {node: cluster.address_of(node) for node in sorted(ids - set(cluster.nodes))}
+        answers = {node: cluster.nodes[node] for node in sorted(ids - set(silent))}
+        answers |= {one.id: answer for one, answer in group.newcomers}
+        members += [_member(group.name, node, answer) for node, answer in answers.items()]
+        members += [Member(group.name, address, node, error="no answer") for node, address in silent.items()]
+        if not ids:
+            members += [_member(group.name, None, answer) for answer in group.answers]
+    return members
+
+
+def _member(shard: str, node: int | None, answer: Answer) -> Member:
+    facts = answer.facts
+    if facts is None:
+        return Member(shard, answer.address, node, error="no answer")
+    return Member(
+        shard,
+        answer.address,
+        node,
+        str(facts.get("version", "")),
+        facts.get("feature_level"),
+        facts.get("supported_level"),
+        facts.get("role") == "leader",
+        bool(facts.get("ready")),
+    )
 
 
 @dataclass(frozen=True)
@@ -84,12 +99,14 @@ class Upgrade:
         """Tell whether the data is still at an earlier release's level; None if that is unknown."""
         if self.level is not None and self.level == self.target:
             return False
-        return None if self.level is None or self.silent_shards else True
+        # Any other node may have missed the entry that raised the level.
+        led = {one.shard for one in self.members if one.is_leader and one.is_ready}
+        return True if self.level is not None and led == {one.shard for one in self.members} else None
 
     def obstacles(self) -> list[str]:
         """Return why the upgrade can't be finished now."""
         return [
-            f"{one} does not answer ({one.error})" if one.error else f"{one} still runs {one.version}"
+            f"{one} does not answer" if one.error else f"{one} still runs {one.version}"
             for one in self.members
             if one.error or one.supported_level is None or one.supported_level != self.target
         ]
@@ -99,13 +116,18 @@ class Upgrade:
         if self.level is None:
             return "no node runs 0.6.0 or later, so none tells its feature level"
         oldest = FIRST_RELEASES.get(self.level, "the release that supports it")
+        first = "upgrade and start all nodes, and then " if self.obstacles() else ""
         if self.is_finished:
             return f"the upgrade is finished: feature level {self.level}; all nodes need {oldest} or later"
         if self.can_go_back is False:
-            return f"feature level {self.level} has not reached all nodes; repeat balsadb upgrade finish"
-        back = f"nodes can go back to {oldest}" if self.can_go_back else "a shard does not tell its level"
-        first = "upgrade and start all nodes, and then " if self.obstacles() else ""
+            return (
+                f"feature level {self.level} has not reached all nodes; {first}repeat balsadb upgrade finish"
+            )
+        if self.can_go_back is None:
+            return (
+                "without a leader in each shard it is unknown whether the upgrade was finished; don't go back"
+            )
         return (
-            f"the upgrade is not finished: feature level {self.level} of {self.target}; {back}. "
-            f"To finish it, {first}run balsadb upgrade finish"
+            f"the upgrade is not finished: feature level {self.level} of {self.target}; "
+            f"nodes can go back to {oldest}. To finish it, {first}run balsadb upgrade finish"
         )

@@ -97,6 +97,13 @@ NOT_LEADER: Final = ErrorReply(
 )
 
 
+def not_following(node: NodeId) -> ErrorReply:
+    """Return the error reply for a RAFT FINISH while a member is down or far behind."""
+    return ErrorReply(
+        b"TRYAGAIN node %d does not follow the leader now; nothing was done" % node, by_node=True
+    )
+
+
 def too_new(holder: NodeId | None) -> ErrorReply:
     """Return the error reply for a command above the cluster's feature level.
 

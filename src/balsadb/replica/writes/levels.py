@@ -16,11 +16,12 @@ from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
 from balsadb.raft.node import Node, Role
+from balsadb.raft.roles import Leader
 from balsadb.raft.types import NodeId
 from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX, ReplicaOptions
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
-from balsadb.replica.requests.refusals import NOT_LEADER, UNFINISHED, UNKNOWN, too_new
+from balsadb.replica.requests.refusals import NOT_LEADER, UNFINISHED, UNKNOWN, not_following, too_new
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.replica.writes.large_writes import LargeWrites
 from balsadb.replica.writes.proposals import Proposals
@@ -101,6 +102,8 @@ class FeatureLevels(RequestQueue):
                 return NOT_LEADER
             if (older := self._find_older(NEWEST)) is not None:
                 return too_new(older)
+            if (silent := self._find_silent()) is not None:
+                return not_following(silent)
         self._finishing.append(request)
         return None
 
@@ -109,8 +112,9 @@ class FeatureLevels(RequestQueue):
         level = self._machine.level
         if is_held(level) and not (self._finishing or self._finishes_upgrades):
             return 0
-        if self._node.configuration != self._membership.configuration and is_held(level):
-            return 0  # the node that is being added may run an older release
+        is_changing = self._node.configuration != self._membership.configuration
+        if is_held(level) and (is_changing or self._find_silent() is not None):
+            return 0  # a node that is being added may run an older release, and one that is down may go back
         common = self.find_common()
         return common if common > level else 0
 
@@ -122,6 +126,16 @@ class FeatureLevels(RequestQueue):
         """Return a member that is not known to support `level`, or None."""
         members = self._membership.configuration.everyone()
         return next((node for node in members if self.by_node.get(node, 0) < level), None)
+
+    def _find_silent(self) -> NodeId | None:
+        """Return a member that has not answered this leader lately, or None."""
+        core = self._node.core
+        leader = core.state
+        if not isinstance(leader, Leader):
+            return None
+        recent = core.now - core.options.election_ticks
+        silent = [peer.id for peer in leader.peers if peer.heard <= recent or peer.match < leader.first_index]
+        return silent[0] if silent else None
 
     def follow_log(self) -> None:
         """Adopt the state machine's feature level, and propose the held requests that this level allows."""

@@ -148,8 +148,7 @@ class Introspection:
         self.history.take(now_ms, self.parts.clock.wall_ms(), leads=raft.leader == raft.id)
         self.reach.look(now_ms)
         self._shard_facts.look(self.parts.replica.view.shards, now_ms)
-        if not self.parts.replica.loading:
-            self._level_reporter.look(self.parts.replica.view.features.level)
+        self._level_reporter.look(self.parts.view.level, lambda: self.parts.view.status().ready)
 
     # ---------------------------------------------------------------- answers
 

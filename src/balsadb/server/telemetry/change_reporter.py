@@ -75,15 +75,17 @@ class LevelReporter:
         self._say = say
         self._level = 0
 
-    def look(self, level: int) -> None:
-        """Log the feature level if it is held, or was before."""
-        if level != self._level and is_held(level):
+    def look(self, level: int, is_ready: Callable[[], bool]) -> None:
+        """Log the feature level if it is held, or was before. That of an unready node may be outdated."""
+        if level == self._level or not is_ready():
+            return
+        if is_held(level):
             message = (
                 f"the upgrade is not finished: nodes can go back to {FIRST_RELEASES[level]} "
                 "until balsadb upgrade finish"
             )
             self._say("upgrade", feature_level=level, supported_level=NEWEST, message=message)
-        elif level != self._level and is_held(self._level):
+        elif is_held(self._level):
             message = f"the upgrade is finished: all nodes need {FIRST_RELEASES[level]} or later"
             self._say("upgrade", feature_level=level, supported_level=NEWEST, message=message)
         self._level = level

@@ -26,7 +26,11 @@ class Lifted(NamedTuple):
 
 LIFTED: Final = (
     Lifted(b"ERR script ended because it allocated more", lambda has: has.held_memory, b"garbage counts"),
-    Lifted(b"ERR Bad data format", lambda has: has.cbor_documents, b"JSON of Redis 8.8 and later is refused"),
+    Lifted(
+        b"ERR Bad data format",
+        lambda has: has.cbor_documents,
+        b"if this is a JSON document of Redis 8.8 or later, it is refused",
+    ),
 )
 
 

@@ -89,7 +89,7 @@ function backups(status) {
 /** Return the notice about an upgrade that waits to be finished, as [level, sentence]. */
 function upgrade(status) {
   if (!(status.ready && status.feature_level < status.supported_level)) return [];
-  return [["good", `The upgrade is not finished: the feature level is ${status.feature_level} of ${status.supported_level}, so nodes can go back. To finish it, run balsadb upgrade finish.`]];
+  return [["good", `The upgrade is not finished: the feature level is ${status.feature_level} of ${status.supported_level}. balsadb upgrade status tells whether nodes can go back, and balsadb upgrade finish ends it.`]];
 }
 
 /** Return the notices about disk space, as [level, sentence]. */
