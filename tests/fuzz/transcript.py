@@ -118,7 +118,7 @@ def memory(seed: int) -> Iterator[str]:
     size = 0
     for bit in reversed(range(20)):
         text = log.write(b"EVAL", source, b"0", b"%d" % (size + 2**bit))
-        size += 0 if "held more than" in text else 2**bit
+        size += 0 if "allocated more than" in text else 2**bit
     yield f"{name} leaves {size} bytes"
 
 

@@ -36,7 +36,7 @@ def unpack_beside_our_sources(target: Path) -> None:
 def run(checkout: Path, *arguments: str) -> int:
     options = ["-q", "-rfE", "-n", str(WORKERS), "--hypothesis-profile=quick", "-p", "last_release_plugin"]
     options += [f"--ignore=tests/{path}" for path in INTERNAL]
-    options += ["--failed-logs", str(ROOT / "build/failed-tests")]
+    options += [f"--rootdir={checkout}", f"--failed-logs={ROOT / 'build/failed-tests'}"]
     environment = os.environ | {"PYTHONPATH": str(checkout / "tests")}
     return subprocess.call(
         [sys.executable, "-m", "pytest", *options, *arguments], cwd=checkout, env=environment

@@ -19,7 +19,7 @@ from kv.conftest import Fed
 from lua.scripts import Commands
 
 LIMIT = 1024 * 1024
-HELD = f"-ERR script ended because it held more than {LIMIT} bytes; nothing was done"
+ENDED = f"-ERR script ended because it allocated more than {LIMIT} bytes; nothing was done"
 TOOLS = (
     "local function big() return ('x'):rep(5e4) end "
     "local function churn() for i = 1, 30 do local s = big() end end "
@@ -143,14 +143,14 @@ ENDLESS = {
 @pytest.mark.parametrize("place", ENDLESS)
 def test_a_script_ends_wherever_it_keeps_its_values(place):
     reply, peak = peak_of(ENDLESS[place])
-    assert str(reply).startswith(HELD)
+    assert str(reply).startswith(ENDED)
     assert peak < 2 * LIMIT
 
 
 def test_a_reply_counts_while_it_is_converted():
     fed = limited()
     fed.batch(*[f"XADD s * {'a b ' * 10}"] * 1_000)
-    assert fed.do(script("redis.call('XRANGE', 's', '-', '+')")).startswith(HELD)
+    assert fed.do(script("redis.call('XRANGE', 's', '-', '+')")).startswith(ENDED)
 
 
 def test_the_other_functions_of_a_library_count():
@@ -161,7 +161,7 @@ def test_the_other_functions_of_a_library_count():
         "redis.register_function('f', function () for n = 1, 30 do all[n]() all[n] = nil end end)"
     )
     assert fed.do([b"FUNCTION", b"LOAD", b"#!lua name=a\n" + library.encode()]) == b"a"
-    assert fed.do("FCALL f 0").startswith(HELD)
+    assert fed.do("FCALL f 0").startswith(ENDED)
 
 
 def test_garbage_keeps_its_serial_numbers():
@@ -194,7 +194,7 @@ def test_the_count_is_a_replicated_format(source, size):
     source = f"(function () local s = ('x'):rep(5e5) end)() {source} return #('x'):rep(ARGV[1])"
     fed = limited()
     assert fed.do(script(source, LIMIT - size)) == LIMIT - size
-    assert limited().do(script(source, LIMIT - size + 1)).startswith(HELD)
+    assert limited().do(script(source, LIMIT - size + 1)).startswith(ENDED)
 
 
 @pytest.mark.patches

@@ -12,7 +12,6 @@ from kv.conftest import Fed
 
 LIMIT = 1024 * 1024
 ENDED = f"-ERR script ended because it allocated more than {LIMIT} bytes; nothing was done"
-HELD = f"-ERR script ended because it held more than {LIMIT} bytes; nothing was done"
 START = "local t, n, s = {}, 0, ('x'):rep(1000) while true do n = n + 1 "
 
 
@@ -21,10 +20,6 @@ def fed(request) -> Fed:
     fed = Fed(request.param)
     assert fed.do("CONFIG.SET script-max-memory 1mb script-max-steps 2000000") == "+OK"
     return fed
-
-
-def ended(fed: Fed) -> str:
-    return HELD if fed.machine.features.held_memory else ENDED
 
 
 def peak_of(fed: Fed, source: str) -> tuple[str, int]:
@@ -70,7 +65,7 @@ def peak_of(fed: Fed, source: str) -> tuple[str, int]:
 )
 def test_an_endless_script_ends_near_the_limit(fed, body):
     reply, peak = peak_of(fed, f"{START}{body} end")
-    assert reply.startswith(ended(fed))
+    assert reply.startswith(ENDED)
     assert peak < 1.5 * LIMIT
     assert fed.do("DBSIZE") == 0
 
@@ -78,7 +73,7 @@ def test_an_endless_script_ends_near_the_limit(fed, body):
 def test_keyspace_notifications_count_too(fed):
     assert fed.do("CONFIG.SET notify-keyspace-events KEA") == "+OK"
     reply, peak = peak_of(fed, f"{START}redis.call('INCR', 'n') end")
-    assert reply.startswith(ended(fed))
+    assert reply.startswith(ENDED)
     assert peak < 1.5 * LIMIT
 
 
@@ -113,8 +108,8 @@ def test_the_count_is_a_replicated_format(fed):
 def test_functions_and_reads_have_the_limit_too(fed):
     body = b"return #('x'):rep(2e6)"
     fed.do([b"FUNCTION", b"LOAD", b"#!lua name=a\nredis.register_function('f', function () %b end)" % body])
-    assert fed.do("FCALL f 0").startswith(ended(fed))
-    assert fed.read([b"EVAL_RO", body, b"0"]).startswith(ended(fed))
+    assert fed.do("FCALL f 0").startswith(ENDED)
+    assert fed.read([b"EVAL_RO", body, b"0"]).startswith(ENDED)
 
 
 def test_level_4_has_neither_the_setting_nor_the_limit():

@@ -7,7 +7,6 @@ from typing import Final
 
 from balsadb.lua.memory.census import Census
 from balsadb.lua.memory.garbage import COLLECTOR
-from balsadb.lua.runtime.failure import LimitExceeded
 from balsadb.lua.runtime.run import Run
 
 _PAUSE_SHARE: Final = 4
@@ -15,19 +14,19 @@ _PAUSE_SHARE: Final = 4
 what it allocates, however close to the limit it stays."""
 
 
-def check_held(run: Run, size: int) -> None:
+def check_held(run: Run, size: int) -> bool:
     """Count what a script holds, with the `size` bytes that it is allocating, and raise `run.allowed`.
 
-    Raises LimitExceeded if it holds more than its limit.
+    Returns False if it holds more than its limit.
     """
     most = run.memory_max
     writes = run.host.pending_bytes()
     values = _count(run, size, most - writes)
     if writes + values > most:
-        text = b"ERR script ended because it held more than %d bytes; nothing was done"
-        raise LimitExceeded(text % most + b" (the limit is script-max-memory)")
+        return False
     COLLECTOR.during_script(values)
     run.allowed = run.allocated + max(most - writes - values, most // _PAUSE_SHARE)
+    return True
 
 
 def _count(run: Run, size: int, most: int) -> int:

@@ -73,7 +73,7 @@ class Run:
         host: Host,
         steps: int = STEPS_MAX,
         memory: int = UNLIMITED_MEMORY,
-        check_held: Callable[[Run, int], None] | None = None,
+        check_held: Callable[[Run, int], bool] | None = None,
     ) -> None:
         """`check_held` decides whether a script goes on beyond `allowed`. Without it, none does."""
         self.memory_max = memory
@@ -121,10 +121,9 @@ class Run:
 
     def _check_memory(self, size: int) -> None:
         check_held = self._check_held
-        if check_held is None or self.host.counts_garbage():
+        if check_held is None or self.host.counts_garbage() or not check_held(self, size):
             text = b"ERR script ended because it allocated more than %d bytes; nothing was done"
             raise LimitExceeded(text % self.memory_max + b" (the limit is script-max-memory)")
-        check_held(self, size)
 
     def allocate_table(self, elements: int) -> None:
         """Count a new table towards the limit on memory."""
