@@ -74,8 +74,9 @@ def twin(stack, older, **settings):
     return stack.enter_context(closing(newer))
 
 
-def logged(cluster, text):
-    wait_until(lambda: all(text in one.log_path.read_text() for one in cluster.nodes.values()), 30, text)
+def logged(cluster, text, times=1):
+    logs = [one.log_path for one in cluster.nodes.values()]
+    wait_until(lambda: all(log.read_text().count(text) >= times for log in logs), 30, text)
 
 
 @pytest.mark.promise
@@ -107,6 +108,7 @@ def test_a_cluster_goes_back_whole_until_its_upgrade_is_finished(release, tmp_pa
             checkpoint(older)
 
             exchange(older, newer, let_write)
+            logged(newer, "the upgrade is not finished", times=2)  # only such a node logs the end of it
             for _ in range(2):
                 assert "the upgrade is finished" in succeed("upgrade", "finish", *servers)
             logged(newer, "the upgrade is finished")
@@ -126,9 +128,8 @@ def test_a_setting_finishes_the_upgrade_with_the_last_node(release, tmp_path):
         older = stack.enter_context(LocalCluster(directory=tmp_path, command=serve_of(release)))
         newer = twin(stack, older, **{"auto-finish-upgrades": True})
         for node in older.nodes:
-            assert [facts(newer, one)[b"feature_level"] for one in range(1, node)] == [LEVEL_OF_LAST] * (
-                node - 1
-            )
+            for one in range(1, node):
+                assert facts(newer, one)[b"feature_level"] == LEVEL_OF_LAST
             older.stop(node)
             newer.start(node)
             newer.wait_ready()
@@ -159,6 +160,7 @@ def send_snapshot(leading, lagging, node):
 @pytest.mark.timeout(900)
 def test_shards_an_index_a_snapshot_and_a_backup_go_back_too(release, tmp_path):
     counts = {(database, b"appended"): 0 for database in range(2)}
+    field = "$.total", "AS", "total", "NUMERIC"
     search = "FT.SEARCH", "orders", "@total:[5 7]", "NOCONTENT", "SORTBY", "total"
     with ExitStack() as stack:
         settings = {"snapshot-log-bytes": "4MiB"}
@@ -169,22 +171,7 @@ def test_shards_an_index_a_snapshot_and_a_backup_go_back_too(release, tmp_path):
         newers = [twin(stack, older) for older in olders]
         servers = "--servers", ",".join(home.servers)
         clerk = stack.enter_context(BlockingClerk(home.servers, db=1, timeout=60))
-        clerk.execute(
-            *[
-                "FT.CREATE",
-                "orders",
-                "ON",
-                "JSON",
-                "PREFIX",
-                "1",
-                "order:",
-                "SCHEMA",
-                "$.total",
-                "AS",
-                "total",
-                "NUMERIC",
-            ]
-        )
+        clerk.execute("FT.CREATE", "orders", "ON", "JSON", "PREFIX", 1, "order:", "SCHEMA", *field)
         with appending(home.servers, counts) as let_write:
             for older, newer in zip(olders, newers, strict=True):
                 exchange(older, newer, let_write)
