@@ -136,7 +136,7 @@ def hide_linux():
                 module.__all__.remove(name)
     for name in "access", "lstat", "readlink", "stat":
         hide_paths_from(name)
-    del sys.modules["selectors"]  # `socket` has imported it, and it has chosen epoll
+    sys.modules.pop("selectors", None)  # if `socket` has imported it, it has chosen epoll
     sys.addaudithook(audit)
     sys.__class__ = System
 
