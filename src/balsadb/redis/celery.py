@@ -10,10 +10,10 @@ from __future__ import annotations
 import contextlib
 import re
 from collections import deque
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Callable, Iterator
+from functools import cache, partial
 from time import monotonic
-from typing import Any
+from typing import Any, Final
 
 from celery import states
 from celery.app.backends import BACKEND_ALIASES
@@ -21,11 +21,20 @@ from celery.backends.redis import RedisBackend, ResultConsumer
 from kombu.utils.encoding import str_to_bytes
 from redis.client import PubSub
 
-import balsadb.redis.kombu  # noqa: F401  # the broker
+from balsadb.redis.celery_worker import Client, is_storing
 from balsadb.redis.connection import ConnectionPool, SSLConnection
+from balsadb.redis.errors import NotApplied, OutcomeUnknown
+from balsadb.redis.kombu import Channel
 from balsadb.redis.kombu_poller import CHECK_SECONDS
-from balsadb.redis.kombu_settings import OWN_SCHEMES, in_words_of_redis_py, load_provider
+from balsadb.redis.kombu_receipts import chord_part, microseconds
+from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, in_words_of_redis_py, load_provider
+from balsadb.redis.kombu_timeouts import Budget, budget, is_waiting, setting, timed
 from balsadb.redis.settings import split_query
+
+SUBSCRIBE_SECONDS: Final = 1.0
+"""How long a change of the subscription may hold a program that does not wait for a result yet."""
+
+_timed: Final = cache(timed)  # each thread or greenlet has a backend of its own
 
 
 class Results(PubSub):
@@ -64,6 +73,29 @@ class Consumer(ResultConsumer):
     def __init__(self, *args: Any, **named: Any) -> None:
         super().__init__(*args, **named)
         self._second_looks: deque[tuple[float, bytes]] = deque()  # when each is due, and at which key
+        self._changes = Budget(SUBSCRIBE_SECONDS)
+        self._is_stale = False  # whether a change of the subscription has failed
+
+    def consume_from(self, task_id: str) -> None:
+        """Subscribe to a result. Celery does so before it sends the task."""
+        with setting(budget, self._changes):
+            super().consume_from(task_id)
+
+    def cancel_for(self, task_id: str) -> None:
+        """Unsubscribe from a result. Celery does so wherever an `AsyncResult` is garbage collected."""
+        with setting(budget, self._changes):
+            super().cancel_for(task_id)
+
+    @contextlib.contextmanager
+    def reconnect_on_error(self) -> Iterator[None]:
+        """Subscribe again after an error. In an outage, that is left to whoever waits for a result."""
+        with super().reconnect_on_error():
+            try:
+                yield
+            except (NotApplied, OutcomeUnknown):
+                if budget.get() is not self._changes:
+                    raise
+                self._is_stale = True
 
     def note_confirmation(self, key: bytes) -> None:
         """Note that a node has confirmed the subscription to a result."""
@@ -71,6 +103,9 @@ class Consumer(ResultConsumer):
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Wait only briefly. Celery polls the socket itself, and meanwhile no silence would be noticed."""
+        if self._is_stale:
+            self._ensure(self._reconnect_pubsub, ())
+            self._is_stale = False
         super().drain_events(CHECK_SECONDS if timeout is None else min(timeout, CHECK_SECONDS))
         if keys := self._take_due_keys():
             with self.reconnect_on_error():  # which subscribes again, and so brings new confirmations
@@ -96,8 +131,52 @@ class Backend(RedisBackend):
     ResultConsumer = Consumer
     connection_class_ssl = SSLConnection
 
+    def store_result(self, *args: Any, **named: Any) -> Any:
+        """Store a task's state. A worker waits until that is possible."""
+        with setting(is_storing, True):
+            return super().store_result(*args, **named)
+
+    def on_chord_part_return(self, *args: Any, **named: Any) -> Any:
+        """Count a finished part of a chord, and send the body after the last one."""
+        with setting(is_storing, True), setting(chord_part, microseconds()):
+            return super().on_chord_part_return(*args, **named)
+
+    def apply_chord(self, *args: Any, **named: Any) -> Any:
+        """Store the structure of a chord that is being sent."""
+        with self._sending():
+            return super().apply_chord(*args, **named)
+
+    def set_chord_size(self, *args: Any, **named: Any) -> Any:
+        """Store the size of a chord that is being sent."""
+        with self._sending():
+            return super().set_chord_size(*args, **named)
+
+    def add_to_chord(self, *args: Any, **named: Any) -> Any:
+        """Count a further part of a chord."""
+        with self._sending():
+            return super().add_to_chord(*args, **named)
+
+    @contextlib.contextmanager
+    def _sending(self) -> Iterator[None]:
+        """Give a step of a send the broker's timeout."""
+        options = self.app.pool.connection.transport.client.transport_options
+        seconds = {**options, **options.get(OPTIONS, {})}.get("socket_timeout") or Channel.socket_timeout
+        with setting(is_storing, True), setting(budget, Budget(seconds)):
+            yield
+
+    def ensure(self, fun: Any, args: Any, **policy: Any) -> Any:
+        """Call a function with Celery's retries, unless it has one timeout for all attempts."""
+        if budget.get() is not None and not is_waiting():
+            return fun(*args)
+        return super().ensure(fun, args, **policy)
+
+    def _get_client(self) -> Any:
+        return Client
+
     def _create_client(self, **params: Any) -> Any:
-        client = super()._create_client(**ConnectionPool.kinds.settle(None, params))  # there may be no URL
+        settings = ConnectionPool.kinds.settle(None, params)  # there may be no URL
+        settings["connection_class"] = _timed(settings["connection_class"])
+        client = super()._create_client(**settings)
         client.pubsub = partial(Results, client.connection_pool, self._fetch_missed, self._note_confirmation)
         return client
 

@@ -2,6 +2,7 @@
 
 It is kombu's Redis transport with failover connections, and with the same keys and records. Messages are
 taken (`kombu_take.py`) and requeued (`kombu_unacked.py`) atomically. `kombu_poller.py` lets a worker wait.
+`kombu_send.py` queues a message at most once.
 """
 
 from __future__ import annotations
@@ -18,8 +19,10 @@ from balsadb.redis import connection as ours
 from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu_poller import Poller
+from balsadb.redis.kombu_send import Sending, ensure
 from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, configure, load_provider, switch
 from balsadb.redis.kombu_take import Taking
+from balsadb.redis.kombu_timeouts import timed
 from balsadb.redis.kombu_unacked import QoS
 
 
@@ -31,7 +34,7 @@ class SSLConnection(Exempting, ours.SSLConnection):
     """A TLS connection of the transport."""
 
 
-class Channel(Taking):
+class Channel(Sending, Taking):
     """kombu's Redis channel, with failover connections."""
 
     QoS = QoS
@@ -39,11 +42,7 @@ class Channel(Taking):
     connection_class = Connection
     connection_class_ssl = SSLConnection
     socket_timeout = 60.0
-    """Timeout for a call in seconds.
-
-    It is long because a timeout is costly: Celery resends a publish that timed out, so the task may run
-    twice, and a task whose take times out may wait for the visibility timeout.
-    """
+    """Timeout for a call in seconds. It is long because a send that times out may have an unknown outcome."""
 
     @cached_property
     def _refresh_binding(self) -> Any:
@@ -68,6 +67,7 @@ class Channel(Taking):
         options = self.connection.client.transport_options
         params = {**super()._connparams(asynchronous), **options.get(OPTIONS, {})}
         load_provider(params)
+        params["connection_class"] = timed(params["connection_class"], self.may_wait)
         if asynchronous:
             poller, kind = self.connection.cycle, params["connection_class"]
 
@@ -131,6 +131,7 @@ class Transport(theirs.Transport):
         return f"balsadb{'s' if client.ssl else ''}://{login}{client.hostname}/{client.virtual_host}"
 
 
+kombu.Connection.ensure = ensure
 kombu.Connection.switch = switch
 for scheme in OWN_SCHEMES:
     TRANSPORT_ALIASES[scheme] = f"{__name__}:Transport"

@@ -8,10 +8,14 @@ message, so the worker waits once for both.
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
 import redis
+
+from balsadb.redis.errors import OutcomeUnknown
+from balsadb.redis.kombu_timeouts import is_waiting
 
 UNANSWERED_MAX: Final = 128
 """With more commands than this in flight, the worker waits."""
@@ -25,16 +29,17 @@ class Acks:
     def __init__(self, make_connection: Callable[[], Any]) -> None:
         self._make_connection = make_connection
         self._connection: Any = None
-        self._unanswered = 0
+        self._unanswered: deque[tuple[str, str, str]] = deque()
 
     def send(self, records: str, index: str, tag: str) -> None:
         """Remove a message's record. An index entry without a record restores nothing, so that goes last."""
         self.collect(UNANSWERED_MAX)
+        self._send([("HDEL", records, tag), ("ZREM", index, tag)])
+
+    def _send(self, commands: list[tuple[str, str, str]]) -> None:
         connection = self._connection = self._connection or self._make_connection()
-        connection.send_packed_command(
-            connection.pack_commands([("HDEL", records, tag), ("ZREM", index, tag)])
-        )
-        self._unanswered += 2
+        connection.send_packed_command(connection.pack_commands(commands))
+        self._unanswered += commands
 
     def collect(self, left_max: int = UNANSWERED_MAX) -> None:
         """Read the replies that have arrived, and wait until at most `left_max` are missing.
@@ -43,15 +48,24 @@ class Acks:
         """
         while self._unanswered:
             try:
-                if self._unanswered <= left_max and not self._connection.can_read(timeout=0):
+                if len(self._unanswered) <= left_max and not self._connection.can_read(timeout=0):
                     return
-                self._unanswered -= 1
                 self._connection.read_response()
+                self._unanswered.popleft()
             except redis.RedisError as error:
-                _log.critical("A message may be delivered again, since its acknowledgement failed: %s", error)
-                if not isinstance(error, redis.ResponseError):
-                    self._unanswered = 0
-                    self._connection.disconnect()
+                self._recover(error)
+
+    def _recover(self, error: redis.RedisError) -> None:
+        if isinstance(error, redis.ResponseError):
+            self._unanswered.popleft()
+        else:
+            commands = list(self._unanswered)
+            self._unanswered.clear()
+            self._connection.disconnect()
+            if isinstance(error, OutcomeUnknown) and self._connection.may_wait and is_waiting():
+                self._send(commands)  # their session has ended, and they may run twice
+                return
+        _log.critical("A message may be delivered again, since its acknowledgement failed: %s", error)
 
     def close(self) -> None:
         """Wait for all replies, and disconnect."""

@@ -25,6 +25,12 @@ _ADDING: Final = frozenset(b"HSET LPUSH RPUSH SADD SET ZADD".split())
 _is_exempt: Final = ContextVar("is_exempt", default=False)
 
 
+def is_out_of_room(error: Exception) -> bool:
+    """Tell whether `maxmemory` or full disks have refused a command or a transaction."""
+    said: str = getattr(error, "said", "")
+    return said.startswith("OOM ") or (said.startswith("EXECABORT ") and ": OOM " in said)
+
+
 def despite_limits(method: Callable[_P, _T]) -> Callable[_P, _T]:
     """Wrap a method of kombu, so that it runs again with its writes exempt if it fails with -OOM."""
 
@@ -33,7 +39,7 @@ def despite_limits(method: Callable[_P, _T]) -> Callable[_P, _T]:
         try:
             return method(*args, **named)
         except redis.ResponseError as error:
-            if not getattr(error, "said", "").startswith("OOM "):
+            if not is_out_of_room(error):
                 raise
         token = _is_exempt.set(True)
         try:

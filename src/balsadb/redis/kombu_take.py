@@ -29,9 +29,11 @@ from kombu.utils.encoding import bytes_to_str
 from kombu.utils.json import loads
 from kombu.utils.uuid import uuid
 
+from balsadb.redis.errors import NotApplied, OutcomeUnknown
 from balsadb.redis.kombu_acks import Acks
 from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM
+from balsadb.redis.kombu_timeouts import is_waiting
 
 REFUSED_SECONDS: Final = 10.0
 """How long a channel uses kombu's own commands after a refusal."""
@@ -94,6 +96,8 @@ class Taking(theirs.Channel):
     _refusal = ""
     _batch = 1
     """How many messages the latest step could take."""
+    _tags = ""
+    """The prefix of their tags."""
     _taken_at = -inf
 
     def __init__(self, *args: Any, **named: Any) -> None:
@@ -115,7 +119,7 @@ class Taking(theirs.Channel):
             return super().basic_get(queue, no_ack, **named)
         with self.conn_or_acquire() as client:
             try:
-                words = self._take_from(self._lists_of([queue]), set(), 1)
+                words = self._take_from(self._lists_of([queue]), set(), 1, uuid())
                 reply = client.execute_command(*words)
             except redis.ResponseError as error:
                 self._note_refusal(error)
@@ -165,10 +169,10 @@ class Taking(theirs.Channel):
             for queue in queues
         ]
 
-    def _take_from(self, lists: list[tuple[str, str]], no_ack: set[str], count: int) -> list[Any]:
+    def _take_from(self, lists: list[tuple[str, str]], no_ack: set[str], count: int, tags: str) -> list[Any]:
         keys = [*self.qos.keys, *[key for key, _ in lists]]
         queues = ["" if queue in no_ack else queue for _, queue in lists]
-        return ["EVAL", _TAKE, len(keys), *keys, time(), count, uuid(), *queues]
+        return ["EVAL", _TAKE, len(keys), *keys, time(), count, tags, *queues]
 
     @property
     def _wanted(self) -> int:
@@ -195,7 +199,8 @@ class Taking(theirs.Channel):
         lists = self._lists = self._lists_of(self._queue_cycle.consume(len(self.active_queues)))
         if what == "take":
             self._batch = self._wanted
-            words = self._take_from(lists, self._no_ack, self._batch)
+            self._tags = uuid()
+            words = self._take_from(lists, self._no_ack, self._batch, self._tags)
         else:
             words = ["BLMPOP", timeout or 0, len(lists), *[key for key, _ in lists], "RIGHT", "NOPOP"]
         self.client.connection.send_command(*words)
@@ -219,9 +224,12 @@ class Taking(theirs.Channel):
         self._may_have_more = False
         try:
             reply: list[Any] | None = self.client.connection.read_response()
-        except self.connection_errors:
+        except self.connection_errors as error:
             self.client.connection.disconnect()
-            raise
+            if not (isinstance(error, NotApplied | OutcomeUnknown) and self.may_wait and is_waiting()):
+                raise
+            self._resume()
+            raise Empty from None
         except redis.ResponseError as error:
             self._note_refusal(error)
             raise Empty from None
@@ -232,6 +240,17 @@ class Taking(theirs.Channel):
         if not reply:
             raise Empty
         return reply
+
+    def _resume(self) -> None:
+        """Go on after a session has ended. A worker that reconnects would requeue its running tasks."""
+        if self._sent == "take":
+            for number in range(1, self._batch + 1):
+                self.qos.restore_by_tag(f"{self._tags}-{number}", was_delivered=False)
+        for queue in self.active_queues:  # a restored cluster may lack their bindings
+            for exchange, key, arguments in self.state.queue_bindings(queue):
+                self._queue_bind(
+                    exchange, *self.typeof(exchange).prepare_bind(queue, exchange, key, arguments)
+                )
 
     def _keep(self, reply: list[Any]) -> None:
         number, more, *pairs = reply
