@@ -70,6 +70,7 @@ def test_meta():
         "admitted": False,
         "met": {},
         "restored": b"",
+        "inherited": [],
     }
     assert msgspec.msgpack.decode(data[20:]) == content
     assert data[:20] == b"BALSMETA" + struct.pack("<III", 1, len(data) - 20, value(data[20:]))

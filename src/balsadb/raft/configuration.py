@@ -19,8 +19,12 @@ _DECODER: Final = Decoder(Configuration)
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """Encode a configuration as the payload of a MEMBERSHIP entry."""
-    return msgspec.msgpack.encode(configuration)
+    """Encode a configuration as the payload of a MEMBERSHIP entry.
+
+    Without `inherited`, the bytes are those of the releases that don't know that field.
+    """
+    fields = msgspec.structs.astuple(configuration)
+    return msgspec.msgpack.encode(fields if configuration.inherited else fields[:-1])
 
 
 def fingerprint(configuration: Configuration) -> int:
@@ -28,9 +32,9 @@ def fingerprint(configuration: Configuration) -> int:
 
     The index of the configuration's entry can't serve for this, since a node that started from a snapshot
     does not know it. A configuration lists all removed ids, so a cluster never has the same configuration
-    twice, unless a client address changes and changes back.
+    twice, unless a client address changes and changes back. `inherited` is left out, as older nodes drop it.
     """
-    return crc32c.value(encode_configuration(configuration))
+    return crc32c.value(encode_configuration(msgspec.structs.replace(configuration, inherited=())))
 
 
 def decode_configuration(payload: bytes) -> Configuration:

@@ -108,6 +108,8 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
     """Voters that are removed when the learners in `promote` become voters."""
     former: tuple[bytes, ...] = ()
     """Ids that this cluster had before each recovery from a lost majority, the oldest first (rule M4)."""
+    inherited: tuple[bytes, ...] = ()
+    """Ids of the ancestors that it began with, from a backup or a parent shard. Those may still run."""
 
     @property
     def changing(self) -> bool:

@@ -21,7 +21,7 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.agent import Agent
-from balsadb.shards.reports import directory_of
+from balsadb.shards.reports import directory_of, lineage_of
 from balsadb.shards.surroundings import Rewrite, make_report
 from balsadb.storage.directory.split import PreparedSplit
 
@@ -130,6 +130,10 @@ class Sharding:
     def directory(self) -> Reply:
         """Return the shards as CLERK HELLO lists them."""
         return directory_of(self.ownership.map, self._replica.configuration.cluster_id.hex())
+
+    def lineage(self) -> Reply:
+        """Return this shard's id and ancestors as CLERK HELLO lists them."""
+        return lineage_of(self._replica.configuration)
 
     def report(self) -> bytes:
         """Return the reply to RAFT SHARDS."""

@@ -7,8 +7,10 @@ import hashlib
 from msgspec.structs import replace
 
 from balsadb.kv.apply.splitting import after_split
+from balsadb.kv.protocol.features import LENIENT
 from balsadb.kv.protocol.shard_map import decode_map, encode_map
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.raft.ancestry import ancestors_of
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.types import Configuration
 
@@ -35,12 +37,14 @@ def make_child(parent: StateMetadata) -> StateMetadata | None:
     key = f"{fence.shard}@{fence.index}"
     # The parent's id is no *former* id of the child, which would stop the parent (rule M4).
     cluster_id = child_cluster_id(old.cluster_id, key)
+    # Digests cover the configuration, and below this level a sibling may run a release without ancestors.
+    inherited = ancestors_of(old) if parent.level >= LENIENT else ()
     child = replace(after_split(shards, fence), own=key, newcomers=(), referrals=(), is_swept=False)
     return replace(
         parent,
         members=fence.nodes,
         configuration=encode_configuration(
-            Configuration(fence.nodes, members=members, cluster_id=cluster_id)
+            Configuration(fence.nodes, members=members, cluster_id=cluster_id, inherited=inherited)
         ),
         origins=(),
         appliers=b"",

@@ -8,6 +8,8 @@ import msgspec
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.shard_map import ShardMap
+from balsadb.raft.ancestry import ancestors_of
+from balsadb.raft.types import Configuration
 
 ASK_FOR_REPORT = b"RAFT", b"SHARDS"
 ASK_FOR_TRAFFIC = b"RAFT", b"TRAFFIC"
@@ -84,9 +86,15 @@ def _read(reply: object, kind: type[_T]) -> _T | None:
 
 
 def directory_of(shards: ShardMap, cluster_id: str) -> Reply:
-    """Return the last part of CLERK HELLO: the family, this shard, and a row for each shard."""
+    """Return the fourth part of CLERK HELLO: the family, this shard, and a row for each shard."""
     rows: list[Reply] = [
         [one.key.encode(), [*one.databases], ",".join(one.servers).encode(), one.first_slot, int(one.divides)]
         for one in shards.shards
     ]
     return [(shards.family or cluster_id).encode(), shards.own.encode(), rows]
+
+
+def lineage_of(configuration: Configuration) -> Reply:
+    """Return the fifth part of CLERK HELLO: the cluster id of this shard, and those of its ancestors."""
+    ancestors: list[Reply] = [one.hex().encode() for one in ancestors_of(configuration)]
+    return [configuration.cluster_id.hex().encode(), ancestors]

@@ -138,7 +138,8 @@ class NodeData:
         config, state = self._config, self._state
         if config.cluster:
             members = tuple(Member(node, address) for node, address in sorted(config.cluster.items()))
-            initial = Configuration(voters=tuple(sorted(config.cluster)), members=members)
+            inherited = self.directory.meta.inherited
+            initial = Configuration(tuple(sorted(config.cluster)), members=members, inherited=inherited)
             return initial, initial.voters
         known = payload_of(self._recovered.memberships[-1]) if self._recovered.memberships else b""
         if not known and state is not None:

@@ -37,12 +37,13 @@ from balsadb.kv.store.records import (
     decode_record,
 )
 from balsadb.lua import Kept
+from balsadb.raft.ancestry import limit_ancestors
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index, Millis, Term
 from balsadb.storage.backup import bucket
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
 from balsadb.storage.backup.merged import MergedState
-from balsadb.storage.backup.parts import PartInfo, is_part
+from balsadb.storage.backup.parts import Part, PartInfo, is_part
 from balsadb.storage.state.reading import is_record
 from balsadb.storage.state.rocksdb import StateStore
 from balsadb.util import crc32c
@@ -112,6 +113,13 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     events: int = 0
     shards: tuple[PartInfo, ...] = ()
     """The shards whose states were merged, the oldest first; empty if the cluster had none."""
+    ancestors: tuple[bytes, ...] = ()
+    """Ids of the clusters that this one, or one of its shards, was restored or recovered from."""
+
+    @property
+    def lineage(self) -> tuple[bytes, ...]:
+        """The ancestors of a cluster that is restored from this backup."""
+        return limit_ancestors([self.cluster_id, *self.ancestors, *[one.cluster_id for one in self.shards]])
 
     @property
     def own_index(self) -> Index:
@@ -191,6 +199,7 @@ def describe(store: State, created_ms: Millis) -> BackupInfo:
         raise StorageError(f"{store.path}: this is the state of one shard, and a backup needs those of all")
     configuration = metadata.configuration
     has_settings = features_at(metadata.level).settings_in_backups
+    parts = store.parts if isinstance(store, MergedState) else [Part(store)]
     return BackupInfo(
         state_version=_records_version(metadata.level),
         cluster_id=decode_configuration(configuration).cluster_id if configuration else b"",
@@ -208,6 +217,7 @@ def describe(store: State, created_ms: Millis) -> BackupInfo:
         settings=ClusterSettings(metadata.settings).with_disks(False).changed if has_settings else (),
         events=metadata.events if has_settings else 0,
         shards=tuple(part.info for part in store.parts) if isinstance(store, MergedState) else (),
+        ancestors=limit_ancestors(one for part in parts for one in part.ancestors),
     )
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import msgspec
 
 from balsadb.errors import DataError, StorageError
@@ -9,6 +11,7 @@ from balsadb.kv.apply.sweeping import with_share
 from balsadb.kv.protocol.shard_map import ShardMap, decode_map
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.databases import Databases
+from balsadb.raft.ancestry import ancestors_of
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import Index
 from balsadb.storage.state.rocksdb import StateStore
@@ -70,6 +73,16 @@ class Part:
         for sweep in self.map.sweeps:
             settings = with_share(settings, self.map, sweep, used)
         return settings
+
+    @property
+    def ancestors(self) -> list[bytes]:
+        """The shard's family, and the ids of the clusters that it was restored or recovered from."""
+        found = []
+        with suppress(ValueError):  # RAFT SHARD JOIN accepts any name as the family
+            found.append(bytes.fromhex(self.map.family))
+        if self.metadata.configuration:
+            found += ancestors_of(decode_configuration(self.metadata.configuration))
+        return found
 
     @property
     def info(self) -> PartInfo:

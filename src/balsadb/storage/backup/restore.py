@@ -75,7 +75,7 @@ def restore(
             raise StorageError(f"{directory}: {free} bytes are free and the backup has {summary.length}")
         try:
             files.make_directories(work)
-            meta = Meta(node, random_store_id(), cluster_text)
+            meta = Meta(node, random_store_id(), cluster_text, inherited=summary.info.lineage)
             _make(files, work, backup, summary, meta, members, seconds)
             _hand_over(directory, RESTORING)
             for name in ("group-0", "META"):

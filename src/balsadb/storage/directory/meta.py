@@ -52,6 +52,8 @@ class Meta(msgspec.Struct, frozen=True):
     """For each peer, the store id that it presented on its first connection with this node."""
     restored: bytes = b""
     """Checksum of the backup from which this directory was restored; empty if there was none (rule M4)."""
+    inherited: tuple[bytes, ...] = ()
+    """The ancestors of the restored cluster, which its first leader records in the log."""
 
     @property
     def joined(self) -> bool:

@@ -150,6 +150,7 @@ def successor(old: Configuration, meta: Meta, cluster_id: bytes) -> Configuratio
         members=(Member(meta.node_id, peer, client, meta.store_id),),
         cluster_id=cluster_id,
         former=(*old.former, old.cluster_id),
+        inherited=old.inherited,
     )
 
 

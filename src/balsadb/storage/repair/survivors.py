@@ -230,7 +230,9 @@ def initial(meta: Meta) -> Configuration:
         return Configuration((), cluster_id=meta.cluster_id)
     parts = [part.partition("=") for part in meta.cluster_text.split(",")]
     members = tuple(Member(int(node), address) for node, _, address in parts)
-    return Configuration(voters=tuple(member.id for member in members), members=members)
+    return Configuration(
+        voters=tuple(member.id for member in members), members=members, inherited=meta.inherited
+    )
 
 
 def _unfit(meta: Meta, start: Start, configuration: Configuration) -> str:

@@ -23,7 +23,8 @@ _WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
 def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if not client.tag:
         client.tag = urandom(TAG_BYTES).hex().encode() + b" "  # random, so that no script can imitate it
-    return [client.tag[:-1], slot_ranges(groups(view.status())), client.born, view.shards.directory()]
+    members = slot_ranges(groups(view.status()))
+    return [client.tag[:-1], members, client.born, view.shards.directory(), view.shards.lineage()]
 
 
 CLERK: Final = Container(
