@@ -11,8 +11,10 @@ from proxy.comparison.connection import CLOSED, NOTHING, OK, QUEUED, Connection
 class Difference(Exception):
     """The proxy has not behaved like the node."""
 
-    def __init__(self, client, what, expected, got):
+    def __init__(self, client, what, expected, got, *, fits_move=False):
         self.client = client
+        self.fits_move = fits_move
+        """True if a move that the seed has not planned would permit this. It never permits other data."""
         if isinstance(expected, bytes):
             unequal = (at for at, (one, other) in enumerate(zip(expected, got, strict=False)) if one != other)
             start = max(0, next(unequal, min(len(expected), len(got))) - 150)
@@ -110,7 +112,8 @@ class Client:
             raise Undecided
         if relay.cuts > cuts and self._is_lost_session(got) and relay.late_uses > late_uses:
             raise Undecided
-        raise Difference(self, f"the reply to {sent}", expected, got)
+        fits_move = permitted.fits_move(sent, expected, got)
+        raise Difference(self, f"the reply to {sent}", expected, got, fits_move=fits_move)
 
     def _is_lost_session(self, reply):
         """Tell whether a reply is difference 9, or belongs to a transaction that ends with that."""
@@ -143,7 +146,8 @@ class Client:
             ]
             self._play.note(self, f"  <= {shown(expected)}")
             if expected != got:
-                raise Difference(self, "a push message", expected, got)
+                fits_move = got in (CLOSED, permitted.FLUSH)  # differences 3 and 4
+                raise Difference(self, "a push message", expected, got, fits_move=fits_move)
 
     def _proxy_has_push(self):
         pushes = self.proxy.pushes

@@ -22,6 +22,8 @@ Code that allows for one of these names it, as in "difference 5".
 
 import re
 
+from proxy.comparison.connection import CLOSED
+
 REFUSED = "HEARTBEAT", "CLERK"
 FLUSH = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 
@@ -54,3 +56,14 @@ def is_lost_refusal(command, expected, reply):
 def is_lost_count(command, expected, reply):
     """Tell whether a reply is difference 8."""
     return command.name in (b"PUBLISH", b"SPUBLISH") and expected.startswith(b":") and reply == b":0\r\n"
+
+
+def fits_move(command, expected, reply):
+    """Tell whether a reply is one of the differences 3 and 6 to 9, none of which acknowledges a write."""
+    if reply == CLOSED or reply.startswith((b"-WRONGPASS", b"-NOAUTH")):
+        return True
+    return (
+        is_lost_session(reply)
+        or is_lost_refusal(command, expected, reply)
+        or is_lost_count(command, expected, reply)
+    )

@@ -52,7 +52,7 @@ SCENARIOS_PER_SEED = 40
 LONG_WAIT_SEEDS = 100
 """One of so many seeds has a scenario that sleeps."""
 ATTEMPTS = 3
-"""A seed that fails while the machine stalls is played again."""
+"""A stall of the machine makes the proxy move. The seed is played again if that explains its failure."""
 SHOWN_STEPS = 80
 
 
@@ -62,6 +62,7 @@ class Result(NamedTuple):
     is_cut_short: bool
     """True if difference 9 has ended the seed."""
     failure: str | None
+    fits_move: bool = False
 
 
 def run_seed(rigs, seed):
@@ -70,7 +71,7 @@ def run_seed(rigs, seed):
     for _ in range(ATTEMPTS):
         stalls = rig.stalls.count
         result = _attempt(rig, seed)
-        if result.failure is None or rig.stalls.count == stalls:
+        if not result.fits_move or rig.stalls.count == stalls:
             break
         print("the machine has stalled, and", *result.failure.splitlines()[-3:], sep="\n", flush=True)
     return result
@@ -79,6 +80,7 @@ def run_seed(rigs, seed):
 def _attempt(rig, seed):
     play, cuts, failure = Play(rig, seed, moves=seed % 2 == 1), rig.relay.cuts, None
     is_cut_short = False
+    fits_move = False
     try:
         play.begin()
         scenarios = play.rng.choices([*SCENARIOS], [*SCENARIOS.values()], k=SCENARIOS_PER_SEED)
@@ -93,9 +95,10 @@ def _attempt(rig, seed):
         is_cut_short = True
     except Difference as difference:
         failure = _describe(seed, play, difference)
+        fits_move = difference.fits_move
     finally:
         play.close()
-    return Result(play.commands, rig.relay.cuts - cuts, is_cut_short, failure)
+    return Result(play.commands, rig.relay.cuts - cuts, is_cut_short, failure, fits_move)
 
 
 def _describe(seed, play, difference):

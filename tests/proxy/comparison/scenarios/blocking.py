@@ -58,7 +58,8 @@ def _await_first(play, waiters):
         play.until(lambda side=side: any(client.sides[side].poll() for client in waiters))
         served.append([client.name for client in waiters if client.sides[side].poll()])
     if served[NODE] != served[PROXY] or len(served[NODE]) != 1:
-        raise Difference(None, "the waiters that are served", *served)
+        is_reordered = len(served[NODE]) == len(served[PROXY]) == 1  # difference 5
+        raise Difference(None, "the waiters that are served", *served, fits_move=is_reordered)
     (client,) = [client for client in waiters if client.name in served[NODE]]
     client.receive()
     return client

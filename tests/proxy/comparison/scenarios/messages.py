@@ -123,7 +123,7 @@ def monitor(play):
     play.operate(f"GET {key}")
     for side in client.sides:
         if not side.wait(lambda side=side: any(key.encode() in line for line in side.pushes)):
-            raise Difference(client, "what a monitor sees", key.encode(), NOTHING)
+            raise Difference(client, "what a monitor sees", key.encode(), NOTHING, fits_move=side.has_ended)
     if play.moves and play.chance(0.5):
         play.move()
     client.close()
