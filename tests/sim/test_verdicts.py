@@ -66,6 +66,20 @@ def test_a_command_that_raises_everywhere_is_undone_and_its_neighbours_are_not(s
         assert lab.installs == 0
 
 
+def test_the_only_voter_is_repaired_by_a_learner_that_has_applied_the_entry():
+    with Lab(1) as lab:
+        lab.build(2, lab.replica(1).configuration).start()
+        lab.build(3, lab.replica(1).configuration)  # neither is promoted while this one is down
+        lab.ask(lab.servers[1], b"RAFT ADD 2 peer:2 client:2 3 peer:3 client:3".split())
+        lab.run(1_000)
+        assert lab.replica(1).configuration.learners == (2, 3)
+        lab.send(1, "a:1,")
+        assert lab.all_have(b"a:1,")
+        assert lab.wait(lambda: lab.leads(1), 2_000)
+        assert lab.answers(lab.send(1, "b:0,")) == [8]
+        assert lab.servers[1].installs == 1
+
+
 def test_the_verdict_holds_for_a_start_at_which_the_command_would_work():
     with Lab(3) as lab:
         assert undone(lab.answers(lab.send(1, "a:,", "b:0,"))[0])

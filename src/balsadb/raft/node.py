@@ -405,6 +405,10 @@ class Node:
     def begin_restore(self, index: Index) -> bool:
         """Stop campaigning until `restore` installs the snapshot at `index`; False if it is declined."""
         core = self.core
+        is_only_voter = all(half == (core.id,) for half in core.halves)
+        if is_only_voter and core.wanted_index and core.wants(index):
+            # No other node can take over, so the cluster has no leader during this repair (rule S9).
+            become_follower(core, core.term, NO_NODE)
         core.installing = isinstance(core.state, Follower) and core.wants(index)
         return core.installing
 

@@ -342,8 +342,8 @@ class Replica:
     def begin_install(self, index: Index) -> bool:
         """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.
 
-        Returns False if this node has already applied that far, is the leader, or is using its state for a
-        checkpoint, a suspended command or a rollback.
+        Returns False if this node has already applied that far, leads other voters, or is using its state for
+        a checkpoint, a suspended command or a rollback.
         """
         return self._executor.begin_install(index)
 

@@ -260,8 +260,8 @@ class Executor:
     def begin_install(self, index: Index) -> bool:
         """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.
 
-        Returns False if this node has already applied that far, is the leader, or is using its state for a
-        checkpoint, a suspended command or a rollback.
+        Returns False if this node has already applied that far, leads other voters, or is using its state for
+        a checkpoint, a suspended command or a rollback.
         """
         is_in_use = not self._status.is_idle or self._machine.store.checkpoints
         if is_in_use or not self._node.begin_restore(index):
