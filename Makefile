@@ -43,7 +43,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
 	test-without-linux test-same-results test-levels test-last-release test-ecosystem \
-	check tidy coverage docs site sim mutants programs suites fuzz soak dist native bench instructions clean
+	check tidy coverage docs site sim sim-kinds mutants programs suites fuzz soak dist native bench instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -115,7 +115,7 @@ test-all:
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-alone mutants ci test-native-alone \
 		test-native-long test-oldest-libraries test-newest-python test-same-results test-levels test-without-linux \
-		test-last-release test-properties sim
+		test-last-release test-properties sim sim-kinds
 
 # `make test` with Linux's own files and calls hidden, as a stand-in for macOS.
 test-without-linux: $(TEST)
@@ -180,11 +180,17 @@ docs: $(TEST)
 
 # Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy,
 # LEASES=1 turns read leases on in every run, SPLITS=1 splits a database off, and SPREADS=1 spreads one.
-# SEARCHES=1 searches a database while it is split off.
+# SEARCHES=1 searches a database while it is split off. OUTAGES=1 runs long outages, foreign clusters and restores.
+# LENGTH=n makes each run n times as long.
 sim: $(READY)
 	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy) \
 		$(if $(LEASES),--leases) $(if $(SPLITS),--splits) $(if $(SPREADS),--spreads) \
-		$(if $(SEARCHES),--searches)
+		$(if $(SEARCHES),--searches) $(if $(OUTAGES),--outages) $(if $(LENGTH),--length $(LENGTH))
+
+# New seeds of each kind of run that `make sim` leaves out, with long histories.
+sim-kinds: $(READY)
+	@$(PYTHON) .ci/run_stages.py build/sim-kinds $(foreach kind,SPLITS SPREADS SEARCHES PROXY OUTAGES, \
+		'sim $(kind)=1 RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4)')
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)

@@ -19,6 +19,7 @@ jobs:
       matrix:
         include:
           - { name: test-all, make: test-all }
+          - { name: simulator, make: "sim-kinds RUNS=1000" }
           - { name: fuzz, make: "fuzz SECONDS=300 SEED=${{ github.run_number }}000000" }
           - { name: soak, make: "soak SEED=${{ github.run_number }}" }
           - { name: ecosystem, make: test-ecosystem }

@@ -529,6 +529,18 @@ def sim(
         bool,
         typer.Option("--searches", envvar="BALSADB_SEARCHES", help="Search a database while it is split."),
     ] = False,
+    outages: Annotated[
+        bool,
+        typer.Option(
+            "--outages", envvar="BALSADB_OUTAGES", help="Run long outages, foreign clusters and restores."
+        ),
+    ] = False,
+    length: Annotated[
+        int,
+        typer.Option(
+            metavar="N", envvar="BALSADB_LENGTH", min=1, max=100, help="Make each run N times as long."
+        ),
+    ] = 1,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -544,4 +556,4 @@ def sim(
     """
     from balsadb.cli import sim as simulator
 
-    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads, searches)
+    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads, searches, outages, length)

@@ -6,6 +6,7 @@ import os
 import random
 import sys
 import time
+from functools import partial
 
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
@@ -13,13 +14,14 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from balsadb.errors import UsageError
 from balsadb.sim.faults import (
     draw_for_leases,
+    draw_for_outages,
     draw_for_proxy,
     draw_for_searches,
     draw_for_shards,
     draw_for_spreads,
 )
 from balsadb.sim.members import MemberCounts
-from balsadb.sim.runs import Draw, Kind, Outcome, describe, run_many, run_seed
+from balsadb.sim.runs import Draw, Kind, Outcome, describe, plan_of, run_many, run_seed
 
 STATUS = {Kind.PASSED: 0, Kind.SAFETY: 10, Kind.LIVENESS: 11, Kind.CRASH: 12}
 """The exit status for each outcome. With several runs, the most severe outcome decides (`SEVERITY`)."""
@@ -30,6 +32,7 @@ _DRAWS: dict[str, Draw] = {
     "--splits": draw_for_shards,
     "--spreads": draw_for_spreads,
     "--searches": draw_for_searches,
+    "--outages": draw_for_outages,
 }
 
 REPORTED_MAX = 5
@@ -47,14 +50,16 @@ def sim(
     splits: bool = False,
     spreads: bool = False,
     searches: bool = False,
+    outages: bool = False,
+    length: int = 1,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    kinds = dict(zip(_DRAWS, (proxy, leases, splits, spreads, searches), strict=True))
+    kinds = dict(zip(_DRAWS, (proxy, leases, splits, spreads, searches, outages), strict=True))
     if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
         raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
-    draw = _DRAWS[given[0]] if given else None
+    draw = partial(plan_of, draw=_DRAWS[given[0]] if given else None, length=length)
     if runs is None and minutes is None:
         if seed is None:
             raise UsageError("say what to run: --seed N for one seed, --runs M or --minutes T for many")
@@ -66,8 +71,8 @@ def sim(
         _many(first, runs, minutes, jobs or os.cpu_count() or 1, draw)
 
 
-def _one(seed: int, trace: bool, draw: Draw | None) -> None:
-    outcome, world = run_seed(seed, draw(seed) if draw else None)
+def _one(seed: int, trace: bool, draw: Draw) -> None:
+    outcome, world = run_seed(seed, draw(seed))
     if trace:
         for event in world.events:
             print(event)
@@ -82,7 +87,7 @@ def _one(seed: int, trace: bool, draw: Draw | None) -> None:
     raise SystemExit(STATUS[outcome.kind])
 
 
-def _many(first: int, runs: int | None, minutes: float | None, jobs: int, draw: Draw | None) -> None:
+def _many(first: int, runs: int | None, minutes: float | None, jobs: int, draw: Draw) -> None:
     began = time.monotonic()
     print(f"seeds from {first} on, {jobs} at a time")
     failed: list[Outcome] = []

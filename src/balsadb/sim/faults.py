@@ -134,6 +134,11 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """With `shards`, a Clerk also changes documents and indexes in database 1, and searches them."""
     small_caches: bool = False
     """Use tiny log entry caches and batches, so that entries are often read back from disk (rule B2)."""
+    outages: int = 0
+    """Runs this many long outages instead of the other workloads and faults (`sim.outages`)."""
+    length: int = 1
+    """Multiplies the time with faults, or the number of outages."""
+    cluster_id: str = "cluster of the simulator"
 
 
 def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
@@ -244,9 +249,6 @@ def draw_for_shards(seed: int) -> FaultPlan:
         shards=True,
         nodes=nodes,
         election_ticks=max(20, plan.election_ticks),  # heartbeats would take most of the time
-        raises=plan.raises
-        if nodes > 1
-        else 0.0,  # a lone voter leads, so it can't take a newcomer's snapshot
     )
 
 
@@ -265,6 +267,17 @@ def draw_for_spreads(seed: int) -> FaultPlan:
         nodes=min(plan.nodes, rng.choice((1, 3, 3))),
         raises=0.0,
         drifts=0.0,
+    )
+
+
+def draw_for_outages(seed: int) -> FaultPlan:
+    """Return the plan of a seed with long outages, between which the cluster is healthy."""
+    rng = random.Random(f"outage plan of {seed}")
+    return FaultPlan(
+        outages=rng.choice((1, 1, 2)),
+        delay_us_max=rng.choice((300, 1_000, 5_000)),
+        proxy_cuts=rng.choice((0.0, 0.0, 0.1)),
+        small_checkpoints=rng.random() < 0.2,
     )
 
 

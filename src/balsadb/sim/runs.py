@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import itertools
 import multiprocessing
+import random
 import time
 import traceback
 from collections.abc import Callable, Iterator
@@ -13,12 +14,14 @@ from enum import Enum
 
 import msgspec
 
+from balsadb.sim import faults
 from balsadb.sim.checkers.reduction import explain
 from balsadb.sim.env.hangs import Hang, ending_hangs
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan, draw_for_leases
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
+from balsadb.sim.outages.run import OutageRun
 from balsadb.sim.shards.world import SplitWorld
 from balsadb.sim.trace import explaining
 from balsadb.sim.world import World
@@ -71,10 +74,27 @@ class Outcome(msgspec.Struct, frozen=True):
     """Counts of membership changes and leadership transfers."""
 
 
-def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
+def plan_of(seed: int, draw: Draw | None, length: int) -> FaultPlan:
+    """Return the plan of a seed. `draw` replaces the usual plans."""
+    return msgspec.structs.replace(draw(seed) if draw else faults.draw(random.Random(seed)), length=length)
+
+
+def _make_world(seed: int, plan: FaultPlan | None) -> World | OutageRun:
+    if plan is not None and plan.outages:
+        return OutageRun(seed, plan)
+    return SplitWorld(seed, plan) if plan is not None and plan.shards else World(seed, plan)
+
+
+def _count_operations(world: World | OutageRun) -> int:
+    if isinstance(world, OutageRun):
+        return len(world.journal.records)
+    return sum(len(client.history) for client in (*world.clients, *getattr(world, "movers", ())))
+
+
+def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World | OutageRun]:
     """Run one seed to its end."""
     began = time.process_time()
-    world = SplitWorld(seed, plan) if plan is not None and plan.shards else World(seed, plan)
+    world = _make_world(seed, plan)
     kind, problem = Kind.PASSED, ""
     failure: Exception | None = None
     try:
@@ -101,8 +121,8 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World]:
         trace_hash=world.trace_hash,
         simulated_us=world.scheduler.now_us,
         cpu_seconds=time.process_time() - began,
-        operations=sum(len(client.history) for client in (*world.clients, *getattr(world, "movers", ()))),
-        faults=world.nemesis.count,
+        operations=_count_operations(world),
+        faults=world.faults if isinstance(world, OutageRun) else world.nemesis.count,
         members=world.members.counts,
     )
     return outcome, world
@@ -147,8 +167,12 @@ def describe(outcome: Outcome) -> str:
     if outcome.plan.shards:
         kind = "spreads" if outcome.plan.spreads else "searches" if outcome.plan.searches else "splits"
         again = f"balsadb sim --seed {outcome.seed} --{kind}"
-    elif outcome.plan == draw_for_leases(outcome.seed):
+    elif outcome.plan.outages:
+        again += " --outages"
+    elif outcome.plan == plan_of(outcome.seed, draw_for_leases, outcome.plan.length):
         again += " --leases"
+    if outcome.plan.length > 1:
+        again += f" --length {outcome.plan.length}"
     after = f"after {outcome.simulated_us / 1e6:.3f} simulated s"
     lines = [
         f"seed {outcome.seed} failed ({outcome.kind.value}) {after}",

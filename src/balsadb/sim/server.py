@@ -288,7 +288,7 @@ class Server:
             boot,
             structs.replace(options, **self.flags),
             store_id=b"store-%d" % self.id,
-            fresh_cluster_id=b"cluster of the simulator",
+            fresh_cluster_id=world.plan.cluster_id.encode(),
             log_bytes=self._unreleased_bytes(),
         )
         for other in world.servers:

@@ -216,7 +216,7 @@ class World:
         self.begin()
         self.nemesis.begin()
         try:
-            self.scheduler.run(PROXY_SAFETY_US if self.plan.proxy_only else SAFETY_US)
+            self.scheduler.run((PROXY_SAFETY_US if self.plan.proxy_only else SAFETY_US) * self.plan.length)
             self.settle()
             self.judge()
         finally:

@@ -27,7 +27,7 @@ from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.reply_queue import ReplyQueue
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.telemetry.counters import CommandCounts
-from balsadb.shards.reports import directory_of
+from balsadb.shards.reports import directory_of, lineage_of
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.views import ServerView
 
@@ -172,11 +172,13 @@ class ClientPort(asyncio.Protocol):
                 return self._members()
             case [b"CLERK", b"HELLO"]:
                 state.tag = self._token + b" "
+                configuration = self._replica.configuration
                 return [
                     self._token,
                     self._members(),
                     0,
-                    directory_of(self._replica.view.shards.map, "family"),
+                    directory_of(self._replica.view.shards.map, configuration.cluster_id.hex()),
+                    lineage_of(configuration),
                 ]
             case [b"HEARTBEAT"]:
                 if not state.heartbeat:

@@ -44,18 +44,23 @@ class Accepting(Protocol):
     def accept_client(self) -> tuple[Host, asyncio.Protocol] | None: ...
 
 
-class Reachable(Protocol):
-    """What a process with Clerks needs of a `sim.world.World`."""
+class Dialable(Protocol):
+    """The servers that a process with Clerks can connect to."""
 
-    configuration: Configuration
     scheduler: Scheduler
     connections: Connections
-    plan: FaultPlan
-    order: AppliedOrder
     healthy: bool
 
     @property
     def servers(self) -> Mapping[NodeId, Accepting]: ...
+
+
+class Reachable(Dialable, Protocol):
+    """What a workload with Clerks needs of a `sim.world.World`."""
+
+    configuration: Configuration
+    plan: FaultPlan
+    order: AppliedOrder
 
 
 def draw_addresses(world: Reachable, rng: random.Random) -> list[Address]:
@@ -65,7 +70,7 @@ def draw_addresses(world: Reachable, rng: random.Random) -> list[Address]:
     return addresses
 
 
-def client_loop(world: Reachable, rng: random.Random) -> ProcessLoop:
+def client_loop(world: Dialable, rng: random.Random) -> ProcessLoop:
     """Return the event loop of a client's process, which never exits."""
     return ProcessLoop(world.scheduler, rng, _never_ends)
 
@@ -79,7 +84,7 @@ class SimulatedSockets:
 
     def __init__(
         self,
-        world: Reachable,
+        world: Dialable,
         loop: ProcessLoop,
         rng: random.Random,
         core: Router,
@@ -87,6 +92,7 @@ class SimulatedSockets:
         cuts: float = 0.0,
     ) -> None:
         """`cuts` is the probability that a connection is cut after a send."""
+        self.on_send: Callable[[bytes], None] = lambda _: None
         self._world = world
         self._loop = loop
         self._rng = rng
@@ -170,6 +176,7 @@ class SimulatedSockets:
 
     def _send(self, number: int, data: bytes) -> None:
         end, rng = self._ends[number], self._rng
+        self.on_send(data)
         end.write(data)
         cuts = self._cuts * (BLOCKED_CUTS if self._core.call_queue.blocked else 1)
         if cuts and not self._world.healthy and rng.random() < cuts:

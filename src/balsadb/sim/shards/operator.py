@@ -100,7 +100,7 @@ class Splitter:
             world.scheduler.after(0, self._start, world.build(self._newcomers[-1], configuration).id)
         joined = {one.id for one in shards.newcomers}
         for node in [node for node in self._newcomers if node not in joined]:
-            self._ask(b"JOIN", b"family", self._name, b"%d" % node, b"peer:%d" % node, b"client:%d" % node)
+            self._join(node, configuration.cluster_id)
         are_ready = all(world.servers[node].replica and node in configuration.learners for node in joined)
         target, self._target = self._target, max(map(self._applied_index, world.servers))
         if self.is_patient and (shards.fence or any(self._applied_index(node) < target for node in joined)):
@@ -110,6 +110,10 @@ class Splitter:
             if is_deaf:
                 world.connections.lose_replies(DEAF_US + rng.randrange(DEAF_US))
             world.scheduler.after(DEAF_US * is_deaf, self._fence)
+
+    def _join(self, node: NodeId, cluster_id: bytes) -> None:
+        family = (self.parent.reference.state.shards.map.family or cluster_id.hex()).encode()
+        self._ask(b"JOIN", family, self._name, b"%d" % node, b"peer:%d" % node, b"client:%d" % node)
 
     def _applied_index(self, node: NodeId) -> int:
         replica = self.parent.servers[node].replica

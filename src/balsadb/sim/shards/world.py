@@ -52,6 +52,8 @@ AFTERMATH_US = 800_000
 AIMED = 0.4
 AIMED_US_MAX = (3_000, 30_000, 200_000)
 SPREAD_KEYS = 5
+HOME_ID = "home of a family"
+"""As long as a real id, since in hex it must fit the name of a family."""
 _OTHER_WORKLOADS = "users", "types", "any_command", "clerks", "gapless", "feeds", "bulk", "proxy"
 
 
@@ -107,13 +109,18 @@ class SplitWorld(Group):
 
     def __init__(self, seed: int, plan: FaultPlan) -> None:
         plan = structs.replace(
-            plan, proxy_only=True, old_ports=(), untagged_ports=(), **dict.fromkeys(_OTHER_WORKLOADS, False)
+            plan,
+            cluster_id=HOME_ID,
+            proxy_only=True,
+            old_ports=(),
+            untagged_ports=(),
+            **dict.fromkeys(_OTHER_WORKLOADS, False),
         )
         rng = random.Random(f"shards of {seed}")
         self.fence_ms = rng.choice((500, 1_000))
         self.children: dict[str, Group] = {}
         """By key, once a first server has started."""
-        self.is_split_under_faults = self._has_voter_drifted = False
+        self._has_voter_drifted = False
         self._at_fence: dict[str, tuple[Reference, StateMetadata] | None] = {}
         """For each fence, the reference and the first metadata of the child that would be born at it."""
         self._born: dict[str, Reference] = {}
@@ -198,7 +205,6 @@ class SplitWorld(Group):
 
     def _decided(self, parent: Reference, child: Shard) -> None:
         self.note(f"entry {parent.applied_index} decides the split at {child.born}")
-        self.is_split_under_faults = not self.healthy
         copies = [self.find(int(server.rpartition(":")[2])).copy for server in child.servers]
         forked = self._at_fence.get(child.key)
         if forked is None or any(one is None or _index_of(one) != child.born for one in copies):
@@ -348,7 +354,7 @@ class SplitWorld(Group):
         for number in range(2, self.plan.spreads + 1):
             scheduler.run(scheduler.now_us + AFTERMATH_US, lambda: bool(self.children))
             self._await_decision(self.spread(self._rng.choice(self.groups()), b"cache%d" % number))
-        scheduler.run(scheduler.now_us + AFTERMATH_US)
+        scheduler.run(scheduler.now_us + AFTERMATH_US * self.plan.length)
 
     def _await_decision(self, splitter: Splitter) -> None:
         scheduler, parent = self.scheduler, splitter.parent

@@ -48,6 +48,11 @@ class Socket:
         for piece in filter(None, (data[:split], data[split:])):
             self._loop.call_soon(self.client.feed, piece)
 
+    @property
+    def is_answered(self) -> bool:
+        """Whether the last pipeline has all its replies."""
+        return self._done is None
+
     def half_close(self) -> None:
         """Send nothing more, but read the remaining replies."""
         self.is_ending = True

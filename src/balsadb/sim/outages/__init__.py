@@ -1,0 +1,1 @@
+"""Runs in which clients meet long outages, foreign clusters and restores."""
