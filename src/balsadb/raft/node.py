@@ -174,7 +174,8 @@ class Node:
 
         The step would change every TTL, so the driver calls this only while nothing has an expiry time.
         """
-        core, state = self.core, self.core.state
+        core = self.core
+        state = self.core.state
         if isinstance(state, Leader) and core.steady_ms + state.clock.true_offset >= core.log.last_time_ms:
             state.clock.offset = state.clock.true_offset
 
@@ -438,7 +439,8 @@ class Node:
 
     def _contradicts_leader(self, index: Index, term: Term) -> bool:
         """Tell whether the current leader's entry at `index` is known to have a term other than `term`."""
-        core, state = self.core, self.core.state
+        core = self.core
+        state = self.core.state
         here = core.log.term_at(index)
         if index > core.log.last_index or here == term:
             return False
@@ -462,7 +464,8 @@ class Node:
 
     def has_ready(self, disk_idle: bool, apply: bool = True) -> bool:
         """Tell cheaply whether `ready` would return anything to do."""
-        core, log = self.core, self.log
+        core = self.core
+        log = self.log
         state = core.state
         if isinstance(state, Leader):
             if state.dirty:
@@ -494,12 +497,17 @@ class Node:
             following.flush(core, state)
         write = core.disk.next_write(core.term, core.vote) if disk_idle else None
         committed = applying.take(core) if apply and core.handed_index < core.log.commit_index else ()
-        messages, confirmed = tuple(core.outbox), tuple(core.reads_ready)
-        core.outbox, core.reads_ready = [], []
+        messages = tuple(core.outbox)
+        confirmed = tuple(core.reads_ready)
+        core.outbox = []
+        core.reads_ready = []
         if not (core.fetches or core.reads_dropped or core.snapshots or core.answers):
             return Ready(write, messages, committed, confirmed)
         rare = tuple(core.fetches), tuple(core.reads_dropped), tuple(core.snapshots), tuple(core.answers)
-        core.fetches, core.reads_dropped, core.snapshots, core.answers = [], [], [], []
+        core.fetches = []
+        core.reads_dropped = []
+        core.snapshots = []
+        core.answers = []
         return Ready(write, messages, committed, confirmed, *rare)
 
 

@@ -378,8 +378,12 @@ class Replica:
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
         """Advance one tick: run Raft's timers, time out requests, and propose internal entries."""
-        node, queues, status, deadlines = self.node, self.queues, self._status, self._deadlines
-        self.wall_ms, is_usable = wall_ms, status.is_usable
+        node = self.node
+        queues = self.queues
+        status = self._status
+        deadlines = self._deadlines
+        self.wall_ms = wall_ms
+        is_usable = status.is_usable
         is_excused = deadlines.tick(now_ms, status.is_busy, self._executor.waits_for_checkpoints)
         if is_usable and node.core.ahead_ms != self.machine.state.ahead_ms:
             node.note_ahead(self.machine.state.ahead_ms)
@@ -428,7 +432,8 @@ class Replica:
         `disk_idle` is False while a log write is in flight; new entries then accumulate for the next write.
         Raises InvariantError or LocalFault when the node must stop.
         """
-        self._deadlines.now_ms, self.wall_ms = now_ms, wall_ms
+        self._deadlines.now_ms = now_ms
+        self.wall_ms = wall_ms
         machine = self.machine
         self.node.tell_time(wall_ms, now_ms)
         effects = Effects(self.requests.finished)
@@ -455,7 +460,10 @@ class Replica:
 
     def _run_round(self, effects: Effects, disk_idle: bool) -> bool:
         """Pass requests to Raft, apply, and take Raft's output; tell whether another round is needed."""
-        node, machine, executor, status = self.node, self.machine, self._executor, self._status
+        node = self.node
+        machine = self.machine
+        executor = self._executor
+        status = self._status
         self.gate.follow()
         if self.repair.has_work or not status.is_idle:
             self._recover(effects)
@@ -506,7 +514,8 @@ class Replica:
 
     def _has_more(self, has_applied: bool, is_news: bool) -> bool:
         """Tell whether another round has work. `is_news` says that requests may have moved on in this one."""
-        queues, requests = self.queues, self.requests
+        queues = self.queues
+        requests = self.requests
         if has_applied or is_news:
             # Commands may have queued behind a payload that was just applied, and no other event may come.
             if (
@@ -526,7 +535,8 @@ class Replica:
 
     def _answer_reads(self) -> None:
         """Run the reads whose read index is applied."""
-        due, reads = self.requests.due, self.queues.reads
+        due = self.requests.due
+        reads = self.queues.reads
         if reads.confirmed:
             due.extend(reads.runnable(self.machine.applied_index))
         if due:
@@ -583,16 +593,22 @@ class Replica:
 
     def _complete(self, effects: Effects) -> None:
         """Add the output accumulated during the turn to `effects`, and say when the next turn must run."""
-        executor, responder, observed = self._executor, self._responder, self._observed
+        executor = self._executor
+        responder = self._responder
+        observed = self._observed
         self.requests.finished = []
         if responder.touched or responder.missed:
-            effects.touched, effects.missed = responder.touched, responder.missed
-            responder.touched, responder.missed = [], False
+            effects.touched = responder.touched
+            effects.missed = responder.missed
+            responder.touched = []
+            responder.missed = False
         if self._prefetcher.wanted is not None:
-            effects.prefetch, self._prefetcher.wanted = self._prefetcher.wanted, None
+            effects.prefetch = self._prefetcher.wanted
+            self._prefetcher.wanted = None
         if executor.incidents or observed.failed_reads:
             effects.incidents += (*executor.incidents, *observed.failed_reads)
-            executor.incidents, observed.failed_reads = [], []
+            executor.incidents = []
+            observed.failed_reads = []
         if observed.messages:
             effects.published = executor.take_messages()
         if self.requests.count and (self.queues.proposals.wait or self.queues.reads.wait):

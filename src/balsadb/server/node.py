@@ -116,7 +116,9 @@ class Node:
         self._load_credentials(stack)
         self._data = data = NodeData(config, stack)
         turn_on_peer_tls(self.credentials.trust, data.directory, data.files)
-        found, members, ports = None, data.find_members(), self.credentials.client_ports
+        found = None
+        members = data.find_members()
+        ports = self.credentials.client_ports
         if members is None:
             found = await data.await_or_close(entering.find_cluster(config, ports))
             members = found.configuration, found.ever
@@ -198,7 +200,8 @@ class Node:
         receiver = SnapshotReceiver(self._driver, self._checkpoints, data.states, data.receive)
         removing = receiver.remove_abandoned(f"{data.directory.group_path}/{INCOMING}")
         stack.push_async_callback(_end, loop.create_task(removing, name="abandoned-state"))
-        trust, view = self.credentials.trust, self.replica.view
+        trust = self.credentials.trust
+        view = self.replica.view
         self._peers = Peers(
             self._driver, self._admission, self._book, receiver, trust, lambda: view.shards.map
         )
@@ -275,7 +278,8 @@ class Node:
         self._registry.subscriptions.publish(self._master_watch.switched(self.status()))
 
     def _follow_shards(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
-        split, ports = PreparedSplit(self._data.directory, self._data.files), self.credentials.client_ports
+        split = PreparedSplit(self._data.directory, self._data.files)
+        ports = self.credentials.client_ports
         self.shards = Sharding(self._driver, self._checkpoints, split, self._registry, ports, receiver)
         self.shards.start(self.config.shard)
         stack.push_async_callback(self.shards.stop)

@@ -144,7 +144,9 @@ class World:
         """The answered liveness probes: a server's id for its write and reads, the negated id for a read."""
 
     def _add_prober_and_proxy(self) -> None:
-        plan, clients, seed = self.plan, self.clients, self.seed
+        plan = self.plan
+        clients = self.clients
+        seed = self.seed
         if plan.raises or plan.drifts:
             rng = random.Random(f"prober of {seed}")
             clients.append(Prober(self, len(clients) + 1, rng, plan.raises, plan.drifts))
@@ -248,7 +250,8 @@ class World:
 
     def await_service(self) -> None:
         """Wait until every server answers a probe, or raise LivenessViolation."""
-        deadline, self._probed = self.scheduler.now_us + LIVENESS_US, {}
+        deadline = self.scheduler.now_us + LIVENESS_US
+        self._probed = {}
         for node, server in self.servers.items():
             self._probe(server, node)
         if not self.scheduler.run(deadline, self._settled):
@@ -266,7 +269,8 @@ class World:
         if self._probed is not None and not {node, -node} <= self._answered:
             self._probed[node] = self.scheduler.now_us
             write, read = make_probes(node, self._keys, self.database)
-            self._probes[write], self._probes[read] = node, -node
+            self._probes[write] = node
+            self._probes[read] = -node
             write.context = self.scheduler.now_us / 1e6
             server.replica.submit(write)
             server.replica.submit(read)

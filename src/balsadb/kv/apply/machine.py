@@ -154,10 +154,13 @@ class StateMachine:
         """Sessions and keys, in the order in which active expiry processes them."""
         self.safeguards = Safeguards()
         self._parts = all_parts(self.safeguards)
-        self.cold, self.awaited, self.statistics = ColdKeys(reader), AwaitedKeys(reader), Statistics(reader)
+        self.cold = ColdKeys(reader)
+        self.awaited = AwaitedKeys(reader)
+        self.statistics = Statistics(reader)
         self.state = space.state
         """Sessions, scripts, settings and all else besides the keys. Callers must not change it."""
-        self.meter, self.features = space.meter, space.features
+        self.meter = space.meter
+        self.features = space.features
         self.databases = space.databases
         """The generation, size and counts of each database. Callers must not change them."""
         self.observed = space.observed
@@ -197,12 +200,16 @@ class StateMachine:
         self._replayed_index = 0
 
     def _load(self, base: Backend, metadata: StateMetadata, sessions: Sessions | None) -> None:
-        space, self._written = self._space, metadata
-        self.applied_index, self.applied_term = metadata.index, metadata.term
+        space = self._space
+        self._written = metadata
+        self.applied_index = metadata.index
+        self.applied_term = metadata.term
         self.log_time_ms = metadata.log_time_ms
-        self.members, self.configuration = frozenset(metadata.members), metadata.configuration
+        self.members = frozenset(metadata.members)
+        self.configuration = metadata.configuration
         self.origins = {node: Origin(boot, last) for node, boot, last in metadata.origins}
-        space.index, space.position = metadata.index, _END_OF_ENTRY
+        space.index = metadata.index
+        space.position = _END_OF_ENTRY
         space.state.history.begin(metadata.index)
         source = StoredState(base, metadata, sessions)
         for part in self._parts:
@@ -365,7 +372,8 @@ class StateMachine:
         space = self._space
         commands = space.state.parts.commands(space.origin, integer(argv[1]) or 0, space.meter)
         if commands is None:
-            if space.state.parts.count(space.origin) or not space.features.abandoned_parts:
+            is_abandoned = space.features.abandoned_parts and not space.state.parts.count(space.origin)
+            if not is_abandoned:
                 self.alarms += 1
             return []
         del commands[: max(0, integer(argv[2]) or 0)]
@@ -449,8 +457,10 @@ class StateMachine:
                 f"entry {index} of term {term} was to be applied after entry {self.applied_index} of term "
                 f"{self.applied_term}"
             )
-        space, self._execution.skips = self._space, skips
-        expires, is_new_term = len(skips) == 0 or EXPIRY not in skips, term > self.applied_term
+        space = self._space
+        self._execution.skips = skips
+        expires = len(skips) == 0 or EXPIRY not in skips
+        is_new_term = term > self.applied_term
         try:
             if expires and is_new_term:
                 # A new Raft term restarts the TTL of all sessions (rule S6). Remove the expired ones first,
@@ -459,7 +469,9 @@ class StateMachine:
             if time_ms > self.log_time_ms:
                 self.log_time_ms = time_ms
             space.state.sessions.clock(self.log_time_ms, is_new_term)
-            self.applied_term, space.index, space.position = term, index, 0
+            self.applied_term = term
+            space.index = index
+            space.position = 0
             # Expired keys are removed only here: at the start of every log entry, before its commands.
             if not expires:
                 self.safeguards.expiry_paused_ms = self.log_time_ms + EXPIRY_PAUSE_MS

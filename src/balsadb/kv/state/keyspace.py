@@ -137,13 +137,17 @@ class Keyspace(RecordSpace):
     def make_reader(self) -> Keyspace:
         """Return a keyspace on the same data that can't change it, nor this one's checksum or budgets."""
         reader = Keyspace(self.records, self.state, self.inside, True)
-        reader.features, reader.databases = self.features, self.databases
-        reader.meter, reader.observed = self.meter, self.observed
+        reader.features = self.features
+        reader.databases = self.databases
+        reader.meter = self.meter
+        reader.observed = self.observed
         return reader
 
     def catch_up(self, writer: Keyspace) -> None:
         """Move a reader to the point of the log that `writer` has reached."""
-        self.state, self.index, self.position = writer.state, writer.index, writer.position
+        self.state = writer.state
+        self.index = writer.index
+        self.position = writer.position
         self.pass_time(writer.log_time_ms, writer._overdue)
         self.select(0)
 
@@ -163,13 +167,15 @@ class Keyspace(RecordSpace):
     def within(self, changes: OverlayStore) -> Keyspace:
         """Return a copy of this keyspace whose writes are buffered in `changes`."""
         inner = Keyspace(changes, self.state, self.inside)
-        inner.features, inner.meter = self.features, self.meter
+        inner.features = self.features
+        inner.meter = self.meter
         inner.databases.is_shared = True
         inner._follow(self)
         return inner
 
     def _follow(self, outer: Keyspace) -> None:
-        self.state, self.full = outer.state, outer.full
+        self.state = outer.state
+        self.full = outer.full
         self.databases.take(outer.databases)
         self.observed.follow(outer.observed)
         self.select(outer.database)
@@ -455,7 +461,8 @@ class Keyspace(RecordSpace):
     def remove(self, name: bytes, record: Record, moved: bool = False) -> None:
         """Delete a record by its storage key. With `moved`, a collection's pages are kept for its new key."""
         self.meter.add(1)
-        value, deadline_ms = record[VALUE], deadline_of(record)
+        value = record[VALUE]
+        deadline_ms = deadline_of(record)
         self.writable.remove(name)
         self._changed(name, value, deadline_ms != 0, None, 0)
         if isinstance(value, Collection) and not moved:
@@ -534,7 +541,8 @@ class Keyspace(RecordSpace):
 
     def own_unseen(self, key: bytes) -> Collection:
         """Return an existing collection for a change that must not trigger WATCH or wake blocked clients."""
-        record, name = self.get(key), self.name(key)
+        record = self.get(key)
+        name = self.name(key)
         assert record is not None
         return self._owned(name, self.writable.own(name, record[INDEX], record[POSITION]), False)
 
@@ -660,7 +668,8 @@ class Keyspace(RecordSpace):
             self.notify(NEW, b"new", key, False, database)
         if self.state.events & kind:
             number = self.database if database < 0 else database
-            messages, self.elements = self.observed.messages, self.elements + 4 + len(key) // 64
+            messages = self.observed.messages
+            self.elements += 4 + len(key) // 64
             if self.state.events & KEYSPACE:
                 messages.append(Publication(b"__keyspace@%d__:%b" % (number, key), event, False, number))
             if self.state.events & KEYEVENT:

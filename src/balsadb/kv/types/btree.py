@@ -124,8 +124,10 @@ class Tree:
 
     def __init__(self, space: RecordSpace, collection: Collection, which: int = 0) -> None:
         self.space = space
-        self._collection, self._which = collection, which
-        self.leaf_items = LEAF_ITEMS  # an insertion splits a leaf with more items than this
+        self._collection = collection
+        self._which = which
+        self.leaf_items = LEAF_ITEMS
+        """An insertion splits a leaf with more items than this."""
 
     def __len__(self) -> int:
         """Return the number of items."""
@@ -427,7 +429,10 @@ class Tree:
         while done < count:
             path, name, _, at = self._path_at(length + done)
             leaf = self._own_leaf(name)
-            size, patchable, first, overfull = leaf.size, leaf.patchable, done, False
+            size = leaf.size
+            patchable = leaf.patchable
+            first = done
+            overfull = False
             while done < count and not overfull:
                 key, value, before = keys[done] if keys else None, values[done] if values else None, leaf.size
                 leaf.insert(at, key, value)

@@ -315,13 +315,16 @@ class Driver:
             self._write(effects.write)
         for fetch in effects.fetches:
             self._fetch(fetch)
-        members, known = replica.membership, replica.view.latest_configuration
+        members = replica.membership
+        known = replica.view.latest_configuration
         if (
             members.configuration is not self._applied
             or known is not self._known
             or members.removed != self._removed
         ):
-            self._applied, self._known, self._removed = members.configuration, known, members.removed
+            self._applied = members.configuration
+            self._known = known
+            self._removed = members.removed
             self.on_configuration()
         if effects.incidents:
             self.on_incidents(effects.incidents)

@@ -280,7 +280,9 @@ class ClientConnection(Client):
 
     def _submit_plain(self, argv: list[bytes]) -> bool:
         """Submit the only command of an idle connection, as most are. Return False if it needs a group."""
-        registry, replies, incoming = self._registry, self._replies, self._input
+        registry = self._registry
+        replies = self._replies
+        incoming = self._input
         if replies.items or incoming.backlog or incoming.eof or self._gate is not None:
             return False
         if registry.monitors.clients or registry.key_frequency.counting:
@@ -418,7 +420,9 @@ class ClientConnection(Client):
 
     def _return_to_preauth(self) -> None:
         """Hand the transport and the remaining input to a new, unauthenticated protocol object."""
-        transport, eof, data = self.transport, self._input.eof, self._input.remaining()
+        transport = self.transport
+        eof = self._input.eof
+        data = self._input.remaining()
         assert transport is not None
         self.connection_lost(None)
         self._registry.begin_again(transport, data, eof)
@@ -440,7 +444,8 @@ class ClientConnection(Client):
 
     def beat(self) -> bool:
         """Send a heartbeat if the client waits for anything; return False if it is idle."""
-        state, transport = self.state, self.transport
+        state = self.state
+        transport = self.transport
         if not (self._flow.has_unanswered() or state.monitoring or state.listens):
             return False
         # A client with unsent bytes has something to read, and heartbeats must not pile up behind them.
