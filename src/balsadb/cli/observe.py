@@ -55,7 +55,7 @@ Row = dict[str, Any]
 
 
 def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None:
-    """Show every server's role and replication progress. Raises NoServer if a whole shard is silent."""
+    """Show every server's role and progress. Raises NoServer if a shard is silent or stopped."""
 
     def look(ask: Callable[[Contact, float], list[Answer]] = answers_of) -> list[Group]:
         return survey_shards(contact, seconds, ask(contact, seconds))
@@ -65,6 +65,11 @@ def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None
         print_json(_describe(groups)) if as_json else _print(_status_table(groups))
         if not as_json and (upgrade := Upgrade(list_members(groups))).is_pending:
             say(upgrade.describe())
+        if stopped := [group.name for group in groups if group.is_home_replaced]:
+            raise NoServer(
+                f"the shard {', '.join(stopped)} serves no client, since another cluster has replaced its "
+                "home; balsadb doctor says what to do"
+            )
         if silent := [group.name for group in groups if group.name and group.is_silent]:
             raise NoServer(f"no server of the shard {', '.join(silent)} answers")
         return

@@ -225,6 +225,7 @@ class Node:
         await _listening(self._peers.start, config.peer_listen, "--peer-listen", config)
         stack.push_async_callback(self._peers.stop)
         stack.push_async_callback(self._sender.stop)
+        await self.shards.watch_home(self._data.directory)
         await _listening(self._listener.start, config.listen, "--listen", config)
         stack.callback(self._listener.close)
         if (sentinel := config.sentinel_listen) is not None:

@@ -13,6 +13,7 @@ from balsadb.kv.store.metadata import StateMetadata
 from balsadb.replica.applying.touched import Touched
 from balsadb.server.clients.commands.listening import may_listen
 from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.home_watch import HomeWatch
 from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.snapshots import SnapshotReceiver
@@ -23,6 +24,7 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.agent import Agent
 from balsadb.shards.reports import directory_of, lineage_of
 from balsadb.shards.surroundings import Rewrite, make_report
+from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.directory.split import PreparedSplit
 
 RETRY_SECONDS: Final = 1.0
@@ -64,6 +66,12 @@ class Sharding:
         self._replica.queues.shards.on_change = self._hurry
         self.slot_traffic.is_wanted = self._name not in (None, self.ownership.map.itself.name)
         self._hurry()
+
+    async def watch_home(self, directory: DataDirectory) -> None:
+        """Begin to check that home was not replaced, and wait for the first result."""
+        watch = HomeWatch(self._replica, directory, self._registry.cut_off, self._ports)
+        self._begin(self._asking, watch.run())
+        await watch.has_looked.wait()
 
     async def stop(self) -> None:
         """End all work, and wait for that on files."""
@@ -126,6 +134,11 @@ class Sharding:
     def slot_traffic(self) -> SlotTraffic:
         """The commands that have used several slots."""
         return self._replica.machine.state.slot_traffic
+
+    @property
+    def is_home_replaced(self) -> bool:
+        """Whether this node serves no data, because another cluster has replaced its home."""
+        return self._replica.queues.shards.is_home_replaced
 
     def directory(self) -> Reply:
         """Return the shards as CLERK HELLO lists them."""

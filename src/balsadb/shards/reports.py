@@ -32,6 +32,13 @@ class Report(msgspec.Struct, frozen=True):
     """The size of the snapshot that the node is receiving, if any."""
     former: tuple[str, ...] = ()
     """The ids that the cluster had before its recoveries."""
+    ancestors: tuple[str, ...] = ()
+    """Those, and the ids of the clusters that it was restored from."""
+    is_home_replaced: bool = False
+
+    def is_of(self, family: str) -> bool:
+        """Tell whether the node belongs to a family. Home may lack its map after a start or a recovery."""
+        return family in ([self.map.family] if self.map.shards else [self.cluster_id, *self.former])
 
 
 class Crossing(msgspec.Struct, frozen=True):

@@ -10,6 +10,7 @@ import msgspec
 from balsadb.kv.apply.splitting import SHARD
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.raft.ancestry import ancestors_of
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
 from balsadb.shards.reports import Report
@@ -44,11 +45,22 @@ class Surroundings(Protocol):
 
 def make_report(replica: Replica, receiving: tuple[int, int] | None = None) -> bytes:
     """Return the reply to RAFT SHARDS. `receiving` is the progress of a snapshot, in bytes."""
-    view, cluster_id = replica.view, replica.configuration.cluster_id.hex()
+    return msgspec.json.encode(report_of(replica, receiving))
+
+
+def report_of(replica: Replica, receiving: tuple[int, int] | None = None) -> Report:
+    """Return what `make_report` encodes."""
+    configuration = replica.configuration
     received, total = receiving or (0, 0)
-    former = tuple([one.hex() for one in replica.configuration.former])
-    return msgspec.json.encode(
-        Report(cluster_id, view.applied_index, view.shards.map, received, total, former)
+    return Report(
+        configuration.cluster_id.hex(),
+        replica.view.applied_index,
+        replica.view.shards.map,
+        received,
+        total,
+        former=tuple([one.hex() for one in configuration.former]),
+        ancestors=tuple([one.hex() for one in ancestors_of(configuration)]),
+        is_home_replaced=replica.queues.shards.is_home_replaced,
     )
 
 

@@ -92,6 +92,7 @@ def _show(path: str, info: BackupInfo, identity: Identity, of_node: bool) -> Non
     if info.shards:
         only = "only " * (sum(len(part.databases) for part in info.shards) < DATABASES)
         say(f"The new cluster has no shards. It has {only}the databases of: {'; '.join(show_parts(info))}.")
+        say("If it replaces the old cluster, stop the nodes of all old shards before you start it.")
     if os.stat(f"{directory}/META").st_uid == 0:
         say(f"It belongs to root. For a server of another user: chown -R USER: {shlex.quote(directory)}")
     if others := [str(member) for member in identity.cluster if member != identity.id]:

@@ -9,6 +9,7 @@ from typing import Final
 from balsadb.cli.diagnosis import Answer, Cluster, Finding, Severity, diagnose
 from balsadb.cli.shard.listing import spell
 from balsadb.cli.shard.overview import Group
+from balsadb.replica.requests.refusals import HOME_REPLACED_ADVICE, HOME_REPLACED_REASON
 from balsadb.util.validity import Validity
 
 LASTING_MS: Final = 5_000
@@ -20,15 +21,37 @@ def diagnose_shard(group: Group, own: Sequence[Validity] = (), now_s: float = 0.
     """Return the findings of a shard, or of a cluster without shards. The rest is as for `diagnose`."""
     if not group.has_map:
         return diagnose(group.answers, own, now_s)
+    if group.is_home_replaced:
+        return [
+            Finding(Severity.BROKEN, f"it serves no client: {HOME_REPLACED_REASON}", HOME_REPLACED_ADVICE)
+        ]
+    if group.taken and group.is_silent:
+        return [*_taken(group)]
     answers = [_without_newcomers(answer) for answer in group.answers]
     cluster = Cluster(answers)
-    return [*diagnose(answers, own, now_s), *_fence(cluster), *_behind(cluster), *_newcomers(group)]
+    return [
+        *_taken(group),
+        *diagnose(answers, own, now_s),
+        *_fence(cluster),
+        *_behind(cluster),
+        *_newcomers(group),
+    ]
 
 
 def _without_newcomers(answer: Answer) -> Answer:
     if answer.facts is None:
         return answer
     return replace(answer, facts={**answer.facts, "learners": answer.facts.get("promote", [])})
+
+
+def _taken(group: Group) -> Iterator[Finding]:
+    if group.taken:
+        yield Finding(
+            Severity.BROKEN,
+            f"another cluster answers in its place at {', '.join(group.taken)}",
+            "If that cluster was restored to replace this one, stop the nodes of all old shards. Otherwise "
+            "give it other addresses, and start this shard's nodes on their own data directories.",
+        )
 
 
 def _fence(cluster: Cluster) -> Iterator[Finding]:

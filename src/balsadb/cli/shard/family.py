@@ -33,6 +33,8 @@ class Found:
     """Its slots of each of its databases that is spread."""
     dividing: tuple[int, ...] = ()
     """Those of them in which clients divide commands."""
+    strangers: frozenset[str] = frozenset()
+    """The ids of the clusters outside the family that answer at its addresses."""
 
     @property
     def map(self) -> ShardMap:
@@ -84,6 +86,7 @@ def find_shards(contact: Contact, seconds: float) -> list[Found]:
         replies |= ask_all(contact, new, ASK_FOR_REPORT, seconds)
         reports = _read(replies)
     newest = sorted(reports.items(), key=lambda item: -item[1].applied_index)
+    foreign = {at: one.cluster_id for at, one in _read(replies).items() if not one.is_of(merged.family)}
     found = []
     for shard in merged.shards:
         own = {server: report for server, report in newest if report.map.own == shard.key}
@@ -91,7 +94,10 @@ def find_shards(contact: Contact, seconds: float) -> list[Found]:
         databases = merged.owned_by(shard)
         slots = {number: merged.slots_of(shard, number) for number in databases if merged.is_spread(number)}
         dividing = tuple(filter(merged.divides, slots))
-        found.append(Found(shard, databases, own, replace(contact, servers=servers), slots, dividing))
+        strangers = frozenset(filter(None, map(foreign.get, shard.servers)))
+        found.append(
+            Found(shard, databases, own, replace(contact, servers=servers), slots, dividing, strangers)
+        )
     return found
 
 

@@ -12,6 +12,7 @@ from balsadb.cli.survey import survey
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import NoServer, OutcomeUnknown
 from balsadb.kv.protocol.shard_map import Newcomer
+from balsadb.replica.requests.refusals import HOME_REPLACED_REASON
 
 
 @dataclass(frozen=True)
@@ -26,6 +27,13 @@ class Group:
     newcomers: list[tuple[Newcomer, Answer]] = field(default_factory=list)
     has_map: bool = False
     """True if a learner that is not to be promoted is a newcomer, or was one."""
+    taken: tuple[str, ...] = ()
+    """Those of its addresses at which another cluster answers."""
+
+    @property
+    def is_home_replaced(self) -> bool:
+        """Tell whether a member has stopped serving because another cluster has replaced home."""
+        return any(one.facts and one.facts.get("unready") == HOME_REPLACED_REASON for one in self.answers)
 
     @property
     def is_silent(self) -> bool:
@@ -57,9 +65,15 @@ def _survey_one(found: Found, shards: Sequence[Found], known: Sequence[Answer], 
     if not any(answer.facts and _shard_of(answer, shards) for answer in own):
         servers = list(dict.fromkeys([*found.shard.servers, *found.reports, *servers]))
     answers = []
+    taken = []
     for answer in survey(replace(found.contact, servers=",".join(servers)), seconds, own):
         shard = _shard_of(answer, shards) or found
-        if shard is found:
+        cluster_id = (answer.facts or {}).get("cluster_id", "")
+        if cluster_id in found.strangers and _shard_of(answer, shards) is None:
+            why = f"it belongs to another cluster, {cluster_id[:8]}"
+            answers.append(Answer(answer.address, error=why, failure=NoServer(why)))
+            taken += [answer.address] if answer.address in found.shard.servers else []
+        elif shard is found:
             answers.append(answer)
         elif answer.address in found.shard.servers:
             why = f"it is still in the shard {shard.shard.name}"
@@ -75,6 +89,7 @@ def _survey_one(found: Found, shards: Sequence[Found], known: Sequence[Answer], 
         found.databases,
         [(waiting[node], answer) for node, answer in zip(ids, answers, strict=True) if node in waiting],
         has_map=True,
+        taken=tuple(taken),
     )
 
 

@@ -16,6 +16,7 @@ from balsadb.kv.state.ownership import Ownership
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.open_requests import OpenRequests
+from balsadb.replica.requests.refusals import HOME_REPLACED
 from balsadb.replica.requests.request import Command, Request, RequestKind
 
 HOME_SILENT: Final = ErrorReply(
@@ -42,6 +43,12 @@ def _changes_catalog(argv: Command) -> bool:
     return changes_catalog(argv) or (len(argv) > 1 and argv[0] == b"RAFT.SHARD" and argv[1] == b"AS")
 
 
+def _is_merge(request: Request) -> bool:
+    """Tell whether a request only brings a map, as from a home that is back at other addresses."""
+    commands = request.commands
+    return len(commands) == 1 and list(commands[0][:2]) == [b"RAFT.SHARD", b"MERGE"]
+
+
 def _nothing() -> None:
     """Do nothing; the default for `ShardRequests.on_change`."""
 
@@ -65,6 +72,8 @@ class ShardRequests(RequestQueue):
         """True if `takes` may take a request."""
         self.is_new = False
         """True if this node is a newcomer."""
+        self.is_home_replaced = False
+        """True while this node serves no data, because another cluster has taken the place of its home."""
         self._awaited = ""
         """The shard that this node is or was a newcomer of."""
         self.held = 0
@@ -92,7 +101,10 @@ class ShardRequests(RequestQueue):
         return shards
 
     def takes(self, request: Request) -> bool:
-        """Keep a new request if its database is `held`, or if it is for home."""
+        """Keep a new request if its database is `held` or it is for home; refuse it if home is replaced."""
+        if self.is_home_replaced and not _is_merge(request):
+            self._requests.refuse(request, HOME_REPLACED)
+            return True
         if self.held >> database_of(request) & 1:
             self._fenced.append(request)
         elif request.kind is RequestKind.WRITE and self.ownership.is_child and self._is_for_home(request):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from balsadb.kv.protocol.features import TYPES
 from balsadb.replica.replica import Replica
+from balsadb.replica.requests.refusals import HOME_REPLACED_REASON
 
 BUSY_READY_MS = 60_000
 """Maximum staleness of the node's state at which /readyz still reports ready during a long command."""
@@ -13,6 +14,8 @@ def why_unready(replica: Replica, now_ms: int) -> str | None:
     """Return why a node can't serve now, or None when it can."""
     if replica.removed:
         return "this node was removed from the cluster"
+    if replica.queues.shards.is_home_replaced:
+        return HOME_REPLACED_REASON
     if replica.gate.diverged:
         return "this node has diverged from the majority and takes a snapshot"
     if replica.repair.refusal is not None and (fault := replica.gate.fault) is not None:

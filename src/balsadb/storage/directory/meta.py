@@ -54,6 +54,8 @@ class Meta(msgspec.Struct, frozen=True):
     """Checksum of the backup from which this directory was restored; empty if there was none (rule M4)."""
     inherited: tuple[bytes, ...] = ()
     """The ancestors of the restored cluster, which its first leader records in the log."""
+    home_replaced: bool = False
+    """True while this node of a shard must not serve, because another cluster has replaced its home."""
 
     @property
     def joined(self) -> bool:

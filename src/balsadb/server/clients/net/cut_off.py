@@ -33,6 +33,11 @@ class CutOffClients:
         """Return the subscribers and client-side caches."""
         return [connection for connection in self._connections.values() if connection.state.listens]
 
+    def close_all(self) -> None:
+        """Close every connection, as if the node had stopped."""
+        for connection in list(self._connections.values()):
+            connection.drop()
+
     def sweep(self) -> None:
         """Close the connections that are due. The replica refuses the requests of HEARTBEAT clients."""
         replica = self._replica
