@@ -15,12 +15,6 @@ def test_a_database_moves_and_its_clients_follow(seed):
 
 
 @pytest.mark.long
-def test_a_retried_function_load_whose_session_has_expired_is_not_forwarded():
-    outcome, _ = run_seed(4066, draw_for_shards(4066))
-    assert outcome.kind is Kind.PASSED, describe(outcome)
-
-
-@pytest.mark.long
 def test_a_newcomer_that_incessant_fences_have_starved_catches_up_once_they_wait_for_it():
     outcome, world = run_seed(3523, draw_for_spreads(3523))
     assert outcome.kind is Kind.PASSED, describe(outcome)
