@@ -36,7 +36,8 @@ def make_replica(configuration, level=5, common=5):
         configuration=configuration,
         machine=SimpleNamespace(level=level),
         queues=SimpleNamespace(
-            levels=SimpleNamespace(find_common=lambda: common), shards=SimpleNamespace(is_new=False)
+            levels=SimpleNamespace(find_common=lambda: common),
+            shards=SimpleNamespace(is_new=False, is_home_replaced=False),
         ),
         view=SimpleNamespace(id=4, eligible=True, leader=1),
         gate=SimpleNamespace(diverged=False),
