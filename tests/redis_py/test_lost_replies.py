@@ -38,7 +38,11 @@ class Forgetful:
             except OSError:
                 return
             host, port = self.server.split(":")
-            server = socket.create_connection((host, int(port)))
+            try:
+                server = socket.create_connection((host, int(port)))
+            except OSError:
+                client.close()
+                continue
             threading.Thread(target=self.carry, args=[client, server], daemon=True).start()
 
     def carry(self, client, server):
@@ -49,7 +53,10 @@ class Forgetful:
                 if self.losing and self.losing in data:
                     self.losing, self.lost = b"", self.lost + 1
                     client.shutdown(socket.SHUT_WR)  # the answer can't go there any more
-                server.sendall(data)
+                try:
+                    server.sendall(data)
+                except OSError:
+                    break
             with contextlib.suppress(OSError):
                 server.shutdown(socket.SHUT_WR)
             back.join()  # or it could read from the next socket that gets the number of a closed one

@@ -11,11 +11,11 @@ import contextlib
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
-from functools import cache, partial
+from functools import cache, cached_property, partial
 from time import monotonic
 from typing import Any, Final
 
-from celery import states
+from celery import group, states
 from celery.app.backends import BACKEND_ALIASES
 from celery.backends.redis import RedisBackend, ResultConsumer
 from kombu.utils.encoding import str_to_bytes
@@ -27,6 +27,7 @@ from balsadb.redis.errors import NotApplied, OutcomeUnknown
 from balsadb.redis.kombu import Channel
 from balsadb.redis.kombu_poller import CHECK_SECONDS
 from balsadb.redis.kombu_receipts import chord_part, microseconds
+from balsadb.redis.kombu_send import as_one_send
 from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, in_words_of_redis_py, load_provider
 from balsadb.redis.kombu_timeouts import Budget, budget, is_waiting, setting, timed
 from balsadb.redis.settings import split_query
@@ -141,6 +142,19 @@ class Backend(RedisBackend):
         with setting(is_storing, True), setting(chord_part, microseconds()):
             return super().on_chord_part_return(*args, **named)
 
+    @cached_property
+    def _chord_part_return_script(self) -> Callable[..., Any]:
+        """The script with which Celery 5.7 counts a part. A repetition must recognize its own claim."""
+        script = super()._chord_part_return_script
+
+        def count(keys: list[Any], args: list[Any], client: Any) -> list[Any]:
+            ready, added, size, is_claimed = script(keys=keys, args=args, client=client)
+            if size and not is_claimed and ready == int(size) + int(added or 0):
+                is_claimed = str_to_bytes(client.get(keys[-1])) == str_to_bytes(args[-1])
+            return [ready, added, size, is_claimed]
+
+        return count
+
     def apply_chord(self, *args: Any, **named: Any) -> Any:
         """Store the structure of a chord that is being sent."""
         with self._sending():
@@ -209,5 +223,6 @@ class Backend(RedisBackend):
         return re.sub(r"(://[^:]*:).*@", r"\1**@", start) + (query and f"?{query}")
 
 
+group.apply_async = as_one_send(group.apply_async)
 for scheme in OWN_SCHEMES:
     BACKEND_ALIASES[scheme] = f"{__name__}:Backend"

@@ -32,6 +32,8 @@ _ensure_of_kombu: Final = kombu.Connection.ensure
 _retries_forever: Final = ContextVar("retries_forever", default=False)
 _copies: Final[ContextVar[list[str] | None]] = ContextVar("copies", default=None)
 """The queues that have got the message being sent."""
+_parts: Final[ContextVar[set[str] | None]] = ContextVar("parts", default=None)
+"""The queues that have got any message of an `as_one_send`."""
 
 _log: Final = logging.getLogger(__name__)
 
@@ -72,6 +74,27 @@ def ensure(
     return ensured
 
 
+def as_one_send(send: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a function that sends several messages, so that its error speaks for all of them."""
+
+    @wraps(send)
+    def wrapped(*args: Any, **named: Any) -> Any:
+        if _parts.get() is not None:
+            return send(*args, **named)
+        parts: set[str] = set()
+        try:
+            with setting(_parts, parts):
+                return send(*args, **named)
+        except (OperationalError, redis.RedisError) as error:
+            if not parts:
+                raise
+            partly = PerhapsSent("some of the messages are queued, and the others perhaps not")
+            partly.__cause__ = error
+            raise OperationalError(str(partly)) from partly
+
+    return wrapped
+
+
 class Sending(theirs.Channel):
     """kombu's Redis channel, whose errors say whether a message may be queued."""
 
@@ -107,6 +130,8 @@ class Sending(theirs.Channel):
         else:
             super()._put(queue, message, **named)
         copies.append(queue)
+        if (parts := _parts.get()) is not None:
+            parts.add(queue)
 
     def _put_patiently(self, queue: str, message: Any) -> None:
         caller = waiting.get()
