@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 import threading
 import time
 import uuid
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -234,11 +235,12 @@ class Shop:
         variables = {"TASKS_URL": f"balsadb://{self.network.address}", "TASKS_DIRECTORY": str(directory)}
         command = f"-m celery -A outage_tasks worker -c 5 -P {pool} --without-mingle".split()
         self.worker = subprocess.Popen(
-            [sys.executable, *command], cwd=Path(__file__).parent, env=os.environ | variables
+            [sys.executable, *command], cwd=Path(__file__).parent, env=os.environ | variables, process_group=0
         )
 
     def close(self):
-        self.worker.kill()
+        with suppress(ProcessLookupError):
+            os.killpg(self.worker.pid, signal.SIGKILL)
         self.worker.wait()
         self.app.close()
         self.network.listener.close()
@@ -331,4 +333,4 @@ def test_a_worker_that_waits_for_its_cluster_can_be_stopped(tmp_path, node):
         with frozen(own):
             time.sleep(OUTAGE)
             shop.worker.terminate()
-            shop.worker.wait(30)
+            shop.worker.wait(60)

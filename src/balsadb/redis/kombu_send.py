@@ -59,6 +59,11 @@ def ensure(
             return fun(*args, **named)
         except PerhapsSent as error:
             return error  # a policy may retry any exception
+        except NotApplied as error:
+            if waiting.get() is None or is_waiting():
+                raise
+            # A worker is stopping, and would retry its heartbeat forever.
+            raise OperationalError(str(error)) from error
 
     retried = _ensure_of_kombu(client, obj, attempt, errback, max_retries, *intervals, **policy)
 
