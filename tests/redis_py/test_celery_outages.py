@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -189,6 +190,25 @@ def test_a_send_with_a_result_backend_takes_one_timeout(name, node, what):
         result = app.send_task("note", queue=name)
         threading.Timer(0.3, app.backend.mark_as_done, [result.id, 7]).start()
         assert result.get(timeout=30) == 7
+
+
+def test_a_worker_waits_for_a_cluster_that_it_has_never_reached(node, direct, name, monkeypatch):
+    from balsadb.redis.kombu_timeouts import Waiting, setting, waiting
+
+    monkeypatch.setattr(sockets, "topologies", {})
+
+    def send():
+        with setting(waiting, Waiting()), connect(node.servers[0]) as connection:
+            connection.transport_options["max_retries"] = 0
+            connection.Producer().publish("hello", name)
+
+    node.kill()
+    with ThreadPoolExecutor() as pool:
+        sent = pool.submit(send)
+        time.sleep(0.5)
+        node.start()
+        sent.result()
+    assert direct.llen(name) == 1
 
 
 def test_a_send_turns_to_the_next_broker_if_nothing_was_done(network, node, direct, name):

@@ -12,8 +12,9 @@ import logging
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from itertools import count
 from math import inf
-from time import monotonic
+from time import monotonic, sleep
 from typing import Any, Final, TypeVar
 
 from balsadb.redis.connection import Blocking
@@ -81,6 +82,19 @@ class Timed(Blocking):
     _has_warned = False
     _begun = -inf
     """When the latest call with a budget began."""
+
+    def connect(self) -> None:
+        """Connect. A process that has never reached its cluster fails at once, so a waiting one repeats."""
+        for attempt in count():
+            try:
+                super().connect()
+                return
+            except NotApplied as error:
+                if not (self.may_wait and is_waiting()):
+                    raise
+                if not attempt:
+                    _log.warning("Waiting for the cluster: %s", error)
+            sleep(RETRY_SECONDS)
 
     def _do(self, work: Coroutine[Any, Any, _T]) -> _T:
         if self._is_busy:
