@@ -42,7 +42,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-without-linux test-same-results test-levels test-last-release test-ecosystem \
+	test-without-linux test-same-results test-levels test-last-release test-ecosystem outages \
 	check tidy coverage docs site sim sim-kinds mutants programs suites fuzz soak dist native bench instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
@@ -94,7 +94,7 @@ test-rest: $(TOOLS)
 
 # A short run of each promise with real processes, and a sample of the planted bugs.
 test-promises: $(TOOLS)
-	$(BIN)/python $(QUICKLY) -m '$(SHORT) and promise' tests/mutants tests/e2e tests/compatibility
+	$(BIN)/python $(QUICKLY) -m '$(SHORT) and promise' tests/outages tests/mutants tests/e2e tests/compatibility
 
 # The long tests that crash a node at every step of a write.
 test-crashes: $(TEST)
@@ -115,7 +115,7 @@ test-all:
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-alone mutants ci test-native-alone \
 		test-native-long test-oldest-libraries test-newest-python test-same-results test-levels test-without-linux \
-		test-last-release test-properties sim sim-kinds
+		'outages PAGE=' test-last-release test-properties sim sim-kinds
 
 # `make test` with Linux's own files and calls hidden, as a stand-in for macOS.
 test-without-linux: $(TEST)
@@ -212,6 +212,12 @@ suites: $(TOOLS)
 fuzz: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(if $(filter celery settings,$(or $(TARGET),celery)),$(TOOLS),$(TEST)))
 	PYTHONPATH=tests $(if $(filter native,$(BUILD)),$(NATIVE)/bin,$(BIN))/python -m fuzz $(TARGET) \
 		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(INPUTS),--inputs $(INPUTS)) $(if $(SEED),--seed $(SEED))
+
+# Real programs with default settings in every kind of outage; writes the results into PAGE. NAMES="frozen restore"
+# selects columns. It needs Node.js and an idle machine. The logs are in build/outages/.
+outages: PAGE = docs/outages.md
+outages: $(TOOLS)
+	PYTHONPATH=tests unshare -rm $(BIN)/python -m outages $(NAMES) $(if $(PAGE),--page $(PAGE))
 
 # An hour of real programs with a fault every minute; nothing may grow. MINUTES=10 for less. Plots are in build/soak/.
 soak: $(TOOLS)

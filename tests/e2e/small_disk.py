@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 import subprocess
 import sys
 import time
@@ -14,6 +15,7 @@ from pathlib import Path
 
 from balsadb.testing import LocalCluster
 from e2e.load import Connection
+from installed import lacks
 
 KIB = 1024
 SIZE_KIB = 32 * KIB
@@ -52,6 +54,25 @@ class Disk:
             except subprocess.CalledProcessError:
                 if not attempts_left:
                     raise
+
+
+def may_mount() -> bool:
+    """Tell whether this user may have a mount of its own."""
+    command = ["unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", "/mnt"]
+    return shutil.which("unshare") is not None and not subprocess.run(command, capture_output=True).returncode
+
+
+def with_mounts(*words: object) -> subprocess.CompletedProcess[str]:
+    """Run a script that may mount file systems."""
+    if not may_mount():
+        lacks("the permission to mount")
+    search = os.pathsep.join([str(Path(__file__).parent.parent), *sys.path])
+    return subprocess.run(
+        ["unshare", "-rm", sys.executable, *map(str, words)],
+        env={**os.environ, "PYTHONPATH": search},
+        capture_output=True,
+        text=True,
+    )
 
 
 def write_until_it_stops(cluster: LocalCluster, disk: Disk, known: dict[bytes, set[bytes | None]]) -> None:

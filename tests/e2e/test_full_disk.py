@@ -9,18 +9,15 @@ from __future__ import annotations
 import contextlib
 import os
 import resource
-import shutil
-import subprocess
 import sys
 import threading
-from pathlib import Path
 
 import pytest
 
 from balsadb.testing import LocalCluster
 from e2e import shared_disk, small_disk, small_disks
 from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
-from installed import lacks
+from e2e.small_disk import with_mounts
 from tiers import few
 
 KIB = 1024
@@ -141,25 +138,6 @@ def test_a_write_whose_sync_fails_is_not_acknowledged(tmp_path):
                 assert connection.call(b"SET", b"k", b"2") != b"OK", "acknowledged without a sync"
         wait_until(lambda: not node.running, 30, "the end of the node")
         assert "event=stopped status=3 " in node.log_tail()
-
-
-def may_mount() -> bool:
-    """Tell whether this user may have a mount of its own."""
-    command = ["unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", "/mnt"]
-    return shutil.which("unshare") is not None and not subprocess.run(command, capture_output=True).returncode
-
-
-def with_mounts(*words: object) -> subprocess.CompletedProcess[str]:
-    """Run a script that may mount file systems."""
-    if not may_mount():
-        lacks("the permission to mount")
-    search = os.pathsep.join([str(Path(__file__).parent.parent), *sys.path])
-    return subprocess.run(
-        ["unshare", "-rm", sys.executable, *map(str, words)],
-        env={**os.environ, "PYTHONPATH": search},
-        capture_output=True,
-        text=True,
-    )
 
 
 @pytest.mark.promise

@@ -1,0 +1,115 @@
+"""Runs real programs through outages, and judges what they saw: `make outages`.
+
+The column `full` mounts file systems, so it needs `unshare -rm python -m outages`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import shutil
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+from outages import table
+from outages.cells import Cell
+from outages.columns import COLUMNS, REDIS_COLUMNS
+from outages.deployment import Deployment
+from outages.forms import FULL, SHORT, Form
+from outages.programs import NODE_PACKAGES
+
+ALL_COLUMNS = COLUMNS | REDIS_COLUMNS
+STAGGER_SECONDS = 20.0
+"""Between the starts of two clusters whose durations are judged: a start takes all CPUs."""
+
+
+def run_in_turn(form: Form, columns: list[str], directory: Path) -> list[Cell]:
+    """Run columns on one deployment."""
+    directory /= "+".join(columns)
+    shutil.rmtree(directory, ignore_errors=True)
+    cells = []
+    with ExitStack() as stack:
+        deployment = Deployment(stack, form, columns, directory)
+        calls = stack.enter_context((directory / "calls.log").open("w", buffering=1))
+        for column in columns:
+            for outage in deployment.run(column):
+                calls.writelines(f"{call}\n" for cell in outage for call in cell.history.calls)
+                print(report(outage), flush=True)
+                cells += outage
+    return cells
+
+
+def run(form: Form, columns: list[str], directory: Path) -> list[Cell]:
+    """Run columns side by side. A failover whose pause is judged runs first, and alone."""
+    is_timed = form.timeout is None
+    cells = []
+    if is_timed and "failover" in columns:
+        cells = run_in_turn(form, ["failover"], directory)
+        columns = [column for column in columns if column != "failover"]
+    with ThreadPoolExecutor(form.clusters) as pool:
+        runs = []
+        for number in range(min(form.clusters, len(columns))):
+            runs.append(pool.submit(run_in_turn, form, columns[number :: form.clusters], directory))
+            time.sleep(STAGGER_SECONDS if is_timed else 0)
+    return cells + [cell for one in runs for cell in one.result()]
+
+
+def report(cells: list[Cell]) -> str:
+    """Describe one outage, with one example of each fault in each cell."""
+    seconds = [call.seconds or 0 for cell in cells for call in cell.history.within]
+    lines = [f"{cells[0].column}, {cells[0].length}: {len(seconds)} calls, the longest {max(seconds)} s"]
+    for cell in cells:
+        for finding in {finding.fault: finding for finding in reversed(cell.findings)}.values():
+            verdict = "FAILED" if finding in cell.failures else "listed"
+            lines.append(f"  {verdict} {cell.row}, {cell.beginning}: {finding.fault}: {finding.evidence}")
+    return "\n".join(lines)
+
+
+def tabulate(form: Form, columns: list[str], cells: list[Cell]) -> table.Table:
+    results: table.Table = {}
+    for name, row in sorted(form.rows.items(), key=lambda item: (item[1].route.database, item[0])):
+        for column in columns:
+            if own := [cell for cell in cells if (cell.row, cell.column) == (name, column)]:
+                results.setdefault(row.title, {})[ALL_COLUMNS[column].title] = table.summary(own)
+    return results
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m outages", description=__doc__)
+    parser.add_argument("columns", nargs="*", default=list(COLUMNS), help=", ".join(ALL_COLUMNS))
+    parser.add_argument("--short", action="store_true", help="short timeouts, one length, the main rows")
+    parser.add_argument("--length", choices=FULL.lengths, help="only outages of this length")
+    parser.add_argument("--page", type=Path, help="write the results of the full form into this page's table")
+    parser.add_argument("--logs", type=Path, default=Path("build/outages"), help="default: %(default)s")
+    arguments = parser.parse_args()
+    columns = arguments.columns
+    on_redis = set(columns) <= set(REDIS_COLUMNS)
+    if not on_redis and not set(columns) <= set(COLUMNS):
+        parser.error(f"choose among {', '.join(COLUMNS)}, or among {', '.join(REDIS_COLUMNS)}")
+    form = SHORT if arguments.short else FULL
+    if arguments.length:
+        form = form._replace(lengths={arguments.length: FULL.lengths[arguments.length]})
+
+    directory = arguments.logs.resolve()
+    directory.mkdir(parents=True, exist_ok=True)
+    logging.basicConfig(
+        filename=directory / "programs.log", filemode="w", format="%(asctime)s %(threadName)s %(message)s"
+    )
+    install = ["npm", "install", "--no-audit", "--no-fund", "--prefix", directory, *NODE_PACKAGES]
+    subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
+
+    cells = run(form, columns, directory)
+    results = tabulate(form, columns, cells)
+    if arguments.page and form is FULL and not on_redis:
+        arguments.page.write_text(table.update(arguments.page.read_text(), results))
+    failed = sum(bool(cell.failures) for cell in cells)
+    print(f"\n{table.render(results)}\n{failed} of {len(cells)} cells failed. The logs are in {directory}.")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

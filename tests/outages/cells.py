@@ -1,0 +1,64 @@
+"""A cell of the matrix, and the cells in which a stock library breaks a promise by itself."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from outages.judge import Fault, Finding, History
+
+BEGINNINGS = ("before", "during")
+"""The outage begins before a program's call, or during it."""
+
+
+class Limit(NamedTuple):
+    """Faults that a library also has on Redis. docs/outages.md explains each under its name."""
+
+    name: str
+    faults: tuple[Fault, ...]
+    rows: tuple[str, ...]
+    columns: tuple[str, ...]
+    lengths: tuple[str, ...] = ("short", "long", "session")
+    beginnings: tuple[str, ...] = BEGINNINGS
+
+
+DOWN = ("majority", "frozen", "killed", "restore")
+PAST_TIMEOUTS = ("long", "session")
+IDLE_WORKERS = ("rq", "proxy-rq", "proxy-rq-once", "proxy-celery", "proxy-celery-once")
+BUSY_WORKERS = ("rq-busy", "proxy-rq-busy", "proxy-celery-busy")
+
+LIMITS = (
+    Limit("R", (Fault.TWICE, Fault.DENIED), ("proxy-celery",), DOWN, PAST_TIMEOUTS, ("during",)),
+    Limit("B", (Fault.LOST,), ("proxy-celery-busy",), DOWN, PAST_TIMEOUTS),
+    Limit("B", (Fault.LOST, Fault.EXIT), ("proxy-rq-busy",), DOWN, PAST_TIMEOUTS),
+    Limit("F", (Fault.EXIT,), IDLE_WORKERS + BUSY_WORKERS, ("full",)),
+    Limit("F", (Fault.LOST,), BUSY_WORKERS, ("full",)),
+    Limit("F", (Fault.LOST,), IDLE_WORKERS, ("full",), beginnings=("during",)),
+)
+
+
+class Cell(NamedTuple):
+    """One program in one outage."""
+
+    row: str
+    column: str
+    length: str
+    beginning: str
+    history: History
+    findings: list[Finding]
+
+    @property
+    def limits(self) -> list[Limit]:
+        return [
+            limit
+            for limit in LIMITS
+            if self.row in limit.rows
+            and self.column in limit.columns
+            and self.length in limit.lengths
+            and self.beginning in limit.beginnings
+        ]
+
+    @property
+    def failures(self) -> list[Finding]:
+        """The findings that no limit lists."""
+        listed = {fault for limit in self.limits for fault in limit.faults}
+        return [finding for finding in self.findings if finding.fault not in listed]

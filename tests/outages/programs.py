@@ -1,0 +1,135 @@
+"""The programs of the rows. Each yields a function that makes one call, and checks its reply."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+import redis
+import rq
+from django.core.cache.backends.redis import RedisCache
+
+import balsadb.redis
+from balsadb import BlockingClerk, ClerkOptions
+from outages import tasks
+from outages.celery_app import make_app
+
+Caller = Callable[[str], bool]
+NODE_PACKAGES = ("ioredis@6", "redis@6")
+
+
+class Target(NamedTuple):
+    """What a program is told."""
+
+    url: str
+    timeout: float | None
+    """None leaves the library's default."""
+    marks: Path
+    node_modules: Path
+    beginning: str = ""
+
+    @property
+    def is_direct(self) -> bool:
+        return self.url.startswith("balsadb")
+
+    @property
+    def options(self) -> dict[str, float]:
+        return {} if self.timeout is None else {"socket_timeout": self.timeout}
+
+
+@contextmanager
+def clerk(target: Target) -> Iterator[Caller]:
+    options = {}
+    if target.timeout is not None:
+        options = {"timeout": target.timeout, "options": ClerkOptions(session_ttl=2 * target.timeout)}
+    with BlockingClerk(target.url, **options) as client:
+        yield lambda name: client.increment(name) == 1
+
+
+def _redis(target: Target, **options: object) -> redis.Redis:
+    if target.is_direct:
+        return balsadb.redis.Redis.from_url(target.url, **target.options, **options)
+    # Unlike `from_url`, the constructor turns redis-py's retries on.
+    url = urlsplit(target.url)
+    return redis.Redis(url.hostname, url.port, int(url.path[1:]), **target.options, **options)
+
+
+@contextmanager
+def redis_py(target: Target, **options: object) -> Iterator[Caller]:
+    with _redis(target, **options) as client:
+        yield lambda name: client.incr(name) == 1
+
+
+@contextmanager
+def django_cache(target: Target, **options: object) -> Iterator[Caller]:
+    options = {"pool_class": "balsadb.redis.ConnectionPool", **target.options, **options}
+    cache = RedisCache([target.url], {"OPTIONS": options, "KEY_FUNCTION": lambda key, *_: key})
+    yield lambda name: cache.add(name, 1, timeout=None)  # a second run would reply False
+
+
+def _celery_settings(target: Target, results: bool) -> dict[str, object]:
+    settings = {"broker_url": target.url}
+    if results:
+        settings["result_backend"] = target.url
+    if target.is_direct and target.timeout is not None:
+        settings |= {"broker_transport_options": target.options, "redis_socket_timeout": target.timeout}
+    return settings
+
+
+@contextmanager
+def celery_chain(target: Target, results: bool = False, **settings: object) -> Iterator[Caller]:
+    def send(name: str) -> bool:
+        first, second = (app.tasks[step].si(str(target.marks / name)) for step in tasks.STEPS)
+        (first | second).delay()
+        return True
+
+    with make_app(_celery_settings(target, results) | settings) as app:
+        app.set_current()  # for this thread
+        yield send
+
+
+def celery_workers(target: Target, results: bool = False) -> list[list[str]]:
+    return [["outages.celery_app", json.dumps(_celery_settings(target, results))]]
+
+
+@contextmanager
+def rq_job(target: Target, dependent: bool = False, **options: object) -> Iterator[Caller]:
+    def send(name: str) -> bool:
+        job = queue.enqueue(tasks.first, str(target.marks / name))
+        if dependent:
+            queue.enqueue(tasks.second, str(target.marks / name), depends_on=job)
+        return True
+
+    with _redis(target, **options) as client:
+        queue = rq.Queue(target.beginning if dependent else "default", connection=client)
+        yield send
+
+
+def rq_workers(target: Target, queues: tuple[str, ...] = ("default",)) -> list[list[str]]:
+    flags = ["--connection-class", "balsadb.redis.Redis"] if target.is_direct else []
+    return [["rq.cli", "worker", "--url", target.url, *flags, queue] for queue in queues]
+
+
+@contextmanager
+def node_client(target: Target, library: str, **options: object) -> Iterator[Caller]:
+    def increment(name: str) -> bool:
+        print(name, file=process.stdin, flush=True)
+        outcome = json.loads(process.stdout.readline())
+        if "error" in outcome:
+            raise RuntimeError(outcome["error"])
+        return outcome["reply"] == 1
+
+    with subprocess.Popen(
+        ["node", Path(__file__).with_name("node_client.js"), library, target.url, json.dumps(options)],
+        env=os.environ | {"NODE_PATH": str(target.node_modules)},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as process:
+        yield increment

@@ -1,0 +1,105 @@
+"""The rows of the matrix: a program, its way to the cluster, and the time that a call may take."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from functools import partial
+from typing import NamedTuple
+
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from outages.cells import BEGINNINGS
+from outages.programs import (
+    Caller,
+    Target,
+    celery_chain,
+    celery_workers,
+    clerk,
+    django_cache,
+    node_client,
+    redis_py,
+    rq_job,
+    rq_workers,
+)
+from outages.tasks import STEPS
+
+
+class Route(NamedTuple):
+    """A database, the way to it, and the modules and arguments of the workers that serve it."""
+
+    database: int
+    is_proxied: bool
+    workers: Callable[[Target], list[list[str]]] = lambda target: []
+
+
+class Row(NamedTuple):
+    """One program."""
+
+    title: str
+    route: Route
+    program: Callable[[Target], AbstractContextManager[Caller]]
+    timeout: float
+    """With default settings, the seconds after which an attempt fails."""
+    attempts: int = 1
+    steps: tuple[str, ...] = ()
+    """The tasks that a call causes. Without any, it writes a key."""
+    is_held: bool = False
+    """The outage meets a worker that ends a task and queues its successor, instead of the sender."""
+
+
+# If two workers of one queue end their jobs at once, RQ may leave a dependent job to its next maintenance.
+busy_rq_workers = partial(rq_workers, queues=BEGINNINGS)
+
+DIRECT = Route(0, False)
+CELERY = Route(1, False, celery_workers)
+RESULTS = Route(2, False, partial(celery_workers, results=True))
+RQ = Route(3, False, rq_workers)
+BUSY_RQ = Route(4, False, busy_rq_workers)
+PROXY = Route(5, True)
+PROXY_CELERY = Route(6, True, celery_workers)
+PROXY_RQ = Route(7, True, rq_workers)
+PROXY_BUSY_RQ = Route(8, True, busy_rq_workers)
+
+NO_RETRY = Retry(NoBackoff(), 0)
+Chain = partial(Row, steps=STEPS)
+Job = partial(Row, steps=STEPS[:1])
+Held = partial(Row, steps=STEPS, is_held=True)
+rq_jobs = partial(rq_job, dependent=True)
+celery_results = partial(celery_chain, results=True)
+ioredis = partial(node_client, library="ioredis")
+
+MAIN_ROWS = {
+    "clerk": Row("the Clerk", DIRECT, clerk, 10),
+    "redis": Row("`balsadb.redis`", DIRECT, redis_py, 10),
+    "django": Row("Django's cache", DIRECT, django_cache, 10),
+    "celery": Chain("Celery", CELERY, celery_chain, 60),
+    "celery-busy": Held("Celery, busy worker", CELERY, celery_chain, 60),
+    "rq": Job("RQ", RQ, rq_job, 10),
+    "proxy-redis": Row("proxy: redis-py", PROXY, redis_py, 5, attempts=11),
+    "proxy-celery": Chain("proxy: Celery", PROXY_CELERY, celery_chain, 30, attempts=4),
+    "proxy-rq": Job("proxy: RQ", PROXY_RQ, rq_job, 5, attempts=11),
+    "proxy-ioredis": Row("proxy: ioredis", PROXY, ioredis, 30),
+}
+"""The rows of the short form."""
+
+ROWS = MAIN_ROWS | {
+    "django-breaker": Row(
+        "Django's cache, `circuit_breaker`", DIRECT, partial(django_cache, circuit_breaker=True), 10
+    ),
+    "celery-results": Chain("Celery with results", RESULTS, celery_results, 60),
+    "celery-results-busy": Held("Celery with results, busy worker", RESULTS, celery_results, 60),
+    "rq-busy": Held("RQ, busy worker", BUSY_RQ, rq_jobs, 10),
+    "proxy-celery-busy": Held("proxy: Celery, busy worker", PROXY_CELERY, celery_chain, 30),
+    "proxy-rq-busy": Held("proxy: RQ, busy worker", PROXY_BUSY_RQ, rq_jobs, 5),
+    "proxy-node-redis": Row("proxy: node-redis", PROXY, partial(node_client, library="redis"), 30),
+    "proxy-redis-once": Row("proxy: redis-py, no resend", PROXY, partial(redis_py, retry=NO_RETRY), 5),
+    "proxy-celery-once": Chain(
+        "proxy: Celery, no resend", PROXY_CELERY, partial(celery_chain, task_publish_retry=False), 30
+    ),
+    "proxy-rq-once": Job("proxy: RQ, no resend", PROXY_RQ, partial(rq_job, retry=NO_RETRY), 5),
+    "proxy-ioredis-once": Row(
+        "proxy: ioredis, no resend", PROXY, partial(ioredis, maxRetriesPerRequest=0), 30
+    ),
+}

@@ -1,0 +1,39 @@
+"""Only listed faults pass, and the manual's table shows them all the same."""
+
+from __future__ import annotations
+
+import pytest
+
+from outages import table
+from outages.cells import Cell
+from outages.judge import Call, Fault, Finding, History
+
+TWICE = [Finding(Fault.TWICE, "")]
+RESENT = Cell("proxy-celery", "frozen", "long", "during", History(), TWICE)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"row": "celery"},
+        {"row": "proxy-celery-once"},
+        {"column": "failover"},
+        {"length": "short"},
+        {"findings": [Finding(Fault.LOST, "")]},
+    ],
+)
+def test_a_limit_covers_only_its_own_cells_and_faults(change):
+    assert not RESENT.failures
+    assert RESENT._replace(**change).failures
+
+
+def test_the_table_shows_each_length_and_a_listed_fault():
+    paused = RESENT._replace(length="short", history=History(within=[Call("call", 1.0)]), findings=[])
+    failed = paused._replace(length="session", history=History(within=[Call("call", 1.0, "UNKNOWN")]))
+    assert table.summary([paused]) == "pause"
+    assert table.summary([paused, RESENT, failed]) == "pause / **ran twice** / error (R)"
+
+
+def test_a_run_of_some_columns_keeps_the_others():
+    page = "above\n\n" + table.render({"row": {"one": "old", "two": "kept"}}) + "\nbelow\n"
+    assert table.update(page, {"row": {"one": "new"}}) == page.replace("old", "new")
