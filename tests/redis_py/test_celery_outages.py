@@ -10,7 +10,7 @@ import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -97,12 +97,18 @@ def frozen(node):
         node.resume(1)
 
 
+@contextmanager
 def application(address, timeout=TIMEOUT):
     from celery import Celery
 
     app = Celery(broker=f"balsadb://{address}", backend=f"balsadb://{address}", set_as_current=False)
     app.conf.broker_transport_options = {"socket_timeout": timeout}
-    return app
+    try:
+        yield app
+    finally:
+        app.backend.result_consumer.stop()
+        app.backend.client.connection_pool.disconnect()
+        app.close()
 
 
 def connect(address):
@@ -250,7 +256,8 @@ class Shop:
     def __init__(self, node, directory, pool):
         self.directory = directory
         self.network = Network(node.servers[0])
-        self.app = application(node.servers[0], 60)
+        self.cleanup = ExitStack()
+        self.app = self.cleanup.enter_context(application(node.servers[0], 60))
         (directory / "runs").touch()
         variables = {"TASKS_URL": f"balsadb://{self.network.address}", "TASKS_DIRECTORY": str(directory)}
         command = f"-m celery -A outage_tasks worker -c 5 -P {pool} --without-mingle".split()
@@ -262,7 +269,7 @@ class Shop:
         with suppress(ProcessLookupError):
             os.killpg(self.worker.pid, signal.SIGKILL)
         self.worker.wait()
-        self.app.close()
+        self.cleanup.close()
         self.network.listener.close()
 
     def runs(self, name):

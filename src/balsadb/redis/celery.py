@@ -105,6 +105,7 @@ class Consumer(ResultConsumer):
     def drain_events(self, timeout: float | None = None) -> None:
         """Wait only briefly. Celery polls the socket itself, and meanwhile no silence would be noticed."""
         if self._is_stale:
+            self.backend.client.connection_pool.disconnect(inuse_connections=False)  # Celery only drops them
             self._ensure(self._reconnect_pubsub, ())
             self._is_stale = False
         super().drain_events(CHECK_SECONDS if timeout is None else min(timeout, CHECK_SECONDS))
