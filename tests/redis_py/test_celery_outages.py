@@ -171,9 +171,8 @@ def test_a_user_who_may_not_write_receipts_still_sends(network, direct, name, ru
     assert direct.llen(name) == 1
 
 
-@pytest.mark.parametrize(
-    "what", ["later", *[pytest.param(one, marks=pytest.mark.long) for one in ("first", "chord")]]
-)
+@pytest.mark.alone
+@pytest.mark.parametrize("what", ["first", "later", "chord"])
 def test_a_send_with_a_result_backend_takes_one_timeout(name, node, what):
     from celery import chord
     from kombu.exceptions import OperationalError
