@@ -110,7 +110,9 @@ class Deployment:
             user.end.set()
         self._wait(users, lambda user: user.is_alive() or user.awaits_tasks(user.history.after), HANG_SECONDS)
         time.sleep(SETTLE_SECONDS)
-        self._wait(users, lambda user: user.awaits_tasks(user.history.calls), STRAGGLER_SECONDS)
+        # What a worker had taken when it exited does not come back so soon.
+        served = [user for user in users if not user.history.exits]
+        self._wait(served, lambda user: user.awaits_tasks(user.history.calls), STRAGGLER_SECONDS)
         for user in users:
             with self._servers.client(user.row.route.database) as client:
                 for call in user.history.calls:

@@ -14,6 +14,8 @@ DEFINITE = re.compile(
     r"|nothing was (done|sent)"
 )
 """The classes and words by which an error tells a program that its call had no effect."""
+UNCERTAIN = re.compile(r"\b(OutcomeUnknown|UNKNOWN)\b|may have happened")
+"""What follows these only quotes the replies to single attempts."""
 
 
 class Fault(enum.StrEnum):
@@ -108,5 +110,5 @@ def _faults(call: Call) -> Iterator[Fault]:
         yield Fault.REPLY
     if not all(call.effects) and (call.returned or any(call.effects)):
         yield Fault.LOST
-    if any(call.effects) and DEFINITE.search(call.error or ""):
+    if any(call.effects) and DEFINITE.search(UNCERTAIN.split(call.error or "")[0]):
         yield Fault.DENIED

@@ -101,7 +101,11 @@ def celery_workers(target: Target, results: bool = False) -> list[list[str]]:
 @contextmanager
 def rq_job(target: Target, dependent: bool = False, **options: object) -> Iterator[Caller]:
     def send(name: str) -> bool:
-        job = queue.enqueue(tasks.first, str(target.marks / name))
+        # Without a pipeline, the write in flight would only be the one that registers the queue.
+        pipeline = client.pipeline() if target.beginning == "during" else None
+        job = queue.enqueue(tasks.first, str(target.marks / name), pipeline=pipeline)
+        if pipeline is not None:
+            pipeline.execute()
         if dependent:
             queue.enqueue(tasks.second, str(target.marks / name), depends_on=job)
         return True

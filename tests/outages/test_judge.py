@@ -61,6 +61,8 @@ def test_effects_must_match_the_outcome(error, effects, expected):
         (redis.exceptions.ClusterDownError("no leader"), True),
         (RuntimeError("ReplyError: OOM command not allowed"), True),
         (RuntimeError("no server answers; nothing was done"), True),
+        (balsadb.NotApplied(f"Last attempt: {UNKNOWN}"), True),
+        (balsadb.OutcomeUnknown(f"Last attempt: {REFUSED}"), False),
         (balsadb.SessionExpired("late"), False),
         (balsadb.redis.OutcomeUnknown("late"), False),
         (redis.ConnectionError("closed"), False),
