@@ -189,8 +189,8 @@ sim: $(READY)
 
 # New seeds of each kind of run that `make sim` leaves out, with long histories.
 sim-kinds: $(READY)
-	@$(PYTHON) .ci/run_stages.py build/sim-kinds $(foreach kind,SPLITS SPREADS SEARCHES PROXY OUTAGES, \
-		'sim $(kind)=1 RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4)')
+	@RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4) $(PYTHON) .ci/run_stages.py build/sim-kinds \
+		$(foreach kind,SPLITS SPREADS SEARCHES PROXY OUTAGES,'sim $(kind)=1')
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)

@@ -14,6 +14,7 @@ from balsadb.sim.failures import SafetyViolation
 NOT_RUN = ErrorReply(b"CLUSTERDOWN the proxy has closed the connection")
 """Stands for a missing reply. A proxy that closes a connection has answered every command that it has run."""
 ABORTED = ErrorReply(b"UNKNOWN the connection was aborted")
+POP_FAILED = ErrorReply(b"UNKNOWN the proxy has closed the connection of a blocked command that failed")
 
 
 class Socket:
@@ -25,6 +26,9 @@ class Socket:
         self.client = ProxyClient(clients, self)
         self.is_ending = False
         """True once the connection is being ended on purpose, so that commands may fail."""
+        self._clients = clients
+        self._failures_before_pop: int | None = None
+        """The proxy's count of failed commands when the current BLPOP was sent."""
         self._loop = loop
         self._rng = rng
         self._parser = ReplyParser()
@@ -40,6 +44,7 @@ class Socket:
             self.send([select, *commands], lambda replies: done(replies[1:]))
             return
         self._expected, self._replies, self._done = len(commands), [], done
+        self._failures_before_pop = self._clients.failures if commands[-1][0] == b"BLPOP" else None
         if self.client.is_closed:
             self.close()
             return
@@ -87,7 +92,9 @@ class Socket:
 
     def close(self) -> None:
         """Note that the proxy has closed the connection."""
-        self._replies += [self._missing] * (self._expected - len(self._replies))
+        may_have_popped = self._failures_before_pop not in (None, self._clients.failures)
+        missing = POP_FAILED if may_have_popped else self._missing
+        self._replies += [missing] * (self._expected - len(self._replies))
         self._finish()
 
     def progressed(self) -> None:

@@ -21,7 +21,7 @@ Task: TypeAlias = Generator[Pipeline, list[Reply], str]
 """Its result is a word for `Book.results`."""
 
 FAILED = "failed"
-"""The result of a task that got -CLUSTERDOWN, -UNKNOWN or no reply."""
+"""The result of a task that got -CLUSTERDOWN, -LOADING, -UNKNOWN or no reply."""
 WAIT_SECONDS = (0.05, 0.05, 0.3, 0.3, 2.0, 0.0)
 """Timeouts of blocking commands. The last two outlast a session that is not renewed."""
 EARLY_SECONDS = 0.01
@@ -41,6 +41,7 @@ IMITATED = (
 )
 """The errors of a node that `SCRIPT` returns after it has written."""
 
+_FAILURES = b"CLUSTERDOWN ", b"LOADING the cluster is down", b"UNKNOWN "
 _NULLS = None, NullArray()
 _NAMES = {Action.GET: b"GET", Action.PUT: b"SET", Action.APPEND: b"APPEND"}
 
@@ -215,10 +216,10 @@ class Tasks:
 
 
 def _judge(reply: Reply, is_expected: bool) -> Told:
-    """Return what a reply says. Besides its command's own reply, a client may get only two errors."""
+    """Return what a reply says. Besides its command's own reply, a client may get only three errors."""
     if is_expected:
         return Told.DONE
-    if isinstance(reply, ErrorReply) and reply.text.startswith((b"CLUSTERDOWN ", b"UNKNOWN ")):
+    if isinstance(reply, ErrorReply) and reply.text.startswith(_FAILURES):
         return Told.OPEN if reply.text.startswith(b"UNKNOWN ") else Told.NOT_DONE
     raise SafetyViolation("answers", f"a client of the proxy was answered {reply!r}")
 
