@@ -8,9 +8,10 @@ from __future__ import annotations
 import argparse
 import logging
 import shutil
+import signal
 import subprocess
 import sys
-import time
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -23,8 +24,8 @@ from outages.forms import FULL, SHORT, Form
 from outages.programs import NODE_PACKAGES
 
 ALL_COLUMNS = COLUMNS | REDIS_COLUMNS
-STAGGER_SECONDS = 20.0
-"""Between the starts of two clusters whose durations are judged: a start takes all CPUs."""
+STARTING = threading.Lock()
+"""Held by a timed deployment until the end of its short outage, which other starts would prolong."""
 
 
 def run_in_turn(form: Form, columns: list[str], directory: Path) -> list[Cell]:
@@ -32,11 +33,14 @@ def run_in_turn(form: Form, columns: list[str], directory: Path) -> list[Cell]:
     directory /= "+".join(columns)
     shutil.rmtree(directory, ignore_errors=True)
     cells = []
-    with ExitStack() as stack:
+    with ExitStack() as stack, ExitStack() as start:
+        if form.timeout is None:
+            start.enter_context(STARTING)
         deployment = Deployment(stack, form, columns, directory)
         calls = stack.enter_context((directory / "calls.log").open("w", buffering=1))
         for column in columns:
             for outage in deployment.run(column):
+                start.close()
                 calls.writelines(f"{call}\n" for cell in outage for call in cell.history.calls)
                 print(report(outage), flush=True)
                 cells += outage
@@ -45,16 +49,13 @@ def run_in_turn(form: Form, columns: list[str], directory: Path) -> list[Cell]:
 
 def run(form: Form, columns: list[str], directory: Path) -> list[Cell]:
     """Run columns side by side. A failover whose pause is judged runs first, and alone."""
-    is_timed = form.timeout is None
     cells = []
-    if is_timed and "failover" in columns:
+    if form.timeout is None and "failover" in columns:
         cells = run_in_turn(form, ["failover"], directory)
         columns = [column for column in columns if column != "failover"]
     with ThreadPoolExecutor(form.clusters) as pool:
-        runs = []
-        for number in range(min(form.clusters, len(columns))):
-            runs.append(pool.submit(run_in_turn, form, columns[number :: form.clusters], directory))
-            time.sleep(STAGGER_SECONDS if is_timed else 0)
+        shares = [columns[number :: form.clusters] for number in range(form.clusters)]
+        runs = [pool.submit(run_in_turn, form, share, directory) for share in shares if share]
     return cells + [cell for one in runs for cell in one.result()]
 
 
@@ -112,4 +113,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # or Ctrl-C would wait for the threads
     sys.exit(main())

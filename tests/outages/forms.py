@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import NamedTuple
 
 from outages.columns import COLUMNS
@@ -38,5 +39,7 @@ class Form(NamedTuple):
         return Demands(seconds + SLACK_SECONDS, may_fail=not is_pause)
 
 
-FULL = Form(ROWS, {"short": 1.5, "long": 45.0, "session": 100.0}, timeout=None, tries=8, clusters=5)
+FULL = Form(
+    ROWS, {"short": 1.5, "long": 45.0, "session": 100.0}, timeout=None, tries=8, clusters=os.cpu_count() or 1
+)
 SHORT = Form(MAIN_ROWS, {"long": 8.0}, timeout=3.0, tries=30, clusters=2)

@@ -32,7 +32,8 @@ class Cluster:
                 node.data_dir /= "data"
             stack.callback(shutil.rmtree, node.data_dir, ignore_errors=True)
         stack.enter_context(self.nodes)
-        flags = [] if timeout is None else ["--timeout", str(timeout)]
+        # As with the defaults, a client gives up before the proxy does.
+        flags = [] if timeout is None else ["--timeout", str(1.5 * timeout)]
         self._proxy = stack.enter_context(local_proxy(self.nodes.servers, *flags))
         stack.callback(shutil.copy, self._proxy.log, directory / "proxy.log")
 

@@ -9,6 +9,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+ENDS_WITH_STDIN = 'exec 3<&0; (read -r _ <&3; kill -KILL 0) & exec "$@"'
+"""Runs a command, and kills its process group when the parent is gone."""
+
 
 class Worker:
     """A Python module that runs in a process group of its own."""
@@ -21,8 +24,8 @@ class Worker:
     def _start(self) -> None:
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", *self._words],
-                stdin=subprocess.DEVNULL,
+                ["sh", "-c", ENDS_WITH_STDIN, "sh", sys.executable, "-m", *self._words],
+                stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
                 process_group=0,
@@ -40,4 +43,4 @@ class Worker:
     def kill(self) -> None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self._process.pid, signal.SIGKILL)
-        self._process.wait()
+        self._process.communicate()
