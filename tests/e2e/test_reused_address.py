@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -19,12 +21,14 @@ pytestmark = [pytest.mark.slow, pytest.mark.extra]
 CALL_SECONDS = 60
 
 
-def test_clients_stay_with_their_cluster_until_all_of_it_is_gone():
+def test_clients_stay_with_their_cluster_although_all_of_it_is_down():
     with (
         LocalCluster(nodes=3) as cluster,
         local_proxy(cluster.servers) as proxy,
         BlockingClerk(cluster.servers, timeout=CALL_SECONDS) as clerk,
-        balsadb.redis.Redis.from_url("redis://" + ",".join(cluster.servers)) as direct,
+        balsadb.redis.Redis.from_url(
+            "redis://" + ",".join(cluster.servers), socket_timeout=CALL_SECONDS
+        ) as direct,
         redis.Redis("127.0.0.1", proxy.port, socket_timeout=CALL_SECONDS) as proxied,
     ):
 
@@ -40,8 +44,15 @@ def test_clients_stay_with_their_cluster_until_all_of_it_is_gone():
         with other:
             assert count() == [6] * 3
             cluster.kill()
-            assert [clerk.get("clerk"), direct.get("direct"), proxied.get("proxied")] == [None] * 3
-            assert count() == [1] * 3
+            restart = threading.Timer(3, lambda: [cluster.start(id) for id in cluster.nodes if id != leader])
+            restart.start()
+            try:
+                with ThreadPoolExecutor() as pool:
+                    counts = pool.map(lambda call: call("n"), [clerk.increment, direct.incr, proxied.incr])
+                    assert sorted(counts) == [1, 2, 3]
+            finally:
+                restart.join()
+            assert count() == [7] * 3
 
 
 def test_the_proxy_logs_in_past_a_server_with_another_password():

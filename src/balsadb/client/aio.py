@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from math import inf
 from threading import get_ident
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
@@ -252,7 +251,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     async def _run(self, operation: Operation[T]) -> T:
         if operation.wait is not None or operation.command.seconds:
             return self._read(operation, await self._wait(operation))
-        call = self._submit(operation.command, self._here(), patience=operation.patience)
+        call = self._submit(operation.command, self._here(), self._time_for(operation))
         try:
             reply = await call.owner
         except ReplyLost:
@@ -273,14 +272,13 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         """
         self._here()
         other = self._idle.pop() if self._idle else self._another()
-        other._patience = self._patience
         try:
             wait = operation.wait
             command = operation.command if wait is None else wait.command()
             if wait is not None and (asking := ask_for_ends(wait)) is not None:
                 with suppress(CommandError):  # the command itself fails in the same way
                     command = from_ends(wait, await self._run(Operation(asking, as_it_is)))
-            reply = await other._submit(command, other._here()).owner
+            reply = await other._submit(command, other._here(), self._time_for(operation)).owner
         except ClientError:
             self._idle.append(other)
             raise
@@ -304,7 +302,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         sockets = self._here()
         calls: list[Call] = []
         try:
-            calls.extend(self._submit(part.command, sockets, ordered=True) for part in parts)
+            calls.extend(self._submit(part.command, sockets, self._patience, ordered=True) for part in parts)
             answers = await asyncio.gather(*(call.owner for call in calls), return_exceptions=True)
         except BaseException:
             for call in calls:
@@ -352,11 +350,9 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             )
         return sockets
 
-    def _submit(
-        self, command: Command, sockets: AsyncSockets, ordered: bool = False, patience: float = inf
-    ) -> Call:
+    def _submit(self, command: Command, sockets: AsyncSockets, seconds: float, ordered: bool = False) -> Call:
         loop = sockets.loop
-        deadline = loop.time() + min(patience, self._patience) + self._options.first_wait(command)
+        deadline = loop.time() + seconds + self._options.first_wait(command)
         call = self._core.submit(command, deadline, loop.create_future(), ordered)
         sockets.wake()
         return call

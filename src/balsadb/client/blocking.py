@@ -10,7 +10,6 @@ import os
 import time
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
-from math import inf
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
@@ -230,7 +229,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _run(self, operation: Operation[T]) -> T:
         if operation.wait is not None or operation.command.seconds:
             return self._read(operation, self._wait(operation))
-        (call,) = self._call([operation], operation.patience)
+        (call,) = self._call([operation], self._time_for(operation))
         if call.error is None or (operation.reply_optional and isinstance(call.error, ReplyLost)):
             return self._read(operation, call.reply)
         raise call.error
@@ -249,8 +248,10 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
             command = operation.command if wait is None else wait.command()
             if wait is not None and (asking := ask_for_ends(wait)) is not None:
                 with contextlib.suppress(CommandError):  # the command itself fails in the same way
-                    command = from_ends(wait, _reply(self._call([Operation(asking, as_it_is)])))
-            deadline = time.monotonic() + self._patience + self._options.first_wait(command)
+                    command = from_ends(
+                        wait, _reply(self._call([Operation(asking, as_it_is)], self._patience))
+                    )
+            deadline = time.monotonic() + self._time_for(operation) + self._options.first_wait(command)
             reply = _reply(other.call([command], deadline))
         except ClientError:
             self._idle.append(other)
@@ -280,17 +281,17 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
             self._read(part, call.reply)
             if call.error is None or (part.reply_optional and isinstance(call.error, ReplyLost))
             else call.error
-            for part, call in zip(parts, self._call(parts), strict=True)
+            for part, call in zip(parts, self._call(parts, self._patience), strict=True)
         ]
 
     def _run_transaction(self, parts: list[Operation[Any]]) -> list[Any]:
         return self._run(as_transaction(parts)) if parts else []
 
-    def _call(self, parts: list[Operation[Any]], patience: float = inf) -> list[Call]:
+    def _call(self, parts: list[Operation[Any]], seconds: float) -> list[Call]:
         """Run operations, and return their finished calls."""
         self._check_open()
         commands = [part.command for part in parts]
-        deadline = time.monotonic() + min(patience, self._patience) + sum([one.seconds for one in commands])
+        deadline = time.monotonic() + seconds + sum([one.seconds for one in commands])
         sockets = self._own_sockets()
         if not sockets.is_entered:
             return sockets.call(commands, deadline)

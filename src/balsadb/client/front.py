@@ -18,6 +18,8 @@ from balsadb.client.core.router import Router
 from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.encoding import to_text
 from balsadb.client.protocol.operations import Operation
+from balsadb.client.protocol.revisions import Revisions
+from balsadb.client.transport.log import warn
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
 
@@ -81,6 +83,8 @@ class Front(Generic[Text]):
         self._decodes = decode_responses
         self._database = target.database
         self._topology = Topology()
+        self._topology.directory.log = warn
+        self._revisions = Revisions()
         self._begin()
 
     def _begin(self) -> None:
@@ -120,6 +124,12 @@ class Front(Generic[Text]):
         elif isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds >= 0:
             raise UsageError(f"timeout: {seconds!r} is not a number of seconds, nor None to wait without end")
         self._patience = seconds
+
+    def _time_for(self, operation: Operation[Any]) -> float:
+        """Return an operation's timeout. A cluster that has never answered may be a wrong address."""
+        if operation.endurance > self._patience and (self._topology.reachable or self._topology.members):
+            return operation.endurance
+        return operation.patience if operation.patience < self._patience else self._patience
 
     def _read(self, operation: Operation[T], reply: Any) -> T:
         """Convert a reply into the operation's result."""

@@ -86,6 +86,9 @@ class Proxy:
             self.loop.time,
             self._drive,
         )
+        self.upstreams.topology.directory.log = lambda text: event_log.say(
+            "cluster-changed", "warning", message=text
+        )
         self.clients = Clients(self.upstreams)
         self.connections: dict[ClientSocket, None] = {}
         self.dropped = 0

@@ -16,6 +16,7 @@ from balsadb.client.core.router import Router
 from balsadb.client.core.topology import Topology
 from balsadb.client.core.whole import Whole
 from balsadb.client.failover.connection import LARGE_REPLY_BYTES
+from balsadb.client.failover.outages import Outage
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
 from balsadb.client.protocol.handshake import Handshake
@@ -145,6 +146,7 @@ class Upstreams:
         self.clock = clock
         self.drive = drive
         self.topology = Topology()
+        self.outage = Outage()
         self.all: dict[Upstream, None] = {}
         self._reading: dict[Identity, Upstream] = {}
         self._writing: dict[Identity, Upstream] = {}
@@ -214,6 +216,7 @@ class Upstreams:
     def sweep(self) -> None:
         """Close unused shared connections, and keep the member list current. Call this periodically."""
         now = self.clock()
+        self.outage.resends.sweep(now)
         for lanes in self._reading, self._writing:
             for identity, upstream in list(lanes.items()):
                 if upstream.core.was_shut_out and identity == self._asks_as:

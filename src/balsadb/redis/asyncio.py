@@ -44,6 +44,8 @@ class AsyncFailOver(FailOver):
 
     retry = property(lambda self: NEVER, lambda self, retry: None)
 
+    _run_in_thread = staticmethod(asyncio.run)
+
     async def connect(self) -> None:
         """Connect to any reachable server of the cluster."""
         if not self._is_busy:

@@ -49,6 +49,8 @@ class Blocking(FailOver):
 
     retry = property(lambda self: NEVER, lambda self, retry: None)
 
+    _run_in_thread = staticmethod(run)
+
     def _do(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a step of a call. A signal handler may raise an exception at any line of it."""
         try:
@@ -112,7 +114,8 @@ class Blocking(FailOver):
             # A pool checks a connection before it lends it. A subscriber connects, and so subscribes again.
             while self._do(self._receive(0)):
                 pass  # the reply to a session's renewal, or the end of the connection
-            self.connect()
+            if timeout != 0 or self._connect_callbacks:  # a pool would repeat a failed attempt
+                self.connect()
             if timeout == 0 and not self.is_listening:
                 return False
         return self._do(self._await_reply(timeout, subscriber=True))

@@ -19,6 +19,10 @@ class OutcomeUnknown(errors.OutcomeUnknown, redis.TimeoutError):
     """The command may have taken effect, at most once."""
 
 
+class WaitUnknown(OutcomeUnknown, redis.ConnectionError):
+    """A blocking command may have taken effect. Workers wait again only after a `ConnectionError`."""
+
+
 class TransactionUnknown(errors.OutcomeUnknown, redis.RedisError):
     """A transaction with WATCH may have taken effect, at most once.
 

@@ -20,9 +20,17 @@ import redis
 
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
-from balsadb.client.protocol.encoding import NOTHING
-from balsadb.errors import AuthenticationError, ClientError, NoServer, NotApplied, OutcomeUnknown
-from balsadb.redis.errors import translate
+from balsadb.client.protocol.encoding import NOTHING, Command
+from balsadb.errors import (
+    AuthenticationError,
+    ClientError,
+    CommandError,
+    NoServer,
+    NotApplied,
+    OutcomeUnknown,
+)
+from balsadb.redis.breaker import watch_over
+from balsadb.redis.errors import WaitUnknown, translate
 from balsadb.redis.parsers import decoder
 from balsadb.redis.sockets import Driver
 
@@ -140,10 +148,16 @@ class FailOver(Driver):
             await self._until(lambda: call.done or self._connects_later())
         finally:
             core.abandon(call)
-        if call.error is not None and not call.refusal:
+        if call.error is not None and not (call.refusal and isinstance(call.error, CommandError)):
             await self._end("no server was reached")
             raise self._failure(call.error)
         await self._until(self._is_sent)  # redis-py's `PubSub` may have subscribed again
+
+    async def _is_answered(self, command: Command, seconds: float) -> bool:
+        """Tell whether the cluster answers a command in time, if only with an error."""
+        call = self._core.submit(command, monotonic() + seconds)
+        await self._until(lambda: call.done)
+        return call.error is None or isinstance(call.error, CommandError)
 
     def _connects_later(self) -> bool:
         """Tell whether only a command can say which shard to connect to. A `PubSub` must subscribe now."""
@@ -201,6 +215,8 @@ class FailOver(Driver):
         error: Exception = redis.ConnectionError("no reply is to come: the connection was closed")
         if call is not None and isinstance(call.error, NotApplied) and commands.has_written:
             error = translate(OutcomeUnknown(f"a part of the pipeline may have run: {call.error}"))
+        elif call is not None and call.wait is not None and isinstance(call.error, OutcomeUnknown):
+            error = WaitUnknown(str(call.error))
         elif call is not None and call.error is not None:
             error = self._failure(call.error, watches and call.command.is_transaction)
         elif self._gives_up_at < inf:
@@ -234,6 +250,8 @@ class FailOver(Driver):
 
     async def _end(self, reason: str) -> None:
         """Close the socket, and give up all commands. The connection's settings stay."""
+        for shard, slot in self._core.down_shards(monotonic()) if self._has_breaker else ():
+            watch_over(shard, slot, self._make_carrier)
         self._forget(reason, keeps_state=True)
         await self._cut()
         await self._cut_carriers()

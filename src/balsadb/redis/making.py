@@ -76,7 +76,10 @@ class Client(Base):
         **settings: Any,
     ) -> None:
         if others:
-            settings = inspect.signature(self.plain).bind(host, port, db, *others, **settings).arguments
+            ours = _take_ours(settings)
+            settings = (
+                inspect.signature(self.plain).bind(host, port, db, *others, **settings).arguments | ours
+            )
             connection_pool = settings.pop("connection_pool", connection_pool)
             single_connection_client = settings.pop("single_connection_client", single_connection_client)
         closes_pool = connection_pool is None and settings.get("auto_close_connection_pool") is not False
@@ -100,9 +103,10 @@ class Client(Base):
             settings = find_settings(None, arguments)
         else:
             settings = arguments | {"db": arguments["db"] or 0}
+        ours = _take_ours(settings)
         other = self.plain(**{"socket_timeout": None, "socket_connect_timeout": None, **settings})
         other.auto_close_connection_pool = False
-        self.pool._adopt(other.connection_pool, {})
+        self.pool._adopt(other.connection_pool, ours)
         return other.connection_pool
 
     def _take_pool(self, pool: Any) -> None:
@@ -131,6 +135,11 @@ class Client(Base):
     def pubsub(self, **settings: Any) -> Any:
         """Return a `PubSub` object, whose connection resubscribes after a failover."""
         return self.messages(self.connection_pool, **settings)
+
+
+def _take_ours(settings: dict[str, Any]) -> dict[str, Any]:
+    """Remove and return the settings that redis-py does not know."""
+    return {"circuit_breaker": settings.pop("circuit_breaker")} if "circuit_breaker" in settings else {}
 
 
 def _class_of_connections(pool: Any) -> type:

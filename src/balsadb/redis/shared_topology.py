@@ -13,6 +13,7 @@ from typing import Final
 from balsadb.client.core.call import Address
 from balsadb.client.core.topology import Directory, Topology
 from balsadb.client.failover.connection import FailoverConnection
+from balsadb.client.transport.log import warn
 
 _SILENCE: Final = struct.Struct("dH255p")
 _latest: Final = mmap(-1, _SILENCE.size)
@@ -25,6 +26,7 @@ class SharedTopology(Topology):
 
     def __init__(self, directory: Directory | None = None) -> None:
         super().__init__(directory)
+        self.directory.log = warn
         self._seen = _latest[:]
         self.by_id: dict[bytes, FailoverConnection] = {}
         """This process's connections that know their CLIENT ID."""

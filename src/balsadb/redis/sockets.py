@@ -20,7 +20,7 @@ from functools import partial
 from math import inf
 from threading import RLock
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Self
 
 import redis
 
@@ -28,6 +28,7 @@ from balsadb.client.config.servers import describe_failure, is_lasting
 from balsadb.client.core.call import Action, Address, ClerkOptions, Close, Connect, Send
 from balsadb.client.core.lane import LANE_SHIFT
 from balsadb.client.core.router import Router
+from balsadb.redis.breaker import read_flag
 from balsadb.redis.parsers import adapted
 from balsadb.redis.settings import locate
 from balsadb.redis.shared_topology import SharedTopology
@@ -75,7 +76,8 @@ class Driver(Base):
 
     def __init__(self, host: str = "", port: int | None = None, **settings: Any) -> None:
         self._servers, settings = locate(type(self), {"host": host, "port": port, **settings})
-        self._make_carrier: Callable[[], Driver] = partial(type(self), **settings)
+        self._has_breaker = read_flag(settings.pop("circuit_breaker", False))
+        self._make_carrier: Callable[[], Self] = partial(type(self), **settings)
         self._carriers: dict[int, Driver] = {}
         self._turns = 0
         settings["socket_connect_timeout"] = settings.get("socket_connect_timeout") or CONNECT_TIMEOUT
@@ -106,6 +108,7 @@ class Driver(Base):
             single=True,
             raw=True,
         )
+        self._core.has_breaker = self._has_breaker
         self._number = 0  # `ClerkCore`'s id for the current socket; 0 if there is no socket
         self._unsent = memoryview(b"")
         self._actions: deque[Action] = deque()  # what the core has asked for, and is not done yet

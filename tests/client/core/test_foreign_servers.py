@@ -21,6 +21,8 @@ NODES = {
     "blocking": (b"one", None),
     "removed": (b"one", removed_refusal(1)),
     "other": (b"two", b"other"),
+    "restored": (b"three", b"restored"),
+    "locked": (b"four", ErrorReply(b"NOAUTH Authentication required.")),
     "forming": (b"", b"forming"),
     "joining": (b"", NOT_YET),
 }
@@ -37,6 +39,8 @@ class Network:
     def __init__(self, shards=(), **options):
         self.shards = list(shards)
         self.core = ClerkCore(SERVERS, ClerkOptions(**options), random.Random(1))
+        self.log = []
+        self.core.topology.directory.log = self.log.append
         self.now, self.links = 1.0, {}
         assert self.get("own", "own", "own").reply == b"own"
 
@@ -60,7 +64,7 @@ class Network:
                     case Connect(number, address):
                         self.links[number] = address
                         self.core.connected(number, self.now)
-                    case Send(number, data):
+                    case Send(number, data) if nodes[self.links[number]] != "silent":
                         for argv in CommandParser().feed(data):
                             address = self.links[number]
                             reply = answer(address, nodes[address], argv[0], self.shards)
@@ -71,10 +75,13 @@ class Network:
 
 def answer(address, kind, name, shards):
     cluster_id, reply = NODES[kind]
+    if kind == "locked":
+        return reply
     if name == b"CLERK":
         members = [[host.encode(), port] for host, port in ([address] if kind == "forming" else SERVERS)]
         own, rows = b"cache@9" if address in CACHE else b"home@0", shards if cluster_id == b"one" else []
-        return [b"tag", [[0, 16383, *members]], 0, [cluster_id, own, rows]]
+        lineage = [cluster_id + own if address in CACHE else cluster_id, [b"one"] * (kind == "restored")]
+        return [b"tag", [[0, 16383, *members]], 0, [cluster_id, own, rows], lineage]
     if name == b"HEARTBEAT":
         return b"HEARTBEAT x"
     return ErrorReply(b"tag " + reply.text) if isinstance(reply, ErrorReply) else reply
@@ -84,14 +91,19 @@ def orders(*lines):
     return sorted({order for line in lines for order in permutations(line.split())})
 
 
-@pytest.mark.parametrize("kinds", orders("other own own", "other down own", "forming other own"))
+@pytest.mark.parametrize(
+    "kinds",
+    orders("other own own", "other down own", "forming other own", "restored down own", "locked down own"),
+)
 def test_a_node_of_the_own_cluster_is_preferred(kinds):
     network = Network()
     assert [network.get(*kinds).reply for _ in range(3)] == [b"own"] * 3
     assert network.core.server_selector.servers == SERVERS
 
 
-@pytest.mark.parametrize("kinds", orders("other down leaderless", "other other leaderless"))
+@pytest.mark.parametrize(
+    "kinds", orders("other down leaderless", "other other leaderless", "restored restored leaderless")
+)
 def test_a_cluster_without_a_majority_is_not_left(kinds):
     error = Network().get(*kinds).error
     assert isinstance(error, NotApplied)
@@ -100,12 +112,43 @@ def test_a_cluster_without_a_majority_is_not_left(kinds):
 
 @pytest.mark.parametrize("fail_fast", [None, True])
 @pytest.mark.parametrize(
-    "kinds", orders("other other other", "other down down", "other down removed", "other down joining")
+    "kinds", orders(*[f"restored down {kind}" for kind in ("down", "removed", "joining", "silent", "other")])
 )
 def test_a_restored_or_recovered_cluster_is_followed(kinds, fail_fast):
     network = Network(fail_fast=fail_fast)
-    assert network.get(*kinds).reply == b"other"
-    assert network.get("own", "own", "other").reply == b"other"
+    assert network.get(*kinds).reply == b"restored"
+    assert network.get("own", "own", "restored").reply == b"restored"
+    assert network.log == [
+        "this client has left cluster one for cluster three, which was restored or recovered from it"
+    ]
+
+
+def test_a_cluster_that_answers_at_every_address_is_followed():
+    network = Network()
+    assert network.get("other", "other", "other").reply == b"other"
+    assert len(network.log) == 1
+
+
+@pytest.mark.parametrize(
+    "kinds",
+    orders(
+        "other down down",
+        "other other down",
+        "other silent silent",
+        "other other forming",
+        "locked down down",
+    ),
+)
+def test_silence_and_refusals_prove_nothing(kinds):
+    network = Network()
+    for _ in range(3):
+        assert isinstance(network.get(*kinds).error, NotApplied)
+    assert network.get("own", "own", "other").reply == b"own"
+    assert not network.log
+
+
+def test_a_password_that_the_cluster_now_demands_is_reported():
+    assert Network().get("locked", "locked", "down").error.code == "NOAUTH"
 
 
 @pytest.mark.parametrize("kinds", orders("forming down down", "forming forming forming"))
@@ -115,14 +158,14 @@ def test_a_server_without_a_cluster_id_is_not_used(kinds):
     assert network.get("other", "other", "other").reply == b"other"
 
 
-@pytest.mark.parametrize("kinds", orders("other own own"))
+@pytest.mark.parametrize("kinds", orders("restored own own"))
 def test_servers_that_were_down_earlier_are_tried_again_first(kinds):
     network = Network(fail_fast=True)
     assert isinstance(network.get("down", "down", "down").error, NoServer)
     assert network.get(*kinds).reply == b"own"
 
 
-@pytest.mark.parametrize("kinds", orders("other down blocking"))
+@pytest.mark.parametrize("kinds", orders("restored down blocking"))
 def test_a_server_that_returns_while_a_call_blocks_is_tried_again(kinds):
     network = Network()
     call = network.core.submit(operations.get("k").command, network.now + 10)
@@ -134,7 +177,7 @@ def test_a_server_that_returns_while_a_call_blocks_is_tried_again(kinds):
 def test_failures_are_not_recorded_without_a_foreign_server():
     network = Network()
     assert network.get("down", "removed", "own").reply == b"own"
-    assert not network.core.server_selector.foreign.gone
+    assert not network.core.topology.sightings.found
 
 
 @pytest.mark.parametrize("kinds", orders("down removed own", "down leaderless own", "other leaderless own"))
@@ -142,10 +185,11 @@ def test_a_node_that_names_a_former_leader_hides_no_other_server(kinds):
     assert Network().get(*kinds).reply == b"own"
 
 
-@pytest.mark.parametrize("kinds", orders("other down down", "other other other"))
+@pytest.mark.parametrize("kinds", orders("restored down down", "restored restored restored"))
 def test_a_cluster_is_not_left_while_another_shard_has_a_node(kinds):
     network = Network([CACHE_ROW])
     assert isinstance(network.get(*kinds, cache="own").error, NotApplied)
     assert len(network.links) < 100, "it must back off"
-    assert network.get(*kinds).reply == b"other"
-    assert Network([CACHE_ROW]).get(*kinds).reply == b"other"
+    assert network.get(*kinds).reply == b"restored"
+    assert Network([CACHE_ROW]).get(*kinds).reply == b"restored"
+    assert isinstance(Network([CACHE_ROW]).get("other", "other", "other").error, NotApplied)

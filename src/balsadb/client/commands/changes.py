@@ -8,8 +8,10 @@ from typing import Any, Generic, NamedTuple
 
 from balsadb.client.commands.methods import Method, Scan
 from balsadb.client.front import Text
-from balsadb.client.protocol.encoding import ClusterPin, Kind, Word, command, to_bytes, to_python
+from balsadb.client.protocol.encoding import Kind, Word, command, to_bytes, to_python
+from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import Operation, Wait
+from balsadb.client.protocol.revisions import Revisions
 
 
 class Change(NamedTuple, Generic[Text]):
@@ -33,10 +35,14 @@ def _read(reply: Any) -> tuple[int, Iterable[Any]]:
 class Changes(Generic[Text]):
     """The Clerk's methods for watching keys."""
 
+    _revisions: Revisions
+
     @Method
     def revision(self) -> Operation[int]:
         """Return the current revision, for `watch`. Later reads include all changes up to it."""
-        return Operation(command(Kind.READ, b"CHANGES", b"", b"$"), lambda reply: _read(reply)[0])
+        pin = Pin(is_fixed=False)
+        asking = command(Kind.READ, b"CHANGES", b"", b"$")
+        return Operation(asking, lambda reply: self._revisions.note(reply[0], pin)).pinned(pin)
 
     @Scan
     def watch(
@@ -44,20 +50,28 @@ class Changes(Generic[Text]):
     ) -> Callable[[int], Operation[tuple[int, Iterable[Change[Text]]]]]:
         """Iterate forever over the changes to keys that start with `prefix`, after revision `since`.
 
-        Without `since`, only new changes are yielded. The iterator survives server failures without gaps. If
+        Without `since`, only new changes are yielded. The iterator outlasts any outage without gaps. If
         the changes are no longer retained, or the cluster was restored, it raises a `CommandError` with the
         code COMPACTED: get a new `revision`, read the keys again, and watch from there.
         """
-        pin = ClusterPin()
+        pin = Pin(is_fixed=False) if since is None else self._revisions.pin_for(since)
+
+        def read(reply: Any) -> tuple[int, Iterable[Any]]:
+            changes: Iterable[Any]
+            reached, changes = _read(reply)
+            for revision in [*[change.revision for change in changes], reached]:
+                self._revisions.note(revision, pin, is_watched=True)
+            return reached, changes
 
         def part(reached: int) -> Operation[tuple[int, Iterable[Change[Text]]]]:
             behind = reached or since
             if behind is None:
-                return Operation(command(Kind.READ, b"CHANGES", prefix, b"$"), _read)
-            words = [b"CHANGES", b"BLOCK", b"0", to_bytes(prefix), to_bytes(behind)]
-            operation = Operation(command(Kind.READ, *words), _read)
-            operation.wait = Wait(Kind.READ, words, 2, 1000, inf)
-            operation.wait.pin = pin
-            return operation
+                operation = Operation(command(Kind.READ, b"CHANGES", prefix, b"$"), read)
+            else:
+                words = [b"CHANGES", b"BLOCK", b"0", to_bytes(prefix), to_bytes(behind)]
+                operation = Operation(command(Kind.READ, *words), read)
+                operation.wait = Wait(Kind.READ, words, 2, 1000, inf)
+            operation.endurance = inf
+            return operation.pinned(pin)
 
         return part

@@ -13,10 +13,13 @@ from balsadb.client.front import Text
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.revisions import Revisions
 
 
 class Keys(Generic[Text]):
     """Methods for keys of any type."""
+
+    _revisions: Revisions
 
     @Scan
     def scan(
@@ -32,7 +35,7 @@ class Keys(Generic[Text]):
         the code COMPACTED is raised.
         """
         if at is not None:
-            return ScanAt(match, count, at)
+            return ScanAt(match, count, at, self._revisions.pin_for(at))
         return lambda cursor: operations.scan(cursor, match, count)
 
     @Method

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Kind, Word, command, to_bytes
+from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import Operation
 from balsadb.errors import CommandError
 
@@ -29,7 +30,8 @@ Part = tuple[int, Iterable[Any]]
 class ScanAt:
     """The state of one `scan(at=revision)`. Each call returns the next SCAN or CHANGES operation to run."""
 
-    def __init__(self, match: Word | None, count: int, revision: int) -> None:
+    def __init__(self, match: Word | None, count: int, revision: int, pin: Pin) -> None:
+        self._pin = pin
         self._match = match
         self._count = count
         self._prefix = b"" if match is None else _SPECIAL.split(to_bytes(match), maxsplit=1)[0]
@@ -45,6 +47,9 @@ class ScanAt:
 
     def __call__(self, _: int) -> Operation[Part]:
         """Return the scan's next operation: SCAN for a page of keys, or CHANGES to find which changed."""
+        return self._next().pinned(self._pin)
+
+    def _next(self) -> Operation[Part]:
         if self._keys is None:
             part = operations.scan(self._cursor, self._match, self._count)
             return Operation(part.command, lambda reply: self._take_keys(*part.read(reply)))

@@ -12,6 +12,7 @@ call_queue.py       pending calls: which can be sent, and the outcome of each
 session.py          the sequence numbers of writes
 waiting.py          when a blocking command ends
 link.py             one connection, and how long it has been silent
+lineage.py          when a client may change its cluster
 route.py            which shard to talk to
 server_selector.py  which server to try next
 topology.py         what the cores of one process have learned about a cluster

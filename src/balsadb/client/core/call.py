@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any, Final, Protocol, TypeAlias
 
 from balsadb.client.core.session import RENEWALS, Session
@@ -173,6 +174,7 @@ class Call:
         "reason",
         "refusal",
         "reply",
+        "send_by",
         "sequence",
         "serial",
         "session",
@@ -192,6 +194,8 @@ class Call:
         self.kind = kind
         self.deadline = deadline
         """When the call times out."""
+        self.send_by = inf
+        """No attempt is sent after this time."""
         self.owner = owner
         """Opaque data of the frontend, such as a future; None for the core's internal calls."""
         self.then = then

@@ -18,6 +18,7 @@ from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.session import RENEWALS, Session
 from balsadb.client.protocol.encoding import Command, Kind, command
 from balsadb.client.protocol.error_classes import ErrorClass, judge, judge_tagged, may_be_a_refusal
+from balsadb.client.protocol.history import REPLACED, History
 from balsadb.errors import (
     AuthenticationError,
     ClientError,
@@ -56,6 +57,9 @@ class CallQueue:
         """A lower bound on the deadlines of all pending calls."""
         self.busy_until = -inf
         """No call times out before this time, because a server works on the oldest."""
+        self.has_news = False
+        """True if a call has failed unsent since the last tick, which its frontend may not have seen."""
+        self.timeouts = 0
         self.blocked = 0
         """Number of pending calls that may block."""
         self._random = random
@@ -166,6 +170,8 @@ class CallQueue:
 
     def wake_at(self) -> float:
         """Return the latest time at which `tick` must be called; infinity for never."""
+        if self.has_news:
+            return max(self._now, 0.0)
         when = max(self.first_deadline, self.busy_until) if self.count else inf
         session = self.session
         if session is not None and session.id and not (session.renewing or self.closed or self.blocked):
@@ -183,14 +189,17 @@ class CallQueue:
         `in_flight` returns the calls in flight, each with its server's address.
         """
         self._now = now
+        self.has_news = False
         if now >= self.first_deadline and now >= self.busy_until:
             # Time out the calls in flight first: if one is SESSION OPEN, its failure explains why queued
             # writes time out.
             for call, where in list(in_flight()):
                 if not call.done and now >= call.deadline:
+                    self.timeouts += call.then is None
                     self.fail(call, self._unanswered(call, _too_late(call, where)))
             for call in self.queued():
                 if not call.done and now >= call.deadline:
+                    self.timeouts += call.then is None
                     self.fail(call, self._gave_up(call))
             self._drop_ended()
             open_calls = [*self.queued(), *(call for call, _ in in_flight() if not call.done)]
@@ -322,6 +331,20 @@ class CallQueue:
             held.popleft()
             if not call.done:
                 calls.append(call)
+
+    def may_send(self, call: Call, history: History | None) -> bool:
+        """Tell whether a call may go to a server of `history` now. If not, fail it."""
+        pin = call.command.pin
+        if call.send_by < self._now:
+            self.fail(call, self._gave_up(call, "its client has closed the connection"))
+        elif pin is not None and pin.is_broken:
+            call.refusal = REPLACED.encode()
+            may_have_run = call.is_open and call.command.kind is not Kind.READ
+            self.fail(call, self._unanswered(call, REPLACED) if may_have_run else CommandError(REPLACED))
+        elif pin is not None:
+            pin.history = history
+        self.has_news |= call.done
+        return not call.done
 
     def succeed(self, call: Call, reply: Any) -> None:
         """Complete a call with its successful reply."""

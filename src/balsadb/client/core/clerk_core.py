@@ -56,7 +56,7 @@ from balsadb.client.core.lane_queue import LaneQueue
 from balsadb.client.core.link import Link
 from balsadb.client.core.route import WRONG_CLUSTER, WRONG_SHARD, Route
 from balsadb.client.core.server_selector import ServerSelector
-from balsadb.client.core.topology import Topology
+from balsadb.client.core.topology import DOWN_SECONDS, Topology
 from balsadb.client.core.waiting import INTERRUPT, NULLS
 from balsadb.client.protocol.encoding import Command, Kind, encode
 from balsadb.client.protocol.error_classes import ErrorClass, judge
@@ -120,6 +120,8 @@ class ClerkCore:
 
         A refusal takes that time back, since the node has not worked on the call.
         """
+        self.has_breaker = False
+        """If set, calls fail at once while the shard is known to be down."""
         self.was_shut_out = False
         """True if the servers rejected the handshake, and none has accepted it since."""
         logins = [] if credentials is None else [credentials.encoded()]
@@ -316,13 +318,14 @@ class ClerkCore:
         link.is_gone = True
         if not link.heard:
             self._closed_by = None  # its server may be down
-        self.server_selector.not_reached(link.address, reason, lasting)
+        self.server_selector.not_reached(link.address, reason, lasting, now)
         if link is self._current:
             self._move_on(link.address)
         if not self.server_selector.is_out_of_reach():
             return
         fail_fast = self.options.fail_fast
-        if self._shut_out:
+        # A few servers that reject the login may be of another cluster.
+        if self._shut_out and (fail_fast or not self.topology.is_minority(frozenset(self._shut_out))):
             self.call_queue.shut_out(next(iter(self._shut_out.values())))
             self._shut_out.clear()
             self.was_shut_out = True
@@ -332,7 +335,9 @@ class ClerkCore:
             return
         elif fail_fast:
             self.call_queue.give_up()
-        elif self._has_heard or not self.server_selector.is_out_of_reach(lasting=True):
+        elif (
+            self._has_heard or self.topology.members or not self.server_selector.is_out_of_reach(lasting=True)
+        ):
             return
         else:
             self.call_queue.give_up(endless=False)
@@ -356,13 +361,20 @@ class ClerkCore:
                 self._not_let_in(link, greeting, reply)
                 return
             link.is_anonymous = error_class is ErrorClass.NOT_LOGGED_IN
+            if link.is_anonymous and self.route.doubt_lock(link.address, self.topology):
+                self._not_let_in(link, greeting, ErrorReply(b"ELSEWHERE it demands a password"))
         elif greeting == ASK_FOR_TAG:
-            tag, members, link.user, shards = read_hello(self._decoded(reply))
+            hello = read_hello(self._decoded(reply))
+            tag = hello[0]
+            link.user = hello[2]
             link.tag = tag + b" " if isinstance(tag, bytes) else b""
             # A subscribed connection can't ask for the members later.
-            shard = self.route.take_greeting(link.address, members, shards, self.topology, self.listening)
+            shard = self.route.take_greeting(link.address, hello, self.topology, self.listening, self._now)
             if shard is None or (not self._change_shard() and shard is not self.topology):
                 self._not_let_in(link, greeting, WRONG_CLUSTER if shard is None else WRONG_SHARD)
+            else:
+                link.history = shard.history
+                shard.locked = shard.locked if self._handshake.logins else frozenset()
         elif greeting == ASK_FOR_HEARTBEATS:
             text = self._decoded(reply)
             link.heartbeat = text if isinstance(text, bytes) else b""
@@ -671,6 +683,9 @@ class ClerkCore:
                 self.server_selector.fell_silent(link.address, now)
                 self._ended(link, f"no answer within {seconds:g} s", closed=False)
         self.call_queue.tick(now, self._in_flight)
+        if self.has_breaker and self.call_queue.timeouts:
+            self.call_queue.timeouts = 0
+            self.topology.down_until = now + DOWN_SECONDS
 
     def _in_flight(self) -> list[tuple[Call, str]]:
         """Return the calls that were sent, each with its server."""
@@ -694,6 +709,10 @@ class ClerkCore:
     def _send_waiting(self, now: float) -> None:
         if (self._current is None and self._change_shard()) or self.topology.members is not self._members:
             self._follow_topology()
+        if self.has_breaker and now < self.topology.down_until and not self.listening:
+            self.call_queue.give_up("the cluster is down, and circuit_breaker fails calls until it is back")
+            self.call_queue.has_news = True
+            return
         link = self._current
         if link is not None and link.is_open and not link.sent:
             self._reconsider(link)
@@ -702,8 +721,6 @@ class ClerkCore:
             if now < self.server_selector.paused_until or self._draining is not None:
                 return
             link = self._current = self._link_to(self.server_selector.choose(now))
-        if self.call_queue.blocked:
-            self.route.check_pins(self.topology)
         if not link.is_open or self.call_queue.is_empty:
             return
         parts: list[bytes] = []
@@ -719,6 +736,8 @@ class ClerkCore:
             parts.append(ASK_FOR_TAG if link.tag else ASK_FOR_MEMBERS)
             link.sent.append(None)
         for call in calls:
+            if (call.command.pin or call.send_by < now) and not self.call_queue.may_send(call, link.history):
+                continue
             self.retries += call.first_sent != 0
             parts.append(link.send(call, now))
         if parts:
@@ -799,6 +818,9 @@ class ClerkCore:
 
     def _follow_topology(self) -> None:
         """Take over the latest member list, and start connecting to a new leader in the background."""
+        for old in list(self._links.values()):
+            if old.history is not None and old.history.is_over:
+                self._discard(old, "the cluster was restored or replaced")
         self._change_shard()
         members = self._members = self.topology.members
         if not members:

@@ -9,6 +9,7 @@ from typing import Final
 from balsadb.client.core.call import Address, Before, Call, ClerkOptions
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.protocol.encoding import Kind
+from balsadb.client.protocol.history import History
 from balsadb.kv.protocol.reply import Reply
 from balsadb.resp.decode import ReplyParser
 from balsadb.resp.frames import ReplyFramer
@@ -38,6 +39,7 @@ class Link:
         "heard",
         "heard_at",
         "heartbeat",
+        "history",
         "is_anonymous",
         "is_gone",
         "is_open",
@@ -73,6 +75,8 @@ class Link:
         """The log index at which the connection's user was created, if the server has said it."""
         self.heartbeat = b""
         """The text of the server's heartbeats on this connection; empty if it sends none."""
+        self.history: History | None = None
+        """The history of the server, once the handshake has shown it."""
         self.heard = False
         """True once any bytes were received on this connection."""
         self.lost = ""

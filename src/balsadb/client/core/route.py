@@ -7,19 +7,17 @@ from typing import Any, Final
 
 from balsadb.client.core.call import Address, Call
 from balsadb.client.core.call_queue import CallQueue
-from balsadb.client.core.foreign_servers import FOREIGN, OTHER_SHARD
+from balsadb.client.core.lineage import FOREIGN, OTHER_SHARD, Origin, read_origin
 from balsadb.client.core.server_selector import ServerSelector
 from balsadb.client.core.session import Session
 from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.handshake import Handshake, read_hello
-from balsadb.errors import CommandError
 from balsadb.kv.protocol.reply import ErrorReply
 
 WRONG_SHARD: Final = ErrorReply(OTHER_SHARD.encode())
 WRONG_CLUSTER: Final = ErrorReply(FOREIGN.encode())
 _WRONG_LOGIN: Final = ErrorReply(b"ELSEWHERE it has rejected the password")
 _REMOVED: Final = b"was removed from this cluster"
-_REPLACED: Final = "COMPACTED the cluster was restored or replaced: read the keys, and take a new revision"
 
 
 class Route:
@@ -70,24 +68,45 @@ class Route:
         return wanted
 
     def take_greeting(
-        self, address: Address, members: object, shards: object, current: Topology, refresh: bool
+        self, address: Address, hello: list[Any], current: Topology, refresh: bool, now: float
     ) -> Topology | None:
         """Learn from a handshake, and return its server's shard; None if that is refused as foreign."""
-        selector, directory = self._selector, current.directory
-        if directory.is_foreign(shards):
-            elsewhere = directory.members_outside(current) if self._calls.options.discover else []
-            if not selector.foreign.admit(address, selector.servers, elsewhere):
+        _, members, _, shards, lineage = hello
+        directory = current.directory
+        origin = read_origin(shards, lineage)
+        if origin is not None and directory.is_foreign(origin):
+            if not self._may_move_to(address, origin, current, now):
                 return None
-            if isinstance(shards, list) and shards[:1] == [b""]:
-                return None  # its cluster is still forming, and would get its id unnoticed
-        else:
-            selector.foreign.note_own(address)
-        return directory.take_hello(members, shards, current, refresh)
+            directory.move_to(origin)
+        self._selector.to_check = []
+        current.sightings.note_own(address, now)
+        shard = directory.take_hello(members, shards, current, refresh)
+        if origin is not None:
+            directory.note_id(origin)
+        return shard
+
+    def _may_move_to(self, address: Address, origin: Origin, current: Topology, now: float) -> bool:
+        directory = current.directory
+        discovers = self._calls.options.discover
+        is_one_shard = origin.family == directory.cluster_id
+        cluster = origin.id if is_one_shard else origin.family
+        current.sightings.note_foreign(address, cluster, now)
+        if not cluster or (is_one_shard and directory.find(origin.shard) is not current):
+            return False  # its cluster is still forming, or the decision is that of another shard's clients
+        is_descendant = directory.is_descendant(origin)
+        if current.sightings.obstacles(self._selector.servers, cluster, is_descendant):
+            return False
+        others = [] if is_one_shard else directory.members_outside(current)
+        others = [*current.members, *others] if discovers else []
+        obstacles = current.sightings.obstacles(others, cluster, is_descendant)
+        if address not in obstacles:
+            self._selector.to_check = obstacles
+        return not obstacles
 
     def take_refusal(self, address: Address, text: bytes, current: Topology) -> None:
         """Learn from a node's error that says to try another one."""
         if _REMOVED in text:  # after a recovery, such a node still has the old cluster id
-            self._selector.foreign.note_gone(address, is_removed=True)
+            current.sightings.note_removed(address)
         current.directory.take_refusal(text)
 
     def doubt_login(self, call: Call, error: ErrorReply) -> ErrorReply:
@@ -100,17 +119,20 @@ class Route:
         call.losses += 1
         return _WRONG_LOGIN
 
-    def check_pins(self, current: Topology) -> None:
-        """Fail the queued calls that are pinned to another cluster than the present one."""
-        cluster_id = current.directory.cluster_id
-        for call in self._calls.queued():
-            if (pin := call.command.pin) is not None and not call.done:
-                pin.cluster_id = pin.cluster_id or cluster_id
-                if pin.cluster_id != cluster_id:
-                    self._calls.fail(call, CommandError(_REPLACED))
+    def doubt_lock(self, address: Address, current: Topology) -> bool:
+        """Tell whether a server that demands a login may be foreign, since this cluster has needed none."""
+        if current.locked is not None:
+            locked = current.locked | {address}
+            current.locked = locked if current.is_minority(locked) else None
+        return current.locked is not None
 
     def take_members(self, reply: Any, has_tag: bool, current: Topology, is_current: bool) -> None:
         """Learn from the reply to a core's own query. An older connection may belong to another shard."""
-        _, members, _, shards = read_hello(reply) if has_tag else [None, reply, None, None]
+        _, members, _, shards, lineage = read_hello(reply) if has_tag else [None, reply, None, None, None]
+        origin = read_origin(shards, lineage)
+        if origin is not None and current.directory.is_foreign(origin):
+            return
         if shards is not None or is_current or current is current.directory.root:
             current.directory.take_hello(members, shards, current, True)
+        if origin is not None:
+            current.directory.note_id(origin)

@@ -85,6 +85,10 @@ class Router(Lane):
         """Return the lane on which the largest reply has arrived in part."""
         return max(self._lanes(), key=_arriving_bytes) if self._others else self
 
+    def down_shards(self, now: float) -> list[tuple[Topology, int]]:
+        """Return the shards whose circuit breaker is open, each with one of its slots."""
+        return [(lane.topology, lane.route.slot) for lane in self._lanes() if now < lane.topology.down_until]
+
     def _lanes(self) -> list[Lane]:
         return [self, *self._others]
 
@@ -285,6 +289,7 @@ class Router(Lane):
                 lane.pause(self._paused_at)
         lane.restate(handshake)
         lane.extension = self.extension
+        lane.has_breaker = self.has_breaker
         return lane
 
 

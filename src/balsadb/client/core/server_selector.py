@@ -13,7 +13,7 @@ from math import inf
 from typing import Final
 
 from balsadb.client.core.call import Address, ClerkOptions, Random
-from balsadb.client.core.foreign_servers import FOREIGN, OTHER_SHARD, ForeignServers
+from balsadb.client.core.lineage import FOREIGN, OTHER_SHARD
 from balsadb.client.core.topology import Topology
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
@@ -62,7 +62,8 @@ class ServerSelector:
         self._answering: set[Address] = set()  # servers that have replied, even if only with an error
         # Servers that failed to connect since the last successful connection.
         self._tried: set[Address] = set()
-        self.foreign = ForeignServers()
+        self.to_check: list[Address] = []
+        """Servers of other shards to try next, since one of them may show that the cluster still exists."""
         self._topology = topology
         self._silences = 0  # failures since `succeeded` in which a server did not answer
         self._failures = 0  # failed attempts on any server since `succeeded`; determines the backoff
@@ -75,7 +76,7 @@ class ServerSelector:
             self.candidate = address
         elif address in servers:
             self.candidate = servers[(servers.index(address) + 1) % len(servers)]
-        elif self.foreign.to_check:
+        elif self.to_check:
             return  # the other shards' servers are tried without a backoff between them
         self._failures += 1
         rounds, rest = divmod(self._failures, len(servers))
@@ -94,8 +95,8 @@ class ServerSelector:
 
     def choose(self, now: float) -> Address:
         """Return the server to connect to. Those found silent come last, until all have failed in turn."""
-        if self.foreign.to_check:
-            return self.foreign.to_check.pop()
+        if self.to_check:
+            return self.to_check.pop()
         guide, self._guide = self._guide, None
         if guide is not None:
             return guide
@@ -146,20 +147,20 @@ class ServerSelector:
     def succeeded(self) -> None:
         """Reset the backoff, because a command got a final reply."""
         self._failures = self._silences = 0
-        if self.foreign.found:
-            self.foreign.found.clear()
+        if self._topology.sightings.found:
+            self._topology.sightings.found.clear()
         if self._answering:
             self._answering.clear()
             self._unreachable.clear()
             self._tried.clear()
             self._topology.is_failing = False
 
-    def not_reached(self, address: Address, reason: str, lasting: bool) -> None:
+    def not_reached(self, address: Address, reason: str, lasting: bool, now: float) -> None:
         """Record a failure to connect. `lasting` marks one likely to persist, such as a wrong port."""
         self._unreachable[address] = Failure(reason, lasting)
         self._answering.discard(address)
-        if reason != OTHER_SHARD:
-            self.foreign.note_gone(address)
+        if reason not in (OTHER_SHARD, FOREIGN):
+            self._topology.sightings.note_gone(address, now)
         if reason == FOREIGN:
             self._tried.discard(address)  # the next round may use it, so no call may fail fast
         else:
@@ -169,7 +170,6 @@ class ServerSelector:
         """Record a successful connection to a server."""
         self._topology.reached(address)
         self._unreachable.pop(address, None)
-        self.foreign.gone.discard(address)
         self._tried.clear()
 
     def heard(self, address: Address) -> None:

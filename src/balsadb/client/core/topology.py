@@ -10,17 +10,21 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final, NamedTuple
 
 from balsadb.client.core.call import Address
+from balsadb.client.core.lineage import Origin, Sightings
+from balsadb.client.protocol.history import History
 from balsadb.kv.protocol.hash_slots import SLOTS
 
 MEMBERS_MAX: Final = 64
 """A member list longer than this is ignored as implausible."""
 AVOID_SECONDS: Final = 10.0
 """How long a silent server is tried last, unless a handshake with it succeeds."""
+DOWN_SECONDS: Final = 15.0
+"""How long a circuit breaker stays open, unless a probe closes it or keeps it open."""
 SHARDS_MAX: Final = 1_024
 _DIGITS_MAX: Final = 19
 _ELSEWHERE: Final = re.compile(rb"ELSEWHERE database (\d{1,2}) is in shard (\S+) at (\S*);")
@@ -44,6 +48,24 @@ class Topology:
         """True if a connection has tried all members in vain, since a command last got a final reply."""
         self.silent: dict[Address, float] = {}
         """When each server was last found silent. Replaced, never modified."""
+        self.history = History()
+        self.sightings = Sightings()
+        self.locked: frozenset[Address] | None = None
+        """The members that demand a login, of a cluster that is known to need none; else None."""
+        self.down_until = -inf
+        """Until this time, the calls of clients with a circuit breaker fail at once."""
+
+    def is_minority(self, addresses: frozenset[Address]) -> bool:
+        """Tell whether these are the addresses of too few members to speak for the shard."""
+        return addresses.issubset(self.members) and 2 * len(addresses) <= len(self.members)
+
+    def end_history(self) -> None:
+        """Note that another log has taken the place of this shard's."""
+        self.history.is_over = True
+        self.history = History()
+        self.sightings = Sightings()
+        self.members = []
+        self.hints = b""
 
     def learn(self, reply: object) -> None:
         """Take the members from a reply to CLUSTER SLOTS. Any other reply is ignored."""
@@ -116,6 +138,8 @@ class Directory:
         self._dividing: set[int] = set()
         self.spreads: dict[int, Spread] = {}
         """The spread databases. Replaced, never modified."""
+        self.log: Callable[[str], object] = lambda message: None
+        """Reports a change of the cluster."""
 
     def owner(self, database: int, slot: int = 0) -> Topology:
         """Return the shard of a database, or of that slot of it."""
@@ -138,9 +162,39 @@ class Directory:
             one for shard in list(self._shards.values()) if shard is not topology for one in shard.members
         ]
 
-    def is_foreign(self, shards: object) -> bool:
-        """Tell whether a reply to CLERK HELLO has another cluster id than the known one, or an empty one."""
-        return bool(self.cluster_id) and isinstance(shards, list) and shards[:1] != [self.cluster_id]
+    def is_foreign(self, origin: Origin) -> bool:
+        """Tell whether a node is of another cluster than the known one, or of another history of a shard."""
+        if origin.family != self.cluster_id:
+            return bool(self.cluster_id)
+        known = self.find(origin.shard).history.id
+        return bool(known and origin.id) and origin.id != known
+
+    def is_descendant(self, origin: Origin) -> bool:
+        """Tell whether a foreign node was restored or recovered from this cluster."""
+        if origin.family == self.cluster_id:
+            return self.find(origin.shard).history.id in origin.ancestors
+        return not origin.ancestors.isdisjoint([self.cluster_id, *self._ids()])
+
+    def move_to(self, origin: Origin) -> None:
+        """Accept a foreign node: leave the history of its shard, or of all shards."""
+        reason = "answers at every known address"
+        if self.is_descendant(origin):
+            reason = "was restored or recovered from it"
+        is_one_shard = origin.family == self.cluster_id
+        shards = [self.find(origin.shard)] if is_one_shard else list(self._shards.values())
+        old = shards[0].history.id if is_one_shard else self.cluster_id
+        for shard in shards:
+            shard.end_history()
+        new = origin.id or origin.family
+        self.log(f"this client has left cluster {_shown(old)} for cluster {_shown(new)}, which {reason}")
+
+    def note_id(self, origin: Origin) -> None:
+        """Learn the id of an own node's shard. A node that is just being split off has its parent's."""
+        if origin.family and origin.id and origin.id not in self._ids():
+            self.find(origin.shard).history.id = origin.id
+
+    def _ids(self) -> list[bytes]:
+        return [shard.history.id for shard in list(self._shards.values()) if shard.history.id]
 
     def take_hello(self, members: object, shards: object, asked: Topology, refresh: bool) -> Topology:
         """Learn from the reply to CLERK HELLO, and return the shard of its sender, usually `asked`.
@@ -152,7 +206,7 @@ class Directory:
                 if family != self.cluster_id:  # the first contact, or the cluster was restored from a backup
                     self.cluster_id, self._shards, self._dividing = family, {own: self.root}, set()
                     self._set_owners({})
-                asked = self._find(own)
+                asked = self.find(own)
                 for row in rows:
                     match row:
                         case [bytes(key), list(databases), bytes(hints), int(first), int(divides)]:
@@ -170,7 +224,8 @@ class Directory:
             self._take_shard(found[2], [int(found[1])], found[3])
         return text.startswith(b"ELSEWHERE ")
 
-    def _find(self, key: bytes) -> Topology:
+    def find(self, key: bytes) -> Topology:
+        """Return the shard with a key."""
         return self._shards.get(key) or self._shards.setdefault(key, self.root.make_sibling())
 
     def _take_shard(
@@ -179,7 +234,7 @@ class Directory:
         number = key.rpartition(b"@")[2]
         if not number.isdigit() or len(number) > _DIGITS_MAX or len(self._shards) > SHARDS_MAX:
             return
-        shard, born, owners = self._find(key), int(number), self._owners
+        shard, born, owners = self.find(key), int(number), self._owners
         if hints is not None:
             shard.take_hints(hints)
         named = [(one, first) for one in databases if isinstance(one, int)]
@@ -205,6 +260,10 @@ class Directory:
     def _stir(self, shards: list[Topology]) -> None:
         for topology in [self.root, *shards]:
             topology.members = topology.members.copy()  # which makes its cores look up their shard
+
+
+def _shown(id: bytes) -> str:
+    return repr(id[:64])[2:-1]
 
 
 def _read_addresses(text: bytes) -> list[Address]:

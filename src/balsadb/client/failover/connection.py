@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.core.waiting import NULLS
+from balsadb.client.failover.outages import Outage, RemoteClient
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import (
     Pending,
@@ -42,6 +43,7 @@ from balsadb.client.failover.state import SUBSCRIBING, ConnectionState, Identity
 from balsadb.client.failover.transaction import OK, TOO_LARGE, Transaction, is_discard
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import CONNECTION_STATE, Command, Kind, unchecked
+from balsadb.client.protocol.history import REPLACED, Pin
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import AuthenticationError, UsageError
 from balsadb.kv.protocol.command_slots import NO_REVISION, NO_SLOT
@@ -62,6 +64,11 @@ _OF_NODES: Final = b"CLERK", b"HEARTBEAT"
 
 class Sharing(Protocol):
     """Connections that serve many clients, one quick command of each at a time."""
+
+    @property
+    def outage(self) -> Outage:
+        """What those clients have met."""
+        ...
 
     def share(self, identity: Identity, command: Command, owner: Any, own: Router) -> Call | None:
         """Submit a command, or return None. `own` is the client's own connection."""
@@ -110,6 +117,8 @@ class FailoverConnection:
         self._owner = owner
         self._identity = state.identity()
         self.replies = Replies(is_of_proxy=sharing is not None)
+        self.remote = None if sharing is None else RemoteClient(sharing.outage, state, self.replies)
+        self._watch_pin = Pin()
         self._now = 0.0
         self._transaction: Transaction | None = None
         self._wrong_passwords = 0
@@ -167,10 +176,15 @@ class FailoverConnection:
         self._now, replies = now, self.replies
         if self._is_sharing and replies.due and isinstance(replies.due[0].call.error, AuthenticationError):
             self.stop_sharing()  # the shared connection's login is stale, which this client's may not be
-        while (pending := replies.take_finished()) is not None:
-            self._finish(pending)
-        if self.queued:
-            self._run_queued(has_more)
+        while True:
+            while (pending := replies.take_finished()) is not None:
+                if self.remote is not None:
+                    self._tell_remote(self.remote, pending, has_more)
+                self._finish(pending)
+            if self.queued:
+                self._run_queued(has_more)
+            if not (replies.due and replies.due[0].call.done):  # a resend has failed at once
+                break
         transaction = self._transaction
         if transaction is not None and transaction.is_unanswered and self.is_idle and not has_more:
             self._dry_run(transaction)
@@ -179,6 +193,8 @@ class FailoverConnection:
         """Note the end of the client's input. As at a node, its commands still run, but none blocks."""
         # The client may be gone, so a late pop would lose its element. A node tries for about as long.
         self._end_waits(now + self.core.options.answer_timeout)
+        if self.remote is not None and self.remote.leave(now):
+            self.drop_queued()
 
     def stop(self) -> None:
         """Like `end`, for a client that still reads. A command that would block ends it without a reply."""
@@ -261,6 +277,20 @@ class FailoverConnection:
 
     # ------------------------------------------------------------------ reads and writes
 
+    def _tell_remote(self, remote: RemoteClient, pending: Pending, has_more: bool) -> None:
+        call = pending.call
+        if remote.resends.writes and call.wait is None:
+            remote.resends.note_wait(remote.active_at, self._now)
+        remote.active_at = self._now
+        if call.error is not None and has_failed(call):
+            remote.note_failed(call)
+            if remote.has_left:
+                self.drop_queued()
+        if self.replies.due or self.queued or has_more:
+            remote.note_answered(call)
+        elif remote.answered and not (call.wait and call.error):
+            remote.answered.clear()
+
     def _finish(self, pending: Pending) -> None:
         call, ready = pending.call, self.replies.ready
         self._is_sharing = False
@@ -332,6 +362,8 @@ class FailoverConnection:
         sharing, identity = self._sharing, self._identity
         if sharing is None or identity is None or command.size > SHARED_BYTES_MAX:
             return None
+        if self.remote is not None and (self.remote.resends.writes or self.remote.has_left):
+            return None
         call = sharing.share(identity, command, self._owner, self.core)
         self._is_sharing = call is not None
         return call
@@ -342,10 +374,20 @@ class FailoverConnection:
             self._caching = b""
         return command
 
-    def _submit(self, command: Command, once: bool = False) -> Call:
+    def _submit(self, command: Command, once: bool = False, timeout: float = 0.0) -> Call:
         core = self.core
-        deadline = self._now + self._timeout + (command.seconds and core.options.first_wait(command))
-        return core.submit(command, deadline, self._owner, True, once)
+        remote = self.remote
+        if (
+            remote is not None
+            and remote.resends.writes
+            and (call := remote.refuse_resend(command, self._now))
+        ):
+            return call
+        seconds = (timeout or self._timeout) + (command.seconds and core.options.first_wait(command))
+        call = core.submit(command, self._now + seconds, self._owner, True, once)
+        if remote is not None and remote.has_left:
+            remote.linger(call, self._now, self._now)
+        return call
 
     def _next_shows(self) -> bool:
         """Tell whether the client gets the reply to the command that is being started."""
@@ -444,10 +486,16 @@ class FailoverConnection:
             mode = name_of(argv[2])
             if mode in (b"ON", b"OFF", b"SKIP"):  # the node only checks the permission
                 then, sent = partial(self._chose_replies, mode), [b"CLIENT", b"REPLY", b"ON"]
-        self._run_alone(self._pending(self._submit(unchecked(_READ, sent))), then)
+        command = unchecked(_READ, sent)
+        if name == b"WATCH" and not self.state.watched:
+            self._watch_pin = command.pin = Pin(is_fixed=False)
+        timeout = 0.0 if self.remote is None else self.remote.timeout_of_set_up(self._timeout, self._now)
+        self._run_alone(self._pending(self._submit(command, timeout=timeout)), then)
 
     def _changed(self, argv: list[bytes], pending: Pending) -> list[bytes]:
         call = pending.call
+        if self.remote is not None and not self.remote.has_left:
+            self.remote.note_set_up(has_failed(call), self._now)
         if has_failed(call):
             self.drop_queued()  # the next commands would run with a state that the client does not expect
         elif call.error is None:
@@ -517,6 +565,10 @@ class FailoverConnection:
             self._run(argv, ASK)  # the node says which limit it exceeds
             return
         command, wait = operation.command, operation.wait
+        if name == b"CHANGES":
+            operation.pinned(Pin())
+        if self.remote is not None and wait is not None:
+            self.remote.is_worker = True
         if name == b"ONCE":  # the client's own, which may block
             command.kind, command.seconds = Kind.WRAPPED, inf
         if wait is not None and (asking := ask_for_ends(wait)) is not None:
@@ -550,6 +602,10 @@ class FailoverConnection:
     def _unblocked(self, pending: Pending) -> list[bytes]:
         if self._waits_end_at == inf and pending.call.error is None and pending.call.reply in NULLS:
             self.drop_queued()  # the client must not take this for its timeout
+            return []
+        if self.remote is not None and has_failed(pending.call) and pending.call.kind is not Kind.WRAPPED:
+            self.remote.expect_resend(self._now)
+            self.drop_queued()  # workers reconnect when the connection closes, and exit at an error reply
             return []
         return pending.reply()
 
@@ -610,6 +666,9 @@ class FailoverConnection:
         if self.replies.reads or (self.replies.due and is_alone):
             return False
         self._transaction, command = None, transaction.whole(argv, self.state.watched)
+        if self.state.watched:
+            self._watch_pin.is_fixed = True
+            command.pin = self._watch_pin
         pending = self._pending(self._submit(command))
         if is_alone:
             self._run_alone(pending, partial(self._executed_alone, transaction, argv))
@@ -627,6 +686,9 @@ class FailoverConnection:
         if refusal := transaction.refusal(call):
             return self._run_singly(transaction, refusal, [argv])
         self._may_begin = call.error is None
+        if call.refusal == REPLACED.encode() and not has_failed(call):
+            call.error = None  # the watched keys may have any value in another history
+            call.reply = b"_\r\n" if self.state.resp3 else b"*-1\r\n"
         if self.state.watched:
             if has_failed(call) or call.before is None:
                 self.core.disconnect("an EXEC has not ended its watches")

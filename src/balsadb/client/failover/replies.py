@@ -17,6 +17,10 @@ IN_FLIGHT_BYTES_MAX: Final = 16 * 1024 * 1024
 """Limits on one client's commands in flight."""
 
 
+class Loading(NotApplied):
+    """A failure that the client gets as -LOADING, which libraries treat as a connection error."""
+
+
 class Pending:
     """A command or transaction that awaits its replies."""
 
@@ -112,7 +116,9 @@ def last_reply(call: Call) -> bytes:
     if error is None:
         reply: bytes = call.reply
         return reply
-    if isinstance(error, (NotApplied, OutcomeUnknown)):
+    if isinstance(error, Loading):
+        text = b"LOADING the cluster is down: %b" % str(error).encode()
+    elif isinstance(error, (NotApplied, OutcomeUnknown)):
         text = (b"CLUSTERDOWN %b" if isinstance(error, NotApplied) else b"UNKNOWN %b") % str(error).encode()
     else:
         text = call.refusal or str(error).encode()

@@ -10,6 +10,7 @@ from enum import Enum
 from typing import Any, Final
 
 from balsadb.client.protocol.command_table import having
+from balsadb.client.protocol.history import Pin
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Status
 
@@ -97,16 +98,6 @@ class Kind(Enum):
     """A write that the program has wrapped in ONCE itself, which is retried as it is."""
 
 
-class ClusterPin:
-    """Ties blocking commands to the cluster of the first one, whose revisions mean nothing in another."""
-
-    __slots__ = ("cluster_id",)
-
-    def __init__(self) -> None:
-        self.cluster_id = b""
-        """Empty until a core knows it."""
-
-
 class Command:
     """One encoded command, or one transaction."""
 
@@ -144,7 +135,7 @@ class Command:
         """For a blocking read, the same read with the shortest timeout."""
         self.older: Command | None = None
         """What to send instead to a node that does not know CLERK; None if that is this command too."""
-        self.pin: ClusterPin | None = None
+        self.pin: Pin | None = None
         self.slot = UNKNOWN_SLOT
         """What the command is routed by in a spread database (`kv.protocol.command_slots`)."""
 

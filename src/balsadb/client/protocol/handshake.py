@@ -39,8 +39,8 @@ class Handshake:
 
 
 def read_hello(reply: Any) -> list[Any]:
-    """Return the tag, the members, the user's number and the shards from a reply to `ASK_FOR_TAG`."""
-    return [*reply, None][:4] if isinstance(reply, list) and len(reply) >= 3 else [None, None, None, None]
+    """Return the tag, members, user's number, shards and lineage from a reply to `ASK_FOR_TAG`."""
+    return [*reply, None, None][:5] if isinstance(reply, list) and len(reply) >= 3 else [None] * 5
 
 
 def is_login(command: bytes) -> bool:

@@ -15,7 +15,6 @@ from balsadb.client.protocol.encoding import (
     READS,
     TIMEOUT_AFTER_BLOCK,
     TIMEOUT_AT,
-    ClusterPin,
     Command,
     Kind,
     classify,
@@ -25,6 +24,7 @@ from balsadb.client.protocol.encoding import (
     to_python,
     unchecked,
 )
+from balsadb.client.protocol.history import Pin
 from balsadb.errors import UsageError
 
 T = TypeVar("T")
@@ -49,7 +49,7 @@ class Wait:
         self._per_second = per_second
         self.seconds = seconds
         """The timeout; infinity to block forever."""
-        self.pin: ClusterPin | None = None
+        self.pin: Pin | None = None
 
     def command(self, words: list[bytes] | None = None) -> Command:
         """Return the command; `words` may replace its arguments, except for the timeout."""
@@ -96,7 +96,7 @@ def _after_block(argv: list[bytes]) -> int:
 class Operation(Generic[T]):
     """A command that is ready to be sent, with the parser for its reply."""
 
-    __slots__ = ("command", "patience", "read", "reply_optional", "wait")
+    __slots__ = ("command", "endurance", "patience", "read", "reply_optional", "wait")
 
     def __init__(self, command: Command, read: Callable[[Any], T], reply_optional: bool = False) -> None:
         self.command = command
@@ -108,6 +108,15 @@ class Operation(Generic[T]):
         """For a blocking command, its `Wait`, whose command the frontend sends on a connection of its own."""
         self.patience = inf
         """A timeout in seconds for this operation alone, used if it is shorter than the Clerk's."""
+        self.endurance = 0.0
+        """For a step of a long wait, the seconds of an outage that it outlasts whatever the timeout."""
+
+    def pinned(self, pin: Pin) -> Operation[T]:
+        """Tie this operation to a history, and return it."""
+        self.command.pin = pin
+        if self.wait is not None:
+            self.wait.pin = pin
+        return self
 
     def at_once(self) -> Operation[T]:
         """Return a non-blocking version of this operation."""

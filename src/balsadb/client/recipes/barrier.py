@@ -16,6 +16,7 @@ from balsadb.client.recipes.steps import (
     InSteps,
     Recipe,
     Steps,
+    enduring,
     interruptible,
     key,
     listen,
@@ -77,7 +78,7 @@ class Barrier(Recipe[AnyClerk]):
         ttl = self._ttl_ms / 1000
         while True:
             ends_at = time.monotonic() + ttl
-            number: int = yield run(_ARRIVE, self._keys, id, self._ttl_ms, self.parties)
+            number: int = yield enduring(run(_ARRIVE, self._keys, id, self._ttl_ms, self.parties), end)
             if number >= 0:
                 return number
             left = end - time.monotonic()
@@ -85,4 +86,4 @@ class Barrier(Recipe[AnyClerk]):
             # may have just opened, so loop again instead of raising.
             if left <= 0 and (yield leave):
                 raise TimeoutError(f"fewer than {self.parties} were at the barrier {self._name!r} in time")
-            yield from listen(self._keys[2], min(left, until_renewal(ends_at, ttl)))
+            yield from listen(self._keys[2], min(left, until_renewal(ends_at, ttl)), end)

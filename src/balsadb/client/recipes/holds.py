@@ -9,17 +9,31 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, Self
 from weakref import WeakKeyDictionary, WeakSet
 
+from balsadb.client.protocol.history import Pin
+
 _NUMBERS: Final = itertools.count()
 
 
 class Hold:
     """One acquisition of a lock, semaphore or election: its fencing token, and when its lease ends."""
 
-    __slots__ = ("__weakref__", "caller", "ends_at", "id", "is_lost", "number", "process", "stop", "token")
+    __slots__ = (
+        "__weakref__",
+        "caller",
+        "ends_at",
+        "id",
+        "is_lost",
+        "number",
+        "pin",
+        "process",
+        "stop",
+        "token",
+    )
 
     def __init__(self, id: str, ends_at: float, caller: object) -> None:
         self.id = id
         self.token = 0
+        self.pin = Pin(is_fixed=False)
         self.ends_at = ends_at
         """When the lease expires by the local clock, never later than on the servers."""
         self.is_lost = False
@@ -35,7 +49,7 @@ class Hold:
     @property
     def is_sure(self) -> bool:
         """Tell whether the lease is certainly still valid."""
-        return not self.is_lost and time.monotonic() < self.ends_at
+        return not (self.is_lost or self.pin.is_broken) and time.monotonic() < self.ends_at
 
 
 class Block(NamedTuple):

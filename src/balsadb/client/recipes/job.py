@@ -11,9 +11,19 @@ from weakref import ref
 
 from balsadb.client.front import Text
 from balsadb.client.protocol.encoding import to_text
+from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import Operation, ask
 from balsadb.client.recipes.renewal import is_short, renew
-from balsadb.client.recipes.steps import EXEMPT, NOW, AnyClerk, InSteps, Managed, Steps, milliseconds
+from balsadb.client.recipes.steps import (
+    EXEMPT,
+    NOW,
+    AnyClerk,
+    InSteps,
+    Managed,
+    Steps,
+    milliseconds,
+    under_lease,
+)
 from balsadb.errors import ClientError, LeaseLost, NotApplied, OutcomeUnknown, UsageError
 
 T = TypeVar("T")
@@ -75,9 +85,13 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
     raises or has called `ack` or `retry`.
     """
 
-    def __init__(self, queue: Source, ends_at: float, id: str, attempt: int, value: Text) -> None:
+    def __init__(
+        self, queue: Source, ends_at: float, id: str, attempt: int, value: Text, pin: Pin | None = None
+    ) -> None:
         super().__init__(queue._clerk)
         self._queue = queue
+        self._pin = pin or Pin()
+        self._pin.is_fixed = True
         self._stop: Callable[[], object] = lambda: None
         """Stops the background renewal."""
         self._blocks = 0
@@ -109,7 +123,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         self._check_open()
         self._possible_acks += 1
         try:
-            reply = yield self._asking(int, "ack")
+            reply = yield from under_lease(self._asking(int, "ack"))
         except NotApplied:
             self._possible_acks -= 1
             raise
@@ -133,7 +147,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         if self._outcome != _PUT_BACK:
             self._check_open()
         self._stop()
-        reply = yield self._asking(int, "retry", delay_ms)
+        reply = yield from under_lease(self._asking(int, "retry", delay_ms))
         if self._outcome != _PUT_BACK:
             self._check(reply)
             self._outcome = _PUT_BACK
@@ -148,7 +162,8 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         ends_at = time.monotonic() + duration_ms / 1000
         if may_shorten:
             self.ends_at = min(self.ends_at, ends_at)
-        self._check((yield self._asking(int, "extend" if may_shorten else "renew", duration_ms)))
+        hiding = self._asking(int, "extend" if may_shorten else "renew", duration_ms)
+        self._check((yield from under_lease(hiding)))
         self.ends_at = max(self.ends_at, ends_at)
 
     def _refresh(self) -> Steps[bool]:
@@ -160,7 +175,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
                     yield from self._hide(visibility_ms, may_shorten=False)
                 except LeaseLost:
                     return False
-        return True
+        return not self._pin.is_broken
 
     def _enter(self) -> Steps[None]:
         """Keep renewing the job's visibility timeout while the `with` block runs."""
@@ -187,7 +202,8 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
 
     def _asking(self, read: Callable[[Any], T], action: str, duration_ms: int = 0) -> Operation[T]:
         keys = self._queue._keys
-        return ask(read, b"EVAL", _SETTLE, len(keys), *keys, self.id, self.attempt, action, duration_ms)
+        asking = ask(read, b"EVAL", _SETTLE, len(keys), *keys, self.id, self.attempt, action, duration_ms)
+        return asking.pinned(self._pin)
 
     def _check(self, reply: int) -> None:
         """Raise the error for a reply that refuses a change. It may reveal how an earlier call has ended."""

@@ -27,15 +27,16 @@ from balsadb.client.recipes.steps import (
     InSteps,
     Managed,
     Steps,
+    enduring,
     interruptible,
     key,
     message,
     milliseconds,
-    only,
     run,
+    under_lease,
     until,
 )
-from balsadb.errors import ClientError, LeaseLost, UsageError
+from balsadb.errors import ClientError, LeaseLost, SessionExpired, UsageError
 
 _ACQUIRE: Final = """
 -- KEYS: a hash of the lease holders, a list of released leases, and a flag that says that clients wait.
@@ -142,13 +143,19 @@ class LeasedSlots(Managed[AnyClerk]):
         late_grants = 0
         while True:
             hold = Hold(id, time.monotonic() + ttl, caller)
-            hold.token, wait_ms = yield run(script, self._keys, id, self._ttl_ms, self._count, given_back)
+            asking = run(script, self._keys, id, self._ttl_ms, self._count, given_back)
+            try:
+                hold.token, wait_ms = yield enduring(asking.pinned(hold.pin), end)
+            except SessionExpired:
+                given_back = id  # it may have been granted
+                continue
+            hold.pin.is_fixed = True
             script = EXEMPT + _ACQUIRE  # a client that already waits needs no room
             left = end - time.monotonic()
             if not hold.token:
                 if left <= 0:
                     return False
-                given_back = (yield message(self._keys[1], min(left, wait_ms / 1000))) or ""
+                given_back = (yield from message(self._keys[1], min(left, wait_ms / 1000), end)) or ""
                 continue
             if not is_short(hold.ends_at, ttl):
                 break
@@ -161,7 +168,7 @@ class LeasedSlots(Managed[AnyClerk]):
                 return False
             given_back = id  # exchanges the lease for a whole one
         if self._renews:
-            hold.stop = self._clerk._follow_aside(_keep(ref(hold), self._extension(id), ttl, self._on_lost))
+            hold.stop = self._clerk._follow_aside(_keep(ref(hold), self._extension(hold), ttl, self._on_lost))
         self._holds.add(hold, begins_block)
         return True
 
@@ -179,8 +186,8 @@ class LeasedSlots(Managed[AnyClerk]):
 
     def _give_back(self, hold: Hold) -> Steps[None]:
         hold.stop()
-        give_back = run(_RELEASE, self._keys, hold.id)
-        if not (yield from interruptible(only(give_back), give_back)):
+        give_back = run(_RELEASE, self._keys, hold.id).pinned(hold.pin)
+        if not (yield from interruptible(under_lease(give_back), give_back)):
             raise self._lost()
 
     @InSteps
@@ -195,7 +202,7 @@ class LeasedSlots(Managed[AnyClerk]):
         hold = self._hold(caller)
         ttl_ms = self._ttl_ms if ttl is None else milliseconds("ttl", ttl)
         asked_at = time.monotonic()
-        if not (hold.is_lost or (yield self._extension(hold.id, ttl_ms))):
+        if not (hold.is_lost or (yield from under_lease(self._extension(hold, ttl_ms)))):
             hold.is_lost = True
         if hold.is_lost:
             raise self._lost()
@@ -244,10 +251,10 @@ class LeasedSlots(Managed[AnyClerk]):
     def _new_id(self) -> str:
         return os.urandom(16).hex()
 
-    def _extension(self, id: str, ttl_ms: int | None = None) -> Operation[bool]:
+    def _extension(self, hold: Hold, ttl_ms: int | None = None) -> Operation[bool]:
         """Return an operation that extends a lease (never shortens it), and returns False if it expired."""
-        words = self._keys[0], self._ttl_ms if ttl_ms is None else ttl_ms, id
-        return ask(lambda reply: reply[0] >= 0, b"EVAL", _EXTEND, 1, *words)
+        words = self._keys[0], self._ttl_ms if ttl_ms is None else ttl_ms, hold.id
+        return ask(lambda reply: reply[0] >= 0, b"EVAL", _EXTEND, 1, *words).pinned(hold.pin)
 
     def _hold(self, caller: object) -> Hold:
         if (hold := self._holds.find(caller)) is None:

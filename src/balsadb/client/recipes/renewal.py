@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from balsadb.client.protocol.operations import Operation
-from balsadb.client.recipes.steps import Steps
-from balsadb.errors import ClientError
+from balsadb.client.recipes.steps import Steps, under_lease
+from balsadb.errors import ClientError, LeaseLost
 
 RETRY_MIN: Final = 0.001
 RETRY_MAX: Final = 1.0
@@ -51,8 +51,10 @@ def renew(
         if not outlasts:
             extension.patience = lease.ends_at - asked_at
         try:
-            if extension.patience <= 0 or not (yield extension):
+            if extension.patience <= 0 or not (yield from under_lease(extension)):
                 return True
+        except LeaseLost:
+            return True
         except ClientError:
             has_failed = True
         else:

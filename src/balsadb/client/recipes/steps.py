@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, T
 from balsadb.client.commands.conversions import Value
 from balsadb.client.protocol.encoding import Word, to_bytes
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
-from balsadb.errors import ClientError, UsageError
+from balsadb.errors import ClientError, CommandError, LeaseLost, SessionExpired, UsageError
 
 if TYPE_CHECKING:
     from balsadb.client.aio import Clerk
@@ -148,17 +148,37 @@ def interruptible(steps: Steps[T], undo: Operation[Any]) -> Steps[T]:
         raise
 
 
-def message(messages: bytes, seconds: float) -> Operation[Any]:
-    """Return the operation that blocks for a wake-up message on the list `messages`."""
-    return ask(lambda reply: reply and reply[1], b"BLPOP", messages, max(0.001, seconds))
+def enduring(operation: Operation[T], end: float) -> Operation[T]:
+    """Make a step of a wait outlast an outage until `end`, when the wait itself ends."""
+    operation.endurance = end - time.monotonic()
+    return operation
 
 
-def listen(messages: bytes, seconds: float) -> Steps[None]:
-    """Wait up to `seconds` to pop a wake-up message from the list `messages`.
+def under_lease(operation: Operation[T]) -> Steps[T]:
+    """Run a pinned operation. Raises `LeaseLost` if the history that has granted the lease is over."""
+    try:
+        return (yield from only(operation))
+    except CommandError:
+        if operation.command.pin is not None and operation.command.pin.is_broken:
+            raise LeaseLost("the lease has ended, because the cluster was restored or replaced") from None
+        raise
+
+
+def message(messages: bytes, seconds: float, end: float) -> Steps[Any]:
+    """Wait up to `seconds`, or in an outage until `end`, for a wake-up message on the list `messages`."""
+    popping = ask(lambda reply: reply and reply[1], b"BLPOP", messages, max(0.001, seconds))
+    try:
+        return (yield enduring(popping, end))
+    except SessionExpired:
+        return None
+
+
+def listen(messages: bytes, seconds: float, end: float) -> Steps[None]:
+    """Wait for a `message`, and discard it.
 
     An interrupted pop may have consumed a message, so in that case push a replacement for the other waiters.
     """
-    yield from interruptible(only(message(messages, seconds)), run(_PASS_ON, [messages]))
+    yield from interruptible(message(messages, seconds, end), run(_PASS_ON, [messages]))
 
 
 _PASS_ON: Final = EXEMPT + "redis.call('RPUSH', KEYS[1], '') redis.call('PEXPIRE', KEYS[1], 15000)"

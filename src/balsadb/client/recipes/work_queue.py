@@ -13,6 +13,7 @@ from typing import Final, Generic
 from balsadb.client.commands.conversions import Value
 from balsadb.client.front import Text
 from balsadb.client.protocol.encoding import Word, to_bytes
+from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import as_it_is, ask
 from balsadb.client.recipes.job import Job
 from balsadb.client.recipes.steps import (
@@ -22,13 +23,14 @@ from balsadb.client.recipes.steps import (
     InSteps,
     Recipe,
     Steps,
+    enduring,
     key,
     listen,
     milliseconds,
     run,
     until,
 )
-from balsadb.errors import UsageError
+from balsadb.errors import SessionExpired, UsageError
 
 # A queue has four keys: a sorted set of job ids, scored by when each job can next be delivered; a hash of job
 # values and attempt counts; a list of wake-up messages; and a flag that is set while consumers wait.
@@ -126,18 +128,21 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
         end = until(timeout)
         while True:
             ends_at = time.monotonic() + self._visibility_ms / 1000
-            id, number, *value = yield run(
-                _TAKE, [*self._keys, *self._dead], self._visibility_ms, self._attempts
-            )
+            pin = Pin(is_fixed=False)
+            taking = run(_TAKE, [*self._keys, *self._dead], self._visibility_ms, self._attempts)
+            try:
+                id, number, *value = yield enduring(taking.pinned(pin), end)
+            except SessionExpired:
+                continue  # a job that it may have taken is delivered again
             if id:
-                job: Job[AnyClerk, Text] = Job(self, ends_at, id, number, value[0])
+                job: Job[AnyClerk, Text] = Job(self, ends_at, id, number, value[0], pin)
                 if (yield from job._refresh()):
                     return job
                 continue  # the reply was so late that another consumer has the job
             left = end - time.monotonic()
             if left <= 0:
                 return None
-            yield from listen(self._keys[2], min(left, number / 1000))
+            yield from listen(self._keys[2], min(left, number / 1000), end)
 
     @InSteps
     def qsize(self) -> Steps[int]:

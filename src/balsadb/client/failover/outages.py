@@ -1,0 +1,118 @@
+"""What a client of the proxy does in an outage: it gives up, leaves, reconnects and resends."""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+from typing import Final
+
+from balsadb.client.core.call import Call
+from balsadb.client.failover.replies import Loading, Replies, may_have_written
+from balsadb.client.failover.resends import RESENT, WAITED_SECONDS, Resends
+from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
+from balsadb.client.protocol.encoding import Command, Kind
+from balsadb.errors import NotApplied, OutcomeUnknown
+
+LINGER_SECONDS: Final = 3.0
+"""How long a command is sent after its client may have gone. A node tries for about as long."""
+RECONNECT_SECONDS: Final = 1.0
+"""The timeout of a connection's set-up after another has just failed, since clients repeat it many times."""
+ANSWERED_MAX: Final = 16_384
+"""How many answered writes of an unfinished pipeline are remembered."""
+
+_SET_UP: Final = frozenset([b"AUTH", b"CLIENT", b"HELLO", b"PING", b"SELECT", *SUBSCRIBING])
+
+
+class Outage:
+    """What the clients of one proxy have met."""
+
+    def __init__(self) -> None:
+        self.resends = Resends()
+        self.set_up_failed_at = -inf
+
+
+class RemoteClient:
+    """A client whose own timeout and retries the proxy does not know."""
+
+    def __init__(self, outage: Outage, state: ConnectionState, replies: Replies) -> None:
+        self.active_at = 0.0
+        """When the client last sent or got anything."""
+        self.has_left = False
+        """True after the end of its input. It may still read."""
+        self.is_worker = False
+        """True once it has sent a blocking command."""
+        self.answered: deque[int] = deque(maxlen=ANSWERED_MAX)
+        """The fingerprints of the finished writes of an unfinished pipeline, which a resend repeats too."""
+        self.resends = outage.resends
+        self._has_given_up = False
+        self._outage = outage
+        self._state = state
+        self._replies = replies
+
+    def _fingerprint(self, command: Command) -> int:
+        return hash((self._state.login, self._state.database, command.lead, command.body))
+
+    def refuse_resend(self, command: Command, now: float) -> Call | None:
+        """Return a failed call if the command must not be sent."""
+        if self.has_left or not _is_guarded(command):
+            return None
+        if not self.resends.is_resend(self._fingerprint(command), now):
+            return None
+        call = Call(command, command.kind, now)
+        call.done = True
+        call.first_sent = now
+        call.error = OutcomeUnknown(RESENT)
+        return call
+
+    def timeout_of_set_up(self, timeout: float, now: float) -> float:
+        """Return how long a command that sets the connection up may wait."""
+        return min(timeout, RECONNECT_SECONDS) if now < self._outage.set_up_failed_at + timeout else timeout
+
+    def note_set_up(self, has_failed: bool, now: float) -> None:
+        """Record how such a command has ended."""
+        self._outage.set_up_failed_at = now if has_failed else -inf
+
+    def note_answered(self, call: Call) -> None:
+        """Record a finished call that others of its pipeline follow."""
+        if _is_guarded(call.command) and may_have_written(call):
+            self.answered.append(self._fingerprint(call.command))
+
+    def note_failed(self, call: Call) -> None:
+        """Choose the error of a call that got no reply. Workers exit at any but a connection error."""
+        if not (isinstance(call.error, NotApplied) and (self.is_worker or call.command.name in _SET_UP)):
+            return
+        # A connection error makes a library send the whole pipeline again.
+        if not (self.answered or any(may_have_written(one.call) for one in self._replies.due)):
+            call.error = Loading(str(call.error))
+
+    def leave(self, now: float) -> bool:
+        """Note the end of the input. Tell whether the client has given up on a cluster that is down."""
+        calls = [pending.call for pending in self._replies.due]
+        has_left = self.has_left
+        self.has_left = True
+        if has_left or not calls:
+            return False
+        is_unserved = bool(calls[0].reason) or not calls[0].first_sent
+        if now >= self.active_at + WAITED_SECONDS and (is_unserved or calls[0].wait is None):
+            self.resends.note_wait(self.active_at, now)
+            self.expect_resend(now)
+        for call in calls:
+            self.linger(call, self.active_at, now)
+        return self._has_given_up and is_unserved
+
+    def expect_resend(self, now: float) -> None:
+        """Note that the client is likely to send its whole pipeline again."""
+        self._has_given_up = True
+        while self.answered:
+            self.resends.abandon(self.answered.popleft(), None, now)
+
+    def linger(self, call: Call, since: float, now: float) -> None:
+        """Limit the attempts of a call after `leave`."""
+        call.send_by = (since if call.wait is None else now) + LINGER_SECONDS
+        if self._has_given_up and _is_guarded(call.command):
+            self.resends.abandon(self._fingerprint(call.command), call, now)
+
+
+def _is_guarded(command: Command) -> bool:
+    """Tell whether a resend of a command does harm. A worker must repeat its blocking pop."""
+    return command.kind is Kind.ONCE and not command.seconds

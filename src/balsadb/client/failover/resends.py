@@ -1,0 +1,92 @@
+"""Recognizes the write that a Redis client sends again after its own timeout.
+
+Such a client closes its connection, and repeats the command on another. A proxy can't tell that from a new,
+identical write. So it runs neither, and answers that the outcome is unknown, which is safe for both.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+from typing import Final
+
+from balsadb.client.core.call import Call
+from balsadb.client.failover.replies import may_have_written
+
+WAITED_SECONDS: Final = 0.4
+"""A client that leaves after waiting this long has given up. One that half-closes does so at once."""
+BACKOFF_SECONDS: Final = 2.5
+"""A client's next attempt is expected within this time."""
+KEPT_SECONDS: Final = 120.0
+"""All its attempts are expected within this time. With its default settings, redis-py takes about 60 s."""
+WRITES_MAX: Final = 262_144
+"""Beyond this many abandoned writes, the oldest are forgotten."""
+RESENT: Final = "a client has just given up on the same write, which may have run; this copy was not sent"
+
+
+class _Abandoned:
+    __slots__ = ("call", "fingerprint", "left_at")
+
+    def __init__(self, fingerprint: int, call: Call | None, left_at: float) -> None:
+        self.fingerprint = fingerprint
+        self.call = call
+        """None once it is known that the write may have run."""
+        self.left_at = left_at
+
+    @property
+    def may_run(self) -> bool:
+        return self.call is None or not self.call.done or may_have_written(self.call)
+
+
+class Resends:
+    """The writes whose clients have given up on them. Each stops one identical write."""
+
+    def __init__(self) -> None:
+        self.writes: dict[int, deque[_Abandoned]] = {}
+        """By fingerprint, the oldest first."""
+        self._by_age: deque[_Abandoned] = deque()
+        self._pending: list[_Abandoned] = []
+        self._expected_until = -inf
+
+    def abandon(self, fingerprint: int, call: Call | None, now: float) -> None:
+        """Record a write whose client has left; `call` is None if it has run."""
+        write = _Abandoned(fingerprint, call, now)
+        self.writes.setdefault(fingerprint, deque()).append(write)
+        self._by_age.append(write)
+        if call is not None:
+            self._pending.append(write)
+        if len(self._by_age) > WRITES_MAX:
+            self._forget(self._by_age.popleft())
+        self._expected_until = now + BACKOFF_SECONDS
+
+    def note_wait(self, since: float, now: float) -> None:
+        """Record that a client was kept waiting. It may have been setting up its connection for a resend."""
+        if since <= self._expected_until and now >= since + WAITED_SECONDS:
+            self._expected_until = now + BACKOFF_SECONDS
+
+    def is_resend(self, fingerprint: int, now: float) -> bool:
+        """Tell whether a write must not be sent, because its first copy may have run, or may yet."""
+        while now <= self._expected_until and fingerprint in self.writes:
+            write = self.writes[fingerprint][0]
+            self._forget(write)
+            if write.may_run:
+                return True
+        return False
+
+    def sweep(self, now: float) -> None:
+        """Free finished calls, and forget old writes."""
+        for write in self._pending:
+            if not write.may_run:
+                self._forget(write)
+            if write.call is not None and write.call.done:
+                write.call = None
+        self._pending = [write for write in self._pending if write.call is not None]
+        while self._by_age and now > self._by_age[0].left_at + KEPT_SECONDS:
+            self._forget(self._by_age.popleft())
+
+    def _forget(self, write: _Abandoned) -> None:
+        same = self.writes.get(write.fingerprint)
+        if same is not None and write in same:
+            same.remove(write)
+            if not same:
+                del self.writes[write.fingerprint]

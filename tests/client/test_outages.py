@@ -1,0 +1,103 @@
+"""Waits outlast an outage, and what belongs to a history ends with it."""
+
+import shutil
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+
+import balsadb.redis
+from balsadb import BlockingClerk
+from balsadb.errors import CommandError, LeaseLost, NoServer
+from balsadb.testing import LocalCluster, free_ports
+from e2e.test_backup import succeed
+
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
+
+
+def test_waits_outlast_the_timeout():
+    with (
+        LocalCluster(1) as cluster,
+        ThreadPoolExecutor(4) as pool,
+        BlockingClerk(cluster.servers, timeout=60) as clerk,
+    ):
+        changes = clerk.watch("k", since=clerk.revision())
+        clerk.timeout = 0.1
+        cluster.kill()
+        waits = [clerk.lock("l").acquire, clerk.queue("q").get, changes.__next__, clerk.barrier("b", 1).wait]
+        lock, job, change, party = map(pool.submit, waits)
+        with pytest.raises(NoServer):
+            clerk.lock("l").acquire(timeout=1)
+        cluster.start()
+        with BlockingClerk(cluster.servers, timeout=60) as other:
+            other.put("k", "v")
+            other.queue("q").put("work")
+        assert lock.result(60)
+        assert job.result(60).value == b"work"
+        assert change.result(60).value == b"v"
+        assert party.result(60) == 0
+
+
+def test_a_wait_at_a_wrong_address_fails():
+    with BlockingClerk(f"127.0.0.1:{free_ports(1)[0]}") as clerk, pytest.raises(NoServer):
+        clerk.lock("l").acquire()
+
+
+def test_a_restore_ends_leases_jobs_revisions_and_watches(tmp_path, caplog):
+    with (
+        LocalCluster(1) as cluster,
+        BlockingClerk(cluster.servers, timeout=60) as clerk,
+        balsadb.redis.Redis(cluster.servers[0], socket_timeout=60) as client,
+    ):
+        lock = clerk.lock("l", ttl=600)
+        lock.acquire()
+        clerk.queue("q").put("work")
+        job = clerk.queue("q", visibility=600).get()
+        revision = clerk.revision()
+        transaction = client.pipeline()
+        transaction.watch("k")
+        succeed("backup", tmp_path / "file", "--servers", cluster.servers[0])
+        cluster.kill()
+        shutil.rmtree(cluster.nodes[1].data_dir)
+        succeed("restore", tmp_path / "file", "--config", cluster.nodes[1].config_path)
+        cluster.start()
+
+        for use in job.ack, job.retry, lock.extend:
+            with pytest.raises(LeaseLost, match="restored"):
+                use()
+        assert not lock.held
+        with pytest.raises(LeaseLost):
+            lock.release()
+        for iterator in clerk.scan(at=revision), clerk.watch(since=revision):
+            with pytest.raises(CommandError, match="COMPACTED the cluster was restored"):
+                next(iterator)
+        transaction.multi()
+        with pytest.raises(redis.WatchError):
+            transaction.set("k", 1).execute()
+        assert caplog.text.count("has left cluster") == 2
+        assert clerk.queue("q").qsize() == 1
+        assert list(clerk.scan(at=clerk.revision()))
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_a_circuit_breaker_fails_calls_until_the_cluster_is_back(fault):
+    with LocalCluster(1) as cluster:
+        url = f"balsadb://{cluster.servers[0]}?circuit_breaker=true"
+        with (
+            balsadb.redis.Redis.from_url(url, socket_timeout=60) as patient,
+            balsadb.redis.Redis(cluster.servers[0], socket_timeout=0.3, circuit_breaker=True) as hasty,
+        ):
+            patient.set("k", "v")
+            getattr(cluster, fault)(1)
+            with pytest.raises(redis.ConnectionError):
+                hasty.get("k")
+            for _ in range(20):
+                with pytest.raises(redis.ConnectionError, match="circuit_breaker"):
+                    patient.set("k", "other")
+            (probe,) = [one for one in threading.enumerate() if one.name == "balsadb-probe"]
+            time.sleep(0.2)
+            (cluster.start if fault == "kill" else cluster.resume)(1)
+            probe.join(60)
+            assert patient.get("k") == b"v"
