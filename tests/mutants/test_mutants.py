@@ -36,6 +36,7 @@ SAMPLE = {
     "an installed snapshot is acknowledged before it is durable",
     "a retried write gets a new sequence number",
     "an error on a tagged connection is judged by its text",
+    "a client accepts a stranger once its own servers are silent or refuse",
     "a message is delivered before it is committed",
     "a command that raised is not rolled back",
     "a collection grows without counting towards the memory limit",

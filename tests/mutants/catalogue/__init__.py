@@ -10,6 +10,7 @@ from mutants.catalogue.leases import LEASE_BUGS
 from mutants.catalogue.machine import MACHINE
 from mutants.catalogue.membership import MEMBERSHIP
 from mutants.catalogue.mutant import FOCUSES, Mutant
+from mutants.catalogue.outages import OUTAGE_BUGS
 from mutants.catalogue.pressure import PRESSURE
 from mutants.catalogue.proxy import PROXY_BUGS
 from mutants.catalogue.reads import READS
@@ -45,6 +46,7 @@ MUTANTS = (
     *PRESSURE,
     *CLERK,
     *PROXY_BUGS,
+    *OUTAGE_BUGS,
     *FEED_BUGS,
     *VERDICTS,
     *SHARD_BUGS,

@@ -121,6 +121,8 @@ ROUGH_SPLITS = SPLITS | {
     "clock_jumps": 60.0,
 }
 """Newcomers that fall behind and take snapshots, and leaders that change during a fence."""
+OUTAGES = structs.asdict(FaultPlan(outages=2))
+"""Long outages, foreign clusters and restores."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,
@@ -143,5 +145,6 @@ FOCUSES = {
     "splits": SPLITS,
     "spreads": SPREADS,
     "rough splits": ROUGH_SPLITS,
+    "outages": OUTAGES,
 }
 """The fault mixes by name. The unmodified code must pass under each."""

@@ -1,0 +1,38 @@
+"""Bugs of the clients that show in long outages, or beside another cluster."""
+
+from __future__ import annotations
+
+from mutants.catalogue.mutant import OUTAGES, mutant
+
+OBSTACLES = "client.core.lineage:Sightings.obstacles"
+
+OUTAGE_BUGS = (
+    mutant(
+        "a client accepts a stranger once its own servers are silent or refuse",
+        "M4",
+        30,
+        (OBSTACLES, "if is_descendant:", "if True:"),
+        focus=OUTAGES,
+    ),
+    mutant(
+        "a client moves to a restored copy while its own node answers",
+        "M4",
+        60,
+        (OBSTACLES, "if is_descendant:", "if is_descendant: return []\n    if False:"),
+        focus=OUTAGES,
+    ),
+    mutant(
+        "a client follows a restore only if it has every address",
+        "M4",
+        60,
+        (OBSTACLES, "if is_descendant:", "if False:"),
+        focus=OUTAGES,
+    ),
+    mutant(
+        "the proxy runs the resend of a write that may have run",
+        "S3",
+        60,
+        ("client.failover.resends:Resends.is_resend", "return True", "return False"),
+        focus=OUTAGES,
+    ),
+)
