@@ -31,6 +31,7 @@ def test_waits_outlast_the_timeout():
         with pytest.raises(NoServer):
             clerk.lock("l").acquire(timeout=1)
         cluster.start()
+        cluster.wait_ready()
         with BlockingClerk(cluster.servers, timeout=60) as other:
             other.put("k", "v")
             other.queue("q").put("work")
@@ -63,6 +64,7 @@ def test_a_restore_ends_leases_jobs_revisions_and_watches(tmp_path, caplog):
         shutil.rmtree(cluster.nodes[1].data_dir)
         succeed("restore", tmp_path / "file", "--config", cluster.nodes[1].config_path)
         cluster.start()
+        cluster.wait_ready()
 
         for use in job.ack, job.retry, lock.extend:
             with pytest.raises(LeaseLost, match="restored"):

@@ -72,12 +72,13 @@ def test_a_worker_gets_only_connection_errors(node):
     with local_proxy(node.servers, "--timeout", "0.3") as proxy:
         node.kill()
         for command, reply in [
+            ("INCR n", b"-CLUSTERDOWN"),
             ("BLPOP jobs 0.1", b""),
             ("XREAD BLOCK 100 STREAMS events $", b"-LOADING"),
             ("HELLO 3", b"-LOADING"),
             ("SUBSCRIBE news", b"-LOADING"),
             ("PING", b"-LOADING"),
-            ("INCR n", b"-CLUSTERDOWN"),
+            ("HSET worker alive 1", b"-LOADING"),
         ]:
             with Wire(proxy.port) as wire:
                 assert wire.ask(command).split(b" ")[0] == reply

@@ -75,7 +75,7 @@ class ProxyClient:
         if self._has_ended:
             return
         if self.connection.remote is not None:
-            self.connection.remote.active_at = self._clients.upstreams.clock()
+            self.connection.remote.sent_at = self._clients.upstreams.clock()
         if self._input or len(data) > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:
             self._input += [data[at : at + _PIECE_BYTES] for at in range(0, len(data), _PIECE_BYTES)]
             self.input_bytes += len(data)

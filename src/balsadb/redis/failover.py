@@ -59,6 +59,7 @@ class FailOver(Driver):
     def __init__(self, host: str = "", port: int | None = None, **settings: Any) -> None:
         self._patience = settings.get("socket_timeout") or TIMEOUT
         self._is_running = False
+        self._connecting = 0.0  # the part of the next call's timeout that `connect` has taken
         self._left_at = monotonic()  # when control last returned to the application
         super().__init__(host, port, **settings)
         self._decode_frame = decoder(self._parser.parse_error)
@@ -129,6 +130,10 @@ class FailOver(Driver):
             if not connection.has_ended:
                 connection.queued += commands
             self._step(monotonic())
+            if self._connecting:
+                for call in self._core.pending():
+                    self._core.call_queue.shorten(call, call.deadline - self._connecting)
+                self._connecting = 0.0
         if not (self._is_running or self._is_sent()):
             await self._until(self._is_sent)
 
@@ -143,7 +148,8 @@ class FailOver(Driver):
         if self.is_listening or (self._is_open and self._number) or self._connects_later():
             return
         core = self._core
-        call = core.submit(NOTHING, monotonic() + self._patience)
+        began_at = monotonic()
+        call = core.submit(NOTHING, began_at + self._patience)
         try:
             await self._until(lambda: call.done or self._connects_later())
         finally:
@@ -152,6 +158,7 @@ class FailOver(Driver):
             await self._end("no server was reached")
             raise self._failure(call.error)
         await self._until(self._is_sent)  # redis-py's `PubSub` may have subscribed again
+        self._connecting = monotonic() - began_at
 
     async def _is_answered(self, command: Command, seconds: float) -> bool:
         """Tell whether the cluster answers a command in time, if only with an error."""
@@ -193,6 +200,7 @@ class FailOver(Driver):
         if now - self._left_at >= ABSENCE and not self._is_running:
             self._core.pause(self._left_at)
             self._core.resume(now)
+            self._connecting = 0.0
             self._gives_up_at += now - self._left_at
         if not self._is_running:
             self._left_at = now

@@ -37,6 +37,10 @@ Base: Any = object  # typed as Any, because `Driver` uses attributes of redis-py
 
 CONNECT_TIMEOUT: Final = 1.0
 """Seconds to wait for a connection before trying the next server."""
+LOGIN_SECONDS_MIN: Final = 0.6
+"""A login gets at least this long, however soon its call times out."""
+LONG_TIMEOUT: Final = 60.0
+SESSION_SECONDS_MAX: Final = 1800.0
 WAKE_SECONDS: Final = 60.0
 """Longest single sleep or socket read, in seconds, before the calls' deadlines are checked again."""
 READ_BYTES: Final = 64 * 1024
@@ -87,6 +91,9 @@ class Driver(Base):
             calls_max=2**62,  # pipelines may be of any length
             bytes_max=2**62,
         )
+        timeout = settings.get("socket_timeout") or 0
+        if timeout > LONG_TIMEOUT:  # a session expires while its nodes are frozen, and must outlast the call
+            self._options = replace(self._options, session_ttl=min(3.0 * timeout, SESSION_SECONDS_MAX))
         if "path" in settings:  # a Unix socket may be all that this client is allowed to use
             self._options = replace(self._options, discover=False)
         self._begin()
@@ -133,7 +140,7 @@ class Driver(Base):
                 core.topology.refresh()
                 core.tick(now)
                 wake_at, due = min(self._step(now), now + WAKE_SECONDS, end), core.wake_at()
-            if self._actions:
+            if self._actions and not (isinstance(self._actions[0], Connect) and is_so()):
                 await self._perform()
             elif is_so():  # `core.tick` may have timed out a call
                 break
@@ -193,9 +200,11 @@ class Driver(Base):
         core = self._core.lane_of(number)
         await self._leave(carrier, "another server was chosen")
         carrier.host, carrier.port = address
+        left = max([call.deadline for call in core.pending() if call.then is None], default=inf) - monotonic()
+        seconds = min(core.handshake_timeout, max(left, LOGIN_SECONDS_MIN))
         try:
             # Limit the login with a timeout, because a hung server still accepts TCP connections.
-            await carrier._run_unmanaged(carrier._dial(core.handshake_timeout))
+            await carrier._run_unmanaged(carrier._dial(seconds))
         except (redis.RedisError, OSError) as error:
             await carrier._cut()
             if said := getattr(error, "said", ""):

@@ -336,7 +336,7 @@ class CallQueue:
         """Tell whether a call may go to a server of `history` now. If not, fail it."""
         pin = call.command.pin
         if call.send_by < self._now:
-            self.fail(call, self._gave_up(call, "its client has closed the connection"))
+            self.fail(call, self._gave_up(call, "its client has left, or is about to"))
         elif pin is not None and pin.is_broken:
             call.refusal = REPLACED.encode()
             may_have_run = call.is_open and call.command.kind is not Kind.READ
@@ -493,6 +493,7 @@ class CallQueue:
         reason = self._explain(reason)
         if call.kind is Kind.READ:
             return NotApplied(f"no answer: {reason}")
+        reason = reason.replace("; nothing was done", "")  # that speaks only for the last attempt
         return OutcomeUnknown(f"the write was sent and may have happened, or may happen yet: {reason}")
 
     def _gave_up(self, call: Call, why: str = "") -> ClientError:

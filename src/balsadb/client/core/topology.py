@@ -190,7 +190,9 @@ class Directory:
 
     def note_id(self, origin: Origin) -> None:
         """Learn the id of an own node's shard. A node that is just being split off has its parent's."""
-        if origin.family and origin.id and origin.id not in self._ids():
+        if not origin.family:
+            self.root.asked_at = -inf  # its cluster is still forming, so the next call asks again
+        elif origin.id and origin.id not in self._ids():
             self.find(origin.shard).history.id = origin.id
 
     def _ids(self) -> list[bytes]:

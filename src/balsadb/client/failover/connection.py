@@ -16,7 +16,7 @@ from typing import Any, Final, Protocol
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.core.waiting import NULLS
-from balsadb.client.failover.outages import Outage, RemoteClient
+from balsadb.client.failover.outages import OVERDUE_SECONDS, Outage, RemoteClient
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import (
     Pending,
@@ -280,10 +280,10 @@ class FailoverConnection:
     def _tell_remote(self, remote: RemoteClient, pending: Pending, has_more: bool) -> None:
         call = pending.call
         if remote.resends.writes and call.wait is None:
-            remote.resends.note_wait(remote.active_at, self._now)
-        remote.active_at = self._now
+            remote.resends.note_wait(remote.sent_at, self._now)
+        remote.answered_at = self._now
         if call.error is not None and has_failed(call):
-            remote.note_failed(call)
+            remote.note_failed(call, self._now)
             if remote.has_left:
                 self.drop_queued()
         if self.replies.due or self.queued or has_more:
@@ -387,6 +387,8 @@ class FailoverConnection:
         call = core.submit(command, self._now + seconds, self._owner, True, once)
         if remote is not None and remote.has_left:
             remote.linger(call, self._now, self._now)
+        elif remote is not None and command.seconds:
+            call.send_by = self._now + command.seconds + OVERDUE_SECONDS
         return call
 
     def _next_shows(self) -> bool:

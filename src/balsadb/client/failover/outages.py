@@ -17,6 +17,10 @@ LINGER_SECONDS: Final = 3.0
 """How long a command is sent after its client may have gone. A node tries for about as long."""
 RECONNECT_SECONDS: Final = 1.0
 """The timeout of a connection's set-up after another has just failed, since clients repeat it many times."""
+RETURN_SECONDS: Final = 90.0
+"""A worker reconnects within this time. RQ pauses for up to 60 s."""
+OVERDUE_SECONDS: Final = 20.0
+"""A blocking command is not sent this long after its timeout. kombu leaves soon, and would lose a pop."""
 ANSWERED_MAX: Final = 16_384
 """How many answered writes of an unfinished pipeline are remembered."""
 
@@ -29,14 +33,17 @@ class Outage:
     def __init__(self) -> None:
         self.resends = Resends()
         self.set_up_failed_at = -inf
+        self.worker_failed_at = -inf
 
 
 class RemoteClient:
     """A client whose own timeout and retries the proxy does not know."""
 
     def __init__(self, outage: Outage, state: ConnectionState, replies: Replies) -> None:
-        self.active_at = 0.0
-        """When the client last sent or got anything."""
+        self.sent_at = 0.0
+        """When the client last sent anything."""
+        self.answered_at = 0.0
+        """When one of its commands last finished."""
         self.has_left = False
         """True after the end of its input. It may still read."""
         self.is_worker = False
@@ -44,6 +51,8 @@ class RemoteClient:
         self.answered: deque[int] = deque(maxlen=ANSWERED_MAX)
         """The fingerprints of the finished writes of an unfinished pipeline, which a resend repeats too."""
         self.resends = outage.resends
+        self._after_worker_at = outage.worker_failed_at
+        """When a worker had last failed before this client connected, which may be that worker."""
         self._has_given_up = False
         self._outage = outage
         self._state = state
@@ -77,9 +86,12 @@ class RemoteClient:
         if _is_guarded(call.command) and may_have_written(call):
             self.answered.append(self._fingerprint(call.command))
 
-    def note_failed(self, call: Call) -> None:
+    def note_failed(self, call: Call, now: float) -> None:
         """Choose the error of a call that got no reply. Workers exit at any but a connection error."""
-        if not (isinstance(call.error, NotApplied) and (self.is_worker or call.command.name in _SET_UP)):
+        is_worker = self.is_worker or self.sent_at < self._after_worker_at + RETURN_SECONDS
+        if is_worker:
+            self._outage.worker_failed_at = now
+        if not (isinstance(call.error, NotApplied) and (is_worker or call.command.name in _SET_UP)):
             return
         # A connection error makes a library send the whole pipeline again.
         if not (self.answered or any(may_have_written(one.call) for one in self._replies.due)):
@@ -93,11 +105,11 @@ class RemoteClient:
         if has_left or not calls:
             return False
         is_unserved = bool(calls[0].reason) or not calls[0].first_sent
-        if now >= self.active_at + WAITED_SECONDS and (is_unserved or calls[0].wait is None):
-            self.resends.note_wait(self.active_at, now)
+        if now >= self.sent_at + WAITED_SECONDS and (is_unserved or calls[0].wait is None):
+            self.resends.note_wait(self.sent_at, now)
             self.expect_resend(now)
         for call in calls:
-            self.linger(call, self.active_at, now)
+            self.linger(call, max(self.sent_at, self.answered_at), now)
         return self._has_given_up and is_unserved
 
     def expect_resend(self, now: float) -> None:
