@@ -10,6 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypedDict, cast
 
 from balsadb.client.config.credentials import make_credentials
+from balsadb.client.config.log import warn
 from balsadb.client.config.resolution import only_servers, refuse_options, resolve
 from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_servers
 from balsadb.client.config.tls import TlsSetting, client_contexts
@@ -19,7 +20,6 @@ from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.encoding import to_text
 from balsadb.client.protocol.operations import Operation
 from balsadb.client.protocol.revisions import Revisions
-from balsadb.client.transport.log import warn
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
 

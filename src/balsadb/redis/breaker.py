@@ -9,9 +9,9 @@ from threading import Thread
 from time import monotonic
 from typing import Any, Final, Protocol
 
+from balsadb.client.config.log import warn
 from balsadb.client.core.topology import DOWN_SECONDS, Topology
 from balsadb.client.protocol.encoding import Command, Kind, command
-from balsadb.client.transport.log import warn
 from balsadb.errors import UsageError
 
 PROBE_SECONDS: Final = 3.0

@@ -10,10 +10,10 @@ import struct
 from mmap import mmap
 from typing import Final
 
+from balsadb.client.config.log import warn
 from balsadb.client.core.call import Address
 from balsadb.client.core.topology import Directory, Topology
 from balsadb.client.failover.connection import FailoverConnection
-from balsadb.client.transport.log import warn
 
 _SILENCE: Final = struct.Struct("dH255p")
 _latest: Final = mmap(-1, _SILENCE.size)

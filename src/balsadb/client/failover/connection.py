@@ -362,7 +362,7 @@ class FailoverConnection:
         sharing, identity = self._sharing, self._identity
         if sharing is None or identity is None or command.size > SHARED_BYTES_MAX:
             return None
-        if self.remote is not None and (self.remote.resends.writes or self.remote.has_left):
+        if self.remote is not None and not self.remote.may_share():
             return None
         call = sharing.share(identity, command, self._owner, self.core)
         self._is_sharing = call is not None

@@ -51,12 +51,19 @@ class RemoteClient:
         self.answered: deque[int] = deque(maxlen=ANSWERED_MAX)
         """The fingerprints of the finished writes of an unfinished pipeline, which a resend repeats too."""
         self.resends = outage.resends
-        self._after_worker_at = outage.worker_failed_at
-        """When a worker had last failed before this client connected, which may be that worker."""
+        self._returns_until = outage.worker_failed_at + RETURN_SECONDS
+        """Until this time the client may be a worker that has failed, and has connected again."""
         self._has_given_up = False
         self._outage = outage
         self._state = state
         self._replies = replies
+
+    def may_share(self) -> bool:
+        """Tell whether its command may go to a shared connection.
+
+        A worker that reconnects needs a definite error. Its own connection has no session, so sends no write.
+        """
+        return not (self.resends.writes or self.has_left or self.sent_at < self._returns_until)
 
     def _fingerprint(self, command: Command) -> int:
         return hash((self._state.login, self._state.database, command.lead, command.body))
@@ -88,7 +95,7 @@ class RemoteClient:
 
     def note_failed(self, call: Call, now: float) -> None:
         """Choose the error of a call that got no reply. Workers exit at any but a connection error."""
-        is_worker = self.is_worker or self.sent_at < self._after_worker_at + RETURN_SECONDS
+        is_worker = self.is_worker or self.sent_at < self._returns_until
         if is_worker:
             self._outage.worker_failed_at = now
         if not (isinstance(call.error, NotApplied) and (is_worker or call.command.name in _SET_UP)):
