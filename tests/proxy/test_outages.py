@@ -44,6 +44,16 @@ def test_the_resend_of_a_write_that_may_have_run_is_not_run(node):
             assert client.incr("c") in (2, 3)
 
 
+def test_a_write_before_a_blocking_command_is_not_resent(node):
+    with local_proxy(node.servers) as proxy, Wire(proxy.port) as first, Wire(proxy.port) as second:
+        first.send("RPUSH requests one", "BLPOP answers 0")
+        assert first.read() == b":1\r\n"
+        time.sleep(0.5)
+        first.socket.shutdown(socket.SHUT_WR)
+        first.read()
+        assert second.ask("RPUSH requests one").startswith(b"-UNKNOWN")
+
+
 def test_a_patient_client_sees_a_pause(node):
     with local_proxy(node.servers) as proxy, Wire(proxy.port) as wire:
         assert wire.ask("INCR n") == b":1\r\n"

@@ -286,6 +286,8 @@ class FailoverConnection:
             remote.note_failed(call, self._now)
             if remote.has_left:
                 self.drop_queued()
+        if remote.has_left and remote.departure is not None and remote.departure.is_resent:
+            self.drop_queued()
         if self.replies.due or self.queued or has_more:
             remote.note_answered(call)
         elif remote.answered and not (call.wait and call.error):
@@ -362,7 +364,7 @@ class FailoverConnection:
         sharing, identity = self._sharing, self._identity
         if sharing is None or identity is None or command.size > SHARED_BYTES_MAX:
             return None
-        if self.remote is not None and not self.remote.may_share():
+        if self.remote is not None and not self.remote.may_share(command):
             return None
         call = sharing.share(identity, command, self._owner, self.core)
         self._is_sharing = call is not None

@@ -8,7 +8,7 @@ from typing import Final
 
 from balsadb.client.core.call import Call
 from balsadb.client.failover.replies import Loading, Replies, may_have_written
-from balsadb.client.failover.resends import RESENT, WAITED_SECONDS, Resends
+from balsadb.client.failover.resends import RESENT, WAITED_SECONDS, Departure, Resends
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import NotApplied, OutcomeUnknown
@@ -53,17 +53,20 @@ class RemoteClient:
         self.resends = outage.resends
         self._returns_until = outage.worker_failed_at + RETURN_SECONDS
         """Until this time the client may be a worker that has failed, and has connected again."""
-        self._has_given_up = False
+        self.departure: Departure | None = None
+        """Set once the client has given up."""
         self._outage = outage
         self._state = state
         self._replies = replies
 
-    def may_share(self) -> bool:
+    def may_share(self, command: Command) -> bool:
         """Tell whether its command may go to a shared connection.
 
         A worker that reconnects needs a definite error. Its own connection has no session, so sends no write.
         """
-        return not (self.resends.writes or self.has_left or self.sent_at < self._returns_until)
+        if self.resends.writes and self._fingerprint(command) in self.resends.writes:
+            return False
+        return not (self.has_left or self.sent_at < self._returns_until)
 
     def _fingerprint(self, command: Command) -> int:
         return hash((self._state.login, self._state.database, command.lead, command.body))
@@ -103,6 +106,8 @@ class RemoteClient:
         # A connection error makes a library send the whole pipeline again.
         if not (self.answered or any(may_have_written(one.call) for one in self._replies.due)):
             call.error = Loading(str(call.error))
+        elif call.command.name in _SET_UP and call.command.name != b"PING":
+            self.expect_resend(now)  # the client is closed, which is a connection error too
 
     def leave(self, now: float) -> bool:
         """Note the end of the input. Tell whether the client has given up on a cluster that is down."""
@@ -112,24 +117,25 @@ class RemoteClient:
         if has_left or not calls:
             return False
         is_unserved = bool(calls[0].reason) or not calls[0].first_sent
-        if now >= self.sent_at + WAITED_SECONDS and (is_unserved or calls[0].wait is None):
-            self.resends.note_wait(self.sent_at, now)
+        if now >= self.sent_at + WAITED_SECONDS:
+            if is_unserved or calls[0].wait is None:
+                self.resends.note_wait(self.sent_at, now)
             self.expect_resend(now)
         for call in calls:
             self.linger(call, max(self.sent_at, self.answered_at), now)
-        return self._has_given_up and is_unserved
+        return self.departure is not None and is_unserved
 
     def expect_resend(self, now: float) -> None:
         """Note that the client is likely to send its whole pipeline again."""
-        self._has_given_up = True
+        departure = self.departure = self.departure or self.resends.depart(now)
         while self.answered:
-            self.resends.abandon(self.answered.popleft(), None, now)
+            self.resends.abandon(departure, self.answered.popleft(), None, now)
 
     def linger(self, call: Call, since: float, now: float) -> None:
         """Limit the attempts of a call after `leave`."""
         call.send_by = (since if call.wait is None else now) + LINGER_SECONDS
-        if self._has_given_up and _is_guarded(call.command):
-            self.resends.abandon(self._fingerprint(call.command), call, now)
+        if self.departure is not None and _is_guarded(call.command):
+            self.resends.abandon(self.departure, self._fingerprint(call.command), call, now)
 
 
 def _is_guarded(command: Command) -> bool:

@@ -7,7 +7,6 @@ identical write. So it runs neither, and answers that the outcome is unknown, wh
 from __future__ import annotations
 
 from collections import deque
-from math import inf
 from typing import Final
 
 from balsadb.client.core.call import Call
@@ -24,10 +23,27 @@ WRITES_MAX: Final = 262_144
 RESENT: Final = "a client has just given up on the same write, which may have run; this copy was not sent"
 
 
-class _Abandoned:
-    __slots__ = ("call", "fingerprint", "left_at")
+class _Period:
+    """A time in which clients keep giving up and trying again."""
 
-    def __init__(self, fingerprint: int, call: Call | None, left_at: float) -> None:
+    def __init__(self, ends_at: float) -> None:
+        self.ends_at = ends_at
+
+
+class Departure:
+    """One client that has given up."""
+
+    def __init__(self, period: _Period) -> None:
+        self.period = period
+        self.is_resent = False
+        """True once its resend has begun, which runs the rest of its pipeline."""
+
+
+class _Abandoned:
+    __slots__ = ("call", "departure", "fingerprint", "left_at")
+
+    def __init__(self, departure: Departure, fingerprint: int, call: Call | None, left_at: float) -> None:
+        self.departure = departure
         self.fingerprint = fingerprint
         self.call = call
         """None once it is known that the write may have run."""
@@ -46,29 +62,40 @@ class Resends:
         """By fingerprint, the oldest first."""
         self._by_age: deque[_Abandoned] = deque()
         self._pending: list[_Abandoned] = []
-        self._expected_until = -inf
+        self._periods: deque[_Period] = deque(maxlen=int(KEPT_SECONDS / BACKOFF_SECONDS) + 1)
 
-    def abandon(self, fingerprint: int, call: Call | None, now: float) -> None:
+    def depart(self, now: float) -> Departure:
+        """Record that a client has given up."""
+        if not self._periods or now > self._periods[-1].ends_at:
+            self._periods.append(_Period(now + BACKOFF_SECONDS))
+        return Departure(self._periods[-1])
+
+    def abandon(self, departure: Departure, fingerprint: int, call: Call | None, now: float) -> None:
         """Record a write whose client has left; `call` is None if it has run."""
-        write = _Abandoned(fingerprint, call, now)
+        write = _Abandoned(departure, fingerprint, call, now)
         self.writes.setdefault(fingerprint, deque()).append(write)
         self._by_age.append(write)
         if call is not None:
             self._pending.append(write)
         if len(self._by_age) > WRITES_MAX:
             self._forget(self._by_age.popleft())
-        self._expected_until = now + BACKOFF_SECONDS
+        departure.period.ends_at = now + BACKOFF_SECONDS
 
     def note_wait(self, since: float, now: float) -> None:
         """Record that a client was kept waiting. It may have been setting up its connection for a resend."""
-        if since <= self._expected_until and now >= since + WAITED_SECONDS:
-            self._expected_until = now + BACKOFF_SECONDS
+        if now >= since + WAITED_SECONDS:
+            for period in self._periods:
+                if since <= period.ends_at:
+                    period.ends_at = now + BACKOFF_SECONDS
 
     def is_resend(self, fingerprint: int, now: float) -> bool:
         """Tell whether a write must not be sent, because its first copy may have run, or may yet."""
-        while now <= self._expected_until and fingerprint in self.writes:
+        while fingerprint in self.writes:
             write = self.writes[fingerprint][0]
             self._forget(write)
+            if now > write.departure.period.ends_at:
+                continue
+            write.departure.is_resent = True
             if write.may_run:
                 return True
         return False
