@@ -449,6 +449,8 @@ class ClerkCore:
                 self._draining = link
         if link.has_served:
             self.server_selector.succeeded()
+            if self.topology.directory.is_forming:
+                self._ask_for_id(link)
         if link.has_failed:
             self._stop_work()
             if link is self._current:
@@ -460,6 +462,13 @@ class ClerkCore:
                 self._draining = None
             if link is not self._current:
                 self._forget(link)
+
+    def _ask_for_id(self, link: Link) -> None:
+        """Ask a cluster that was forming for its id, which it has once it serves."""
+        is_idle = link is self._current and link.is_open and not link.sent
+        if is_idle and link.tag and not (self.listening or self.pinned):
+            link.sent.append(None)
+            self._actions.append(Send(link.number, ASK_FOR_TAG))
 
     def _unwrap(self, link: Link, error: ErrorReply) -> ErrorReply | None:
         """Return an error reply without its tag. A heartbeat or goodbye is handled here, and gives None."""

@@ -131,6 +131,8 @@ class Directory:
         """The shard at the addresses that the program was given."""
         self.cluster_id = b""
         """The id that all shards share; empty until a server has reported it."""
+        self.is_forming = False
+        """True while the only nodes that have answered had no id yet."""
         self._shards: dict[bytes, Topology] = {}
         """By key, such as `cache@1234`, whose number is the log index of the shard's birth."""
         self._owners: dict[tuple[int, int], tuple[int, Topology]] = {}
@@ -190,6 +192,7 @@ class Directory:
 
     def note_id(self, origin: Origin) -> None:
         """Learn the id of an own node's shard. A node that is just being split off has its parent's."""
+        self.is_forming = not (origin.family or self.cluster_id)
         if not origin.family:
             self.root.asked_at = -inf  # its cluster is still forming, so the next call asks again
         elif origin.id and origin.id not in self._ids():
