@@ -21,7 +21,7 @@ from balsadb.testing import LocalCluster
 pytestmark = pytest.mark.slow
 
 SESSION = re.compile(rb"\*\d\r\n\$7\r\nSESSION\r\n\$\d\r\n(OPEN|KEEPALIVE)\r\n(?:\$\d+\r\n\S+\r\n)+")
-TAG = re.compile(rb"\*4\r\n\$16\r\n([0-9a-f]{16})\r\n")
+TAG = re.compile(rb"\*5\r\n\$16\r\n([0-9a-f]{16})\r\n")
 
 
 class Refusing:

@@ -15,13 +15,18 @@ from msgspec.structs import replace
 from balsadb.errors import BalsaError, StorageError, UsageError
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.replica import Replica
-from balsadb.replica.requests.refusals import HOME_REPLACED_ADVICE, HOME_REPLACED_REASON
 from balsadb.server.clients.net.cut_off import CutOffClients
 from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
-from balsadb.shards.reports import ASK_FOR_REPORT, Report, read_report
+from balsadb.shards.reports import (
+    ASK_FOR_REPORT,
+    HOME_REPLACED_ADVICE,
+    HOME_REPLACED_REASON,
+    Report,
+    read_report,
+)
 from balsadb.shards.succession import Succession, is_home
 from balsadb.shards.surroundings import report_of
 from balsadb.storage.directory.datadir import DataDirectory

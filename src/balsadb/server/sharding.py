@@ -22,8 +22,8 @@ from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.agent import Agent
-from balsadb.shards.reports import directory_of, lineage_of
-from balsadb.shards.surroundings import Rewrite, make_report
+from balsadb.shards.reports import directory_of
+from balsadb.shards.surroundings import Rewrite, lineage_of, make_report
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.directory.split import PreparedSplit
 

@@ -8,8 +8,6 @@ import msgspec
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.shard_map import ShardMap
-from balsadb.raft.ancestry import ancestors_of
-from balsadb.raft.types import Configuration
 
 ASK_FOR_REPORT = b"RAFT", b"SHARDS"
 ASK_FOR_TRAFFIC = b"RAFT", b"TRAFFIC"
@@ -17,6 +15,11 @@ TRACKING = "CLIENT TRACKING"
 """The `Crossing` of a client that gets invalidations for another database than its own."""
 NOTIFICATIONS = "keyspace notifications"
 """The `SlotUse` of a subscriber, which would get only those of one shard."""
+HOME_REPLACED_REASON = "this shard's home was replaced by another cluster"
+HOME_REPLACED_ADVICE = (
+    "Use the cluster at home's addresses, and stop this shard's nodes. They keep their data for "
+    "balsadb restore DATA-DIR --one-shard, and serve again if the old home comes back."
+)
 
 _T = TypeVar("_T")
 
@@ -99,9 +102,3 @@ def directory_of(shards: ShardMap, cluster_id: str) -> Reply:
         for one in shards.shards
     ]
     return [(shards.family or cluster_id).encode(), shards.own.encode(), rows]
-
-
-def lineage_of(configuration: Configuration) -> Reply:
-    """Return the fifth part of CLERK HELLO: the cluster id of this shard, and those of its ancestors."""
-    ancestors: list[Reply] = [one.hex().encode() for one in ancestors_of(configuration)]
-    return [configuration.cluster_id.hex().encode(), ancestors]

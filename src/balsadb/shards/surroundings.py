@@ -11,6 +11,7 @@ from balsadb.kv.apply.splitting import SHARD
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.ancestry import ancestors_of
+from balsadb.raft.types import Configuration
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
 from balsadb.shards.reports import Report
@@ -78,3 +79,9 @@ class Proposer:
             self._request = self._queues.requests.own([SHARD, *words], sum(map(len, words)))
             self._queues.proposals.add(self._request)
             self._surroundings.wake()
+
+
+def lineage_of(configuration: Configuration) -> Reply:
+    """Return the fifth part of CLERK HELLO: the cluster id of this shard, and those of its ancestors."""
+    ancestors: list[Reply] = [one.hex().encode() for one in ancestors_of(configuration)]
+    return [configuration.cluster_id.hex().encode(), ancestors]

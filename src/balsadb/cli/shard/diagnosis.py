@@ -9,7 +9,7 @@ from typing import Final
 from balsadb.cli.diagnosis import Answer, Cluster, Finding, Severity, diagnose
 from balsadb.cli.shard.listing import spell
 from balsadb.cli.shard.overview import Group
-from balsadb.replica.requests.refusals import HOME_REPLACED_ADVICE, HOME_REPLACED_REASON
+from balsadb.shards.reports import HOME_REPLACED_ADVICE, HOME_REPLACED_REASON
 from balsadb.util.validity import Validity
 
 LASTING_MS: Final = 5_000

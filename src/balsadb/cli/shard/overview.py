@@ -12,7 +12,7 @@ from balsadb.cli.survey import survey
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import NoServer, OutcomeUnknown
 from balsadb.kv.protocol.shard_map import Newcomer
-from balsadb.replica.requests.refusals import HOME_REPLACED_REASON
+from balsadb.shards.reports import HOME_REPLACED_REASON
 
 
 @dataclass(frozen=True)

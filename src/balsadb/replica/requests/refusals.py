@@ -57,11 +57,6 @@ REPAIRING: Final = ErrorReply(
 NO_ROOM_FOR_COMMAND: Final = ErrorReply(
     b"OOM the cluster's disks have no room for a request of this size; this request did nothing", by_node=True
 )
-HOME_REPLACED_REASON: Final = "this shard's home was replaced by another cluster"
-HOME_REPLACED_ADVICE: Final = (
-    "Use the cluster at home's addresses, and stop this shard's nodes. They keep their data for "
-    "balsadb restore DATA-DIR --one-shard, and serve again if the old home comes back."
-)
 HOME_REPLACED: Final = ErrorReply(
     b"CLUSTERDOWN this shard's home was replaced by another cluster; connect to that one, and run "
     b"balsadb doctor at this address; nothing was done",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsadb.kv.protocol.features import TYPES
 from balsadb.replica.replica import Replica
-from balsadb.replica.requests.refusals import HOME_REPLACED_REASON
+from balsadb.shards.reports import HOME_REPLACED_REASON
 
 BUSY_READY_MS = 60_000
 """Maximum staleness of the node's state at which /readyz still reports ready during a long command."""

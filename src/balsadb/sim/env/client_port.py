@@ -27,7 +27,8 @@ from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.reply_queue import ReplyQueue
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.telemetry.counters import CommandCounts
-from balsadb.shards.reports import directory_of, lineage_of
+from balsadb.shards.reports import directory_of
+from balsadb.shards.surroundings import lineage_of
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.views import ServerView
 
