@@ -107,7 +107,8 @@ HOT = (
 )
 """The modules that every command or log entry passes through, relative to src/balsadb."""
 COLD = {
-    "client/core": "topology",
+    "client/core": "lineage topology",
+    "client/failover": "errors",
     "kv/apply": "notifications",
     "kv/commands": "acl changes cluster config connection copy data_types databases define describe dump "
     "functions json_edits json_keys json_reads json_writes lcs memory raft search sentinel server slots "

@@ -76,6 +76,9 @@ from balsadb.util.address import format_address
 CUT_OFF: Final = b"cut off"
 """A part of the error replies of a node that has lost contact with the majority."""
 
+FORMING_ATTEMPTS: Final = 20
+"""How often SESSION OPEN is repeated, each time behind a query for the cluster id."""
+
 TLS_ALERT: Final = b"\x15\x03"
 """The first bytes of a TLS alert, which a TLS server may send in reply to plaintext."""
 
@@ -517,6 +520,9 @@ class ClerkCore:
             # The session has not stored this reply, so an earlier attempt may have popped an element, or may
             # yet.
             wait.end()
+            again.append(what)
+        elif what.then is not None and self.topology.directory.is_forming and what.losses < FORMING_ATTEMPTS:
+            what.losses += 1  # a new cluster serves a moment before it has an id, and writes wait for that
             again.append(what)
         else:
             link.has_served = True

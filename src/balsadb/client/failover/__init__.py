@@ -5,5 +5,7 @@ routes.py       how each command is run
 state.py        the login, database, subscriptions and so on, as the handshake that restores them
 transaction.py  the commands between MULTI and EXEC, which are sent as a whole
 replies.py      the replies, in the order of their commands
+outages.py      a client of the proxy that gives up, leaves or reconnects
+resends.py      the writes that such clients have abandoned
 pushes.py       which replies answer no command
 """

@@ -7,7 +7,8 @@ from math import inf
 from typing import Final
 
 from balsadb.client.core.call import Call
-from balsadb.client.failover.replies import Loading, Replies, may_have_written
+from balsadb.client.failover.errors import Loading
+from balsadb.client.failover.replies import Replies, may_have_written
 from balsadb.client.failover.resends import RESENT, WAITED_SECONDS, Departure, Resends
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import Command, Kind

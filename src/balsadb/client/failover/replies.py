@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.client.core.call import Call
+from balsadb.client.failover.errors import Loading
 from balsadb.client.failover.role import TELL_ROLE, as_primary
 from balsadb.client.protocol.encoding import Kind
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
@@ -15,10 +16,6 @@ from balsadb.kv.protocol.reply import ErrorReply
 IN_FLIGHT_MAX: Final = 1024
 IN_FLIGHT_BYTES_MAX: Final = 16 * 1024 * 1024
 """Limits on one client's commands in flight."""
-
-
-class Loading(NotApplied):
-    """A failure that the client gets as -LOADING, which libraries treat as a connection error."""
 
 
 class Pending:

@@ -1,0 +1,9 @@
+"""The failures that only the proxy reports."""
+
+from __future__ import annotations
+
+from balsadb.errors import NotApplied
+
+
+class Loading(NotApplied):
+    """A failure that the client gets as -LOADING, which libraries treat as a connection error."""
