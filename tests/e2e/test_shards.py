@@ -97,9 +97,8 @@ def test_programs_follow_their_database_and_need_no_other_shard():
             assert popping.result(60) == [b"queue", b"job"]
         finally:
             stop.set()
-        assert {key: int(clerk.get(key)) for key in counters} == {
-            key: one.result() for key, one in counters.items()
-        }
+        counts = {key: one.result() for key, one in counters.items()}
+        assert {key: int(clerk.get(key)) for key in counters} == counts
         assert 800 < clerk.execute("TTL", "k") <= 1000
         assert [change[1] for change in clerk.execute("CHANGES", "k", revision)[1]] == [b"k"]
         assert hear(subscriber, ours) == b"hello"
