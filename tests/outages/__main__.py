@@ -84,6 +84,7 @@ def main() -> int:
     parser.add_argument("columns", nargs="*", default=list(COLUMNS), help=", ".join(ALL_COLUMNS))
     parser.add_argument("--short", action="store_true", help="short timeouts, one length, the main rows")
     parser.add_argument("--length", choices=FULL.lengths, help="only outages of this length")
+    parser.add_argument("--rows", help=f"only these, with commas between them: {', '.join(FULL.rows)}")
     parser.add_argument("--page", type=Path, help="write the results of the full form into this page's table")
     parser.add_argument("--logs", type=Path, default=Path("build/outages"), help="default: %(default)s")
     arguments = parser.parse_args()
@@ -94,14 +95,20 @@ def main() -> int:
     form = SHORT if arguments.short else FULL
     if arguments.length:
         form = form._replace(lengths={arguments.length: FULL.lengths[arguments.length]})
+    if arguments.rows:
+        names = arguments.rows.split(",")
+        if unknown := set(names) - set(FULL.rows):
+            parser.error(f"no such rows: {', '.join(unknown)}")
+        form = form._replace(rows={name: FULL.rows[name] for name in names})
 
     directory = arguments.logs.resolve()
     directory.mkdir(parents=True, exist_ok=True)
     logging.basicConfig(
         filename=directory / "programs.log", filemode="w", format="%(asctime)s %(threadName)s %(message)s"
     )
-    install = ["npm", "install", "--no-audit", "--no-fund", "--prefix", directory, *NODE_PACKAGES]
-    subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
+    if any(row.needs_node for row in form.rows.values()):
+        install = ["npm", "install", "--no-audit", "--no-fund", "--prefix", directory, *NODE_PACKAGES]
+        subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
 
     cells = run(form, columns, directory)
     results = tabulate(form, columns, cells)

@@ -48,6 +48,10 @@ class Row(NamedTuple):
     is_held: bool = False
     """The outage meets a worker that ends a task and queues its successor, instead of the sender."""
 
+    @property
+    def needs_node(self) -> bool:
+        return isinstance(self.program, partial) and self.program.func is node_client
+
 
 # If two workers of one queue end their jobs at once, RQ may leave a dependent job to its next maintenance.
 busy_rq_workers = partial(rq_workers, queues=BEGINNINGS)

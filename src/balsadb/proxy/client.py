@@ -34,8 +34,6 @@ class Clients:
     def __init__(self, upstreams: Upstreams) -> None:
         self.upstreams = upstreams
         self.commands = 0
-        self.failures = 0
-        """Number of commands that the cluster did not answer in time."""
         self.by_id: dict[bytes, FailoverConnection] = {}
 
 
@@ -74,14 +72,15 @@ class ProxyClient:
         """Take input from the client."""
         if self._has_ended:
             return
+        now = self._clients.upstreams.clock()
         if self.connection.remote is not None:
-            self.connection.remote.sent_at = self._clients.upstreams.clock()
+            self.connection.remote.note_input(now)
         if self._input or len(data) > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:
             self._input += [data[at : at + _PIECE_BYTES] for at in range(0, len(data), _PIECE_BYTES)]
             self.input_bytes += len(data)
         else:
             self._parse(data)
-        self.advance()
+        self._advance(now)
 
     def _parse(self, data: bytes) -> None:
         queued, parser = self.connection.queued, self._parser
@@ -89,7 +88,7 @@ class ProxyClient:
         commands = parser.feed(data)
         self._clients.commands += len(commands)
         self._parsed_bytes = (self._parsed_bytes if queued else 0) + (before + len(data) if commands else 0)
-        queued += commands
+        self.connection.enqueue(commands)
         if parser.error is not None or parser.hostile:
             self._drop_input()
 
@@ -111,7 +110,7 @@ class ProxyClient:
 
     def hold(self, holds: bool) -> None:
         """Run no further commands while the client does not read its replies."""
-        self.connection.is_held = holds
+        self.connection.hold(holds)
 
     def pause(self, pauses: bool) -> None:
         """Leave further replies with the node, or take them again."""
@@ -134,10 +133,12 @@ class ProxyClient:
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""
-        if self.is_closed:
-            return
-        connection, clients = self.connection, self._clients
-        now, had_input = clients.upstreams.clock(), bool(self._input)
+        if not self.is_closed:
+            self._advance(self._clients.upstreams.clock())
+
+    def _advance(self, now: float) -> None:
+        connection = self.connection
+        had_input = bool(self._input)
         connection.advance(now, had_input)
         while self._input and len(connection.queued) <= NEAR_COMMANDS and not connection.has_ended:
             if connection.queued and self._parsed_bytes > NEAR_COMMANDS * _PIECE_BYTES:
@@ -155,9 +156,6 @@ class ProxyClient:
             ready.append(b"-ERR %b\r\n" % error)
         if ready:
             self._output.write(b"".join(ready))
-        if connection.failures:
-            clients.failures += connection.failures
-            connection.failures = 0
         if is_finished:
             self.close()
         elif had_input:

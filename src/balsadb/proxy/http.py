@@ -43,7 +43,7 @@ class ProxyCollector(Collector):
             ("commands", "Commands received.", proxy.clients.commands),
             ("retries", "Commands sent again.", upstreams.retries),
             ("moves", "Times that a connection left its node.", upstreams.moves),
-            ("failures", "Commands answered with CLUSTERDOWN or UNKNOWN.", proxy.clients.failures),
+            ("failures", "Commands answered with CLUSTERDOWN or UNKNOWN.", proxy.upstreams.outage.failures),
             ("dropped_clients", "Clients refused or closed because of a limit.", proxy.dropped),
         ):
             yield CounterMetricFamily(f"balsadb_proxy_{name}", text, value)

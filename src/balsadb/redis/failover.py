@@ -71,7 +71,6 @@ class FailOver(Driver):
         state = state or ConnectionState(int(self.db or 0), resp3, is_preset=True)
         state.drop_pending()
         self._commands = FailoverConnection(self._core, state, self._patience, self._topology.by_id)
-        self._commands.is_in_process = True
         self._inbox: deque[bytes] = deque()  # the replies and messages that the program has yet to read
         self.is_listening = False
         """Whether the program has subscribed or monitors, or reads as a subscriber does."""
@@ -87,7 +86,7 @@ class FailOver(Driver):
         commands = self._commands
         if not (commands.has_gap and commands.is_idle and self._core.server):
             return False
-        commands.has_gap = False
+        commands.forget_gap()
         return True
 
     def deregister_connect_callback(self, callback: Any) -> None:
@@ -123,10 +122,10 @@ class FailOver(Driver):
                 connection.state.hears or not connection.is_idle or last == b"PING"
             )
             if not self.is_listening:
-                connection.has_gap = False  # it was lost before the program began to listen
+                connection.forget_gap()  # it was lost before the program began to listen
             self.is_listening = last in _LISTENING or (self.is_listening and goes_on)
             if connection.is_idle and not self._inbox:
-                connection.has_written = False
+                connection.forget_writes()
             if not connection.has_ended:
                 connection.queued += commands
             self._step(monotonic())

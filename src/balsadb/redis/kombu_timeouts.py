@@ -112,7 +112,7 @@ class Timed(Blocking):
     def set_timeout(self, seconds: float) -> None:
         """Set the timeout of the calls that follow."""
         self._patience = seconds
-        self._commands._timeout = seconds
+        self._commands.set_timeout(seconds)
 
     def _do_within(self, shared: Budget, seconds: float, work: Coroutine[Any, Any, _T]) -> _T:
         if self._servers in shared.timeouts:

@@ -66,8 +66,8 @@ PROXY_BUGS = (
         "P9",
         150,
         (
-            "client.failover.connection:FailoverConnection._run",
-            "if writes and self.replies.reads:",
+            "client.failover.pipeline:Pipeline.run",
+            "if writes and replies.reads:",
             "if False:",
         ),
         focus=HEALTHY_PROXY,
@@ -77,9 +77,9 @@ PROXY_BUGS = (
         "P9",
         150,
         (
-            "client.failover.connection:FailoverConnection._run",
-            "self._cached(command), once)",
-            "self._cached(command))",
+            "client.failover.pipeline:Pipeline.run",
+            "else command, once)",
+            "else command)",
         ),
         focus=HEALTHY_PROXY,
     ),

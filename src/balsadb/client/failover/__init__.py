@@ -1,11 +1,16 @@
 """A Redis connection that survives the loss of its node, without I/O, for the proxy and `balsadb.redis`.
 
-connection.py   `FailoverConnection`: runs a client's commands in order
-routes.py       how each command is run
-state.py        the login, database, subscriptions and so on, as the handshake that restores them
-transaction.py  the commands between MULTI and EXEC, which are sent as a whole
-replies.py      the replies, in the order of their commands
-outages.py      a client of the proxy that gives up, leaves or reconnects
-resends.py      the writes that such clients have abandoned
-pushes.py       which replies answer no command
+connection.py            `FailoverConnection`: passes each command to one of the next four, and finishes it
+pipeline.py              starts reads and writes, and keeps all commands in order
+state_commands.py        runs AUTH, SELECT, SUBSCRIBE, WATCH and the like
+blocking.py              runs blocking and administrative commands
+transaction_commands.py  runs MULTI and EXEC
+sender.py                hands commands and the state to the core
+routes.py                how each command is run
+state.py                 the login, database, subscriptions and so on, as the handshake that restores them
+transaction.py           the commands between MULTI and EXEC, which are sent as a whole
+replies.py               the replies, in the order of their commands
+outages.py               a client of the proxy that gives up, leaves or reconnects
+resends.py               the writes that such clients have abandoned
+pushes.py                which replies answer no command
 """

@@ -8,7 +8,7 @@ from typing import Final
 
 from balsadb.client.core.call import Call
 from balsadb.client.failover.errors import Loading
-from balsadb.client.failover.replies import Replies, may_have_written
+from balsadb.client.failover.replies import Replies, has_failed, may_have_written
 from balsadb.client.failover.resends import RESENT, WAITED_SECONDS, Departure, Resends
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import Command, Kind
@@ -25,6 +25,7 @@ OVERDUE_SECONDS: Final = 20.0
 ANSWERED_MAX: Final = 16_384
 """How many answered writes of an unfinished pipeline are remembered."""
 
+_ONCE: Final = Kind.ONCE
 _SET_UP: Final = frozenset([b"AUTH", b"CLIENT", b"HELLO", b"PING", b"SELECT", *SUBSCRIBING])
 
 
@@ -33,8 +34,20 @@ class Outage:
 
     def __init__(self) -> None:
         self.resends = Resends()
+        self.failures = 0
+        """Number of commands that the cluster did not answer in time."""
         self.set_up_failed_at = -inf
         self.worker_failed_at = -inf
+
+    def note_set_up(self, is_failure: bool, now: float) -> None:
+        """Record how a command that sets a connection up has ended."""
+        self.set_up_failed_at = now if is_failure else -inf
+
+    def note_failure(self, is_of_worker: bool, now: float) -> None:
+        """Record a command that got no reply."""
+        self.failures += 1
+        if is_of_worker:
+            self.worker_failed_at = now
 
 
 class RemoteClient:
@@ -88,20 +101,38 @@ class RemoteClient:
         """Return how long a command that sets the connection up may wait."""
         return min(timeout, RECONNECT_SECONDS) if now < self._outage.set_up_failed_at + timeout else timeout
 
-    def note_set_up(self, has_failed: bool, now: float) -> None:
+    def note_set_up(self, is_failure: bool, now: float) -> None:
         """Record how such a command has ended."""
-        self._outage.set_up_failed_at = now if has_failed else -inf
+        self._outage.note_set_up(is_failure, now)
 
-    def note_answered(self, call: Call) -> None:
-        """Record a finished call that others of its pipeline follow."""
-        if _is_guarded(call.command) and may_have_written(call):
-            self.answered.append(self._fingerprint(call.command))
+    def note_input(self, now: float) -> None:
+        """Record that the client has sent something."""
+        self.sent_at = now
 
-    def note_failed(self, call: Call, now: float) -> None:
+    def note_blocking(self) -> None:
+        """Record that the client has sent a blocking command."""
+        self.is_worker = True
+
+    def note_finished(self, call: Call, now: float, has_queued: bool) -> bool:
+        """Record a finished call. Tell whether the commands that are not sent yet may still run."""
+        if self.resends.writes and call.wait is None:
+            self.resends.note_wait(self.sent_at, now)
+        self.answered_at = now
+        if call.error is not None and has_failed(call):
+            self._note_failed(call, now)
+        if has_queued or self._replies.due:
+            if _is_guarded(call.command) and may_have_written(call):
+                self.answered.append(self._fingerprint(call.command))
+        elif self.answered and not (call.wait and call.error):
+            self.answered.clear()
+        return not (
+            self.has_left and (has_failed(call) or (self.departure is not None and self.departure.is_resent))
+        )
+
+    def _note_failed(self, call: Call, now: float) -> None:
         """Choose the error of a call that got no reply. Workers exit at any but a connection error."""
         is_worker = self.is_worker or self.sent_at < self._returns_until
-        if is_worker:
-            self._outage.worker_failed_at = now
+        self._outage.note_failure(is_worker, now)
         if not (isinstance(call.error, NotApplied) and (is_worker or call.command.name in _SET_UP)):
             return
         # A connection error makes a library send the whole pipeline again.
@@ -123,7 +154,7 @@ class RemoteClient:
                 self.resends.note_wait(self.sent_at, now)
             self.expect_resend(now)
         for call in calls:
-            self.linger(call, max(self.sent_at, self.answered_at), now)
+            self._linger(call, max(self.sent_at, self.answered_at), now)
         return self.departure is not None and is_unserved
 
     def expect_resend(self, now: float) -> None:
@@ -132,7 +163,14 @@ class RemoteClient:
         while self.answered:
             self.resends.abandon(departure, self.answered.popleft(), None, now)
 
-    def linger(self, call: Call, since: float, now: float) -> None:
+    def limit_attempts(self, call: Call, now: float) -> None:
+        """Limit the attempts of a new call that blocks, or whose client has left."""
+        if self.has_left:
+            self._linger(call, now, now)
+        else:
+            call.send_by = now + call.command.seconds + OVERDUE_SECONDS
+
+    def _linger(self, call: Call, since: float, now: float) -> None:
         """Limit the attempts of a call after `leave`."""
         call.send_by = (since if call.wait is None else now) + LINGER_SECONDS
         if self.departure is not None and _is_guarded(call.command):
@@ -141,4 +179,4 @@ class RemoteClient:
 
 def _is_guarded(command: Command) -> bool:
     """Tell whether a resend of a command does harm. A worker must repeat its blocking pop."""
-    return command.kind is Kind.ONCE and not command.seconds
+    return command.kind is _ONCE and not command.seconds

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final
+from typing import Final, TypeAlias
 
 from balsadb.client.core.call import Call
 from balsadb.client.failover.errors import Loading
-from balsadb.client.failover.role import TELL_ROLE, as_primary
+from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.encoding import Kind
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.protocol.reply import ErrorReply
@@ -17,33 +17,41 @@ IN_FLIGHT_MAX: Final = 1024
 IN_FLIGHT_BYTES_MAX: Final = 16 * 1024 * 1024
 """Limits on one client's commands in flight."""
 
+_READ: Final = Kind.READ
+
+Then: TypeAlias = Callable[["Pending"], list[bytes]]
+
 
 class Pending:
     """A command or transaction that awaits its replies."""
 
     __slots__ = ("after", "call", "holds_writes", "shows", "then")
 
-    def __init__(self, call: Call, shows: bool) -> None:
+    def __init__(self, call: Call, shows: bool, holds_writes: bool, then: Then | None) -> None:
         self.call = call
         self.shows = shows
         """False if CLIENT REPLY suppresses the reply."""
-        self.holds_writes = False
+        self.holds_writes = holds_writes
         """True for a read outside the session, whose retry must not see the client's later writes."""
-        self.then: Callable[[Pending], list[bytes]] | None = None
+        self.then = then
         """If set, this is called when the call has finished, and returns what the client gets."""
         self.after: list[bytes] | None = None
         """What the client gets after the call's replies."""
 
-    def reply(self) -> list[bytes]:
-        """Return the call's last reply, unless it is suppressed."""
-        return [last_reply(self.call)] if self.shows else []
+    def reply(self, instead: bytes = b"") -> list[bytes]:
+        """Return the call's last reply, or another `instead`, unless it is suppressed."""
+        return [instead or last_reply(self.call)] if self.shows else []
+
+    def divert(self, then: Then) -> None:
+        """Replace what happens when the call has finished."""
+        self.then = then
 
 
 class Replies:
     """The queue of a client's unanswered commands, and the output that is ready."""
 
-    def __init__(self, is_of_proxy: bool) -> None:
-        self._is_of_proxy = is_of_proxy
+    def __init__(self, state: ConnectionState) -> None:
+        self._state = state
         self.due: deque[Pending] = deque()
         self.ready: list[bytes] = []
         """Whole replies and messages."""
@@ -51,10 +59,20 @@ class Replies:
         """Number of entries of `due` that hold writes."""
         self.bytes = 0
         """Total size of the commands in flight."""
+        self.alone: Pending | None = None
+        """The only command in flight, if later ones wait for it."""
+        self.is_shared = False
+        """True while the only command in flight is on a shared connection."""
+        self._shows = True
+        """False if CLIENT REPLY suppresses the reply to the next command."""
+        self._shows_later = True
+        """False if it suppresses the replies after that."""
 
     @property
     def has_room(self) -> bool:
         """Tell whether another command may be sent."""
+        if self.is_shared or self.alone is not None:
+            return False
         return len(self.due) < IN_FLIGHT_MAX and self.bytes < IN_FLIGHT_BYTES_MAX
 
     @property
@@ -62,24 +80,67 @@ class Replies:
         """Total size of the replies that wait for that of an earlier command, which another shard has."""
         return sum([len(pending.call.reply or b"") for pending in self.due if pending.call.done])
 
-    def expect(self, pending: Pending) -> None:
-        """Add a command that was submitted."""
-        self.due.append(pending)
-        self.reads += pending.holds_writes
-        self.bytes += pending.call.command.size
+    def set_mode(self, mode: bytes) -> None:
+        """Follow a CLIENT REPLY."""
+        self._shows_later = mode == b"ON" or (mode == b"SKIP" and self._shows_later)
+        self._shows = mode == b"ON"
 
-    def take_finished(self) -> Pending | None:
-        """Remove and return the oldest command if it has finished."""
-        due = self.due
-        if not (due and due[0].call.done):
-            return None
-        pending = due.popleft()
+    def reset_mode(self) -> None:
+        """Follow a RESET, whose own reply may be skipped."""
+        self._shows = self._shows or not self._shows_later
+        self._shows_later = True
+
+    def next_shows(self) -> bool:
+        """Tell whether the client gets the reply to the command that is being started."""
+        shows = self._shows
+        self._shows = self._shows_later
+        return shows or self._state.only_listens
+
+    def say(self, reply: bytes) -> None:
+        """Answer a command without a node. No command may be in flight."""
+        if self.next_shows():
+            self.ready.append(reply)
+
+    def expect(
+        self, call: Call, holds_writes: bool = False, then: Then | None = None, is_shared: bool = False
+    ) -> None:
+        """Add the client's next command, which was submitted."""
+        self.due.append(Pending(call, self._shows or self.next_shows(), holds_writes, then))
+        self.reads += holds_writes
+        self.bytes += call.command.size
+        self.is_shared = is_shared
+
+    def expect_alone(self, pending: Pending, is_shared: bool) -> None:
+        """Add a command that later ones wait for. No other may be in flight."""
+        self.due.append(pending)
+        self.bytes += pending.call.command.size
+        self.alone = pending
+        self.is_shared = is_shared
+
+    def replace_oldest(self, call: Call) -> None:
+        """Note that the oldest command was submitted again, on the client's own connection."""
+        self.due[0].call = call
+        self.is_shared = False
+
+    def take_oldest(self) -> Pending:
+        """Remove and return the oldest command."""
+        pending = self.due.popleft()
         self.reads -= pending.holds_writes
-        call = pending.call
-        self.bytes -= call.command.size
-        if self._is_of_proxy and call.error is None and call.command.name in TELL_ROLE:
-            call.reply = as_primary(call.command.name, call.reply)
+        self.bytes -= pending.call.command.size
+        self.alone = None
+        self.is_shared = False
         return pending
+
+    def forget_due(self) -> None:
+        """Expect no more replies."""
+        while self.due:
+            self.take_oldest()
+
+    def take_ready(self) -> list[bytes]:
+        """Remove and return the output."""
+        ready = self.ready
+        self.ready = []
+        return ready
 
     def push(self, message: bytes) -> None:
         """Add a message that answers no command, after the replies that arrived before it."""
@@ -103,7 +164,7 @@ def has_failed(call: Call) -> bool:
 
 def may_have_written(call: Call) -> bool:
     """Tell whether a call is a write that was sent, and is not known to have had no effect."""
-    is_sent = call.command.kind is not Kind.READ and call.first_sent != 0
+    is_sent = call.command.kind is not _READ and call.first_sent != 0
     return is_sent and not isinstance(call.error, NotApplied)
 
 

@@ -53,6 +53,8 @@ NEAR_COMMANDS: Final = 16
 wait for the read's reply, which costs a pipeline of alternating reads and writes a round trip for each
 pair."""
 
+OF_NODES: Final = b"CLERK", b"HEARTBEAT"
+"""The commands between a core and a node, which a client may not send through it."""
 ON_OTHERS: Final = frozenset(b"KILL PAUSE UNBLOCK UNPAUSE".split())
 """The subcommands of CLIENT that act on other connections of a node, and can't be retried."""
 

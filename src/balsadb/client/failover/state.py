@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from balsadb.client.protocol.handshake import Handshake
+from balsadb.client.protocol.history import Pin
 from balsadb.kv.protocol.command_slots import CHANNELS_SLOT, NO_REVISION
 from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.resp.decode import encode_command
@@ -48,6 +49,13 @@ class ConnectionState:
         """The CLIENT TRACKING ON commands in effect. There may be several, since prefixes add up."""
         self.subscriptions: dict[bytes, dict[bytes, None]] = {}
         """Channels and patterns, by the command that subscribes to them. No entry is empty."""
+        self.only_listens = False
+        """True from a SUBSCRIBE in RESP2 on: the node then refuses all commands but those of Pub/Sub."""
+        self.may_monitor = False
+        """True from when a MONITOR is sent."""
+        self.client_id = b""
+        """The reply to CLIENT ID, which holds until the next move; empty if the client has not asked."""
+        self._watch_pin = Pin()
         self._settings: dict[bytes, tuple[Login, list[bytes]]] = {}
         """The last command that set each other setting, with the login that had the permission for it."""
         self._is_preset = is_preset
@@ -71,13 +79,44 @@ class ConnectionState:
         """Tell whether the client gets invalidations on this connection."""
         return bool(self.tracking) and self.resp3
 
+    @property
+    def is_pinned(self) -> bool:
+        """Tell whether a move to another node would lose something."""
+        return bool(self.client_id or self.watched)
+
+    def begin(self, name: bytes) -> None:
+        """Follow a command that is being sent, whose messages may arrive together with its reply."""
+        if name == b"SUBSCRIBE":
+            self.only_listens = not self.resp3
+        elif name == b"MONITOR":
+            self.may_monitor = True
+
+    def settle(self) -> None:
+        """Correct what `begin` has assumed, now that the command has finished."""
+        self.only_listens = bool(self.subscriptions) and not self.resp3
+        self.may_monitor = self.monitors
+
+    def set_client_id(self, client_id: bytes) -> None:
+        """Follow a CLIENT ID, or with an empty one, the end of its connection."""
+        self.client_id = client_id
+
+    def begin_watches(self) -> Pin:
+        """Return the pin for the first WATCH, which records the history of its revisions."""
+        self._watch_pin = Pin(is_fixed=False)
+        return self._watch_pin
+
+    def pin_of_watches(self) -> Pin:
+        """Return the pin that keeps an EXEC in that history."""
+        self._watch_pin.is_fixed = True
+        return self._watch_pin
+
     def suits_any_shard(self, argv: list[bytes]) -> bool:
         """Tell whether a command only sets up the connection, so that any shard can answer it."""
         name, subcommand = [word[:16].upper() for word in (*argv, b"")[:2]]
         sets_up = (
             subcommand not in _OF_ONE_NODE if name == b"CLIENT" else name in (b"AUTH", b"HELLO", b"SELECT")
         )
-        return sets_up and not (self.listens or self.watched) and (name == b"SELECT" or not self.database)
+        return sets_up and not (self.listens or self.is_pinned) and (name == b"SELECT" or not self.database)
 
     def confirmations(self, argv: list[bytes]) -> int:
         """Return the number of replies to a command of `SUBSCRIBING` that succeeds."""
@@ -96,7 +135,8 @@ class ConnectionState:
         elif name == b"SELECT":
             if int(argv[1]) != self.database:
                 self._void_watches()
-            self.database, self._settings[name] = int(argv[1]), (self.login, argv)
+            self.database = int(argv[1])
+            self._settings[name] = self.login, argv
         elif name == b"UNWATCH":
             self.watched = {}
         elif name == b"MONITOR":
@@ -197,7 +237,7 @@ class ConnectionState:
     def identity(self) -> Identity | None:
         """Return what a shared connection needs to stand for this one; None if it can't."""
         settings = {slot: one for slot, one in self._settings.items() if slot not in _INVISIBLE}
-        if self.listens or self.watched or any(slot != b"SELECT" for slot in settings):
+        if self.listens or self.is_pinned or any(slot != b"SELECT" for slot in settings):
             return None
         logins, state = self._restoring(list(settings.values()) if self.database else [])
         return tuple(_encoded(logins)), tuple(_encoded(state)), self.database

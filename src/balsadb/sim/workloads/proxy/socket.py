@@ -44,7 +44,9 @@ class Socket:
             self.send([select, *commands], lambda replies: done(replies[1:]))
             return
         self._expected, self._replies, self._done = len(commands), [], done
-        self._failures_before_pop = self._clients.failures if commands[-1][0] == b"BLPOP" else None
+        self._failures_before_pop = (
+            self._clients.upstreams.outage.failures if commands[-1][0] == b"BLPOP" else None
+        )
         if self.client.is_closed:
             self.close()
             return
@@ -92,7 +94,7 @@ class Socket:
 
     def close(self) -> None:
         """Note that the proxy has closed the connection."""
-        may_have_popped = self._failures_before_pop not in (None, self._clients.failures)
+        may_have_popped = self._failures_before_pop not in (None, self._clients.upstreams.outage.failures)
         missing = POP_FAILED if may_have_popped else self._missing
         self._replies += [missing] * (self._expected - len(self._replies))
         self._finish()

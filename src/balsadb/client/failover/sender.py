@@ -1,0 +1,133 @@
+"""Hands one client's commands to its own core, or to a connection that it shares."""
+
+from __future__ import annotations
+
+from typing import Any, Final, Protocol
+
+from balsadb.client.core.call import Call, Listener
+from balsadb.client.core.router import Router
+from balsadb.client.failover.outages import Outage, RemoteClient
+from balsadb.client.failover.state import ConnectionState, Identity
+from balsadb.client.protocol.encoding import Command
+
+SHARED_BYTES_MAX: Final = 16 * 1024
+"""A larger command never goes to a shared connection."""
+
+
+class Sharing(Protocol):
+    """Connections that serve many clients, one quick command of each at a time."""
+
+    @property
+    def outage(self) -> Outage:
+        """What those clients have met."""
+        ...
+
+    def share(self, identity: Identity, command: Command, owner: Any, own: Router) -> Call | None:
+        """Submit a command, or return None. `own` is the client's own connection."""
+        ...
+
+
+class Sender:
+    """The only part of a `FailoverConnection` that gives orders to its core."""
+
+    def __init__(
+        self,
+        core: Router,
+        state: ConnectionState,
+        timeout: float,
+        sharing: Sharing | None,
+        remote: RemoteClient | None,
+        owner: Any,
+    ) -> None:
+        self.core = core
+        self.remote = remote
+        self.timeout = timeout
+        self.now = 0.0
+        self._state = state
+        self._sharing = sharing
+        self._owner = owner
+        self._identity: Identity | None = None
+
+    def set_time(self, now: float) -> None:
+        """Set the time from which the timeouts of further calls count."""
+        self.now = now
+
+    def set_timeout(self, seconds: float) -> None:
+        """Set the timeout of further calls."""
+        self.timeout = seconds
+
+    # ------------------------------------------------------------------ calls
+
+    def submit(self, command: Command, once: bool = False, timeout: float = 0.0) -> Call:
+        """Send a command on the client's own connection. With `once` even a read runs in the session."""
+        remote = self.remote
+        if remote is not None and remote.resends.writes and (call := remote.refuse_resend(command, self.now)):
+            return call
+        seconds = (timeout or self.timeout) + (command.seconds and self.core.options.first_wait(command))
+        call = self.core.submit(command, self.now + seconds, self._owner, True, once)
+        if remote is not None and (remote.has_left or command.seconds):
+            remote.limit_attempts(call, self.now)
+        return call
+
+    def share(self, command: Command) -> Call | None:
+        """Send a command on a shared connection, if the client can't tell that from its own."""
+        if self._sharing is None or self._identity is None or command.size > SHARED_BYTES_MAX:
+            return None
+        if self.remote is not None and not self.remote.may_share(command):
+            return None
+        return self._sharing.share(self._identity, command, self._owner, self.core)
+
+    def share_no_more(self) -> None:
+        """Send all further commands on the client's own connection."""
+        self._sharing = None
+
+    def abandon(self, call: Call) -> None:
+        """Give up a call of the client's own connection."""
+        self.core.abandon(call)
+
+    def end_wait(self, call: Call, retries_until: float) -> None:
+        """Make a blocking call finish as if its timeout had passed."""
+        self.core.end_wait(call, max(retries_until, self.now + self.core.options.answer_timeout))
+
+    # ------------------------------------------------------------------ the own connection
+
+    def attach(self, listener: Listener) -> None:
+        """Pass what nodes send unasked to `listener`."""
+        self.core.listener = listener
+
+    def detach(self) -> None:
+        """Leave the core to its owner."""
+        self.core.listening = False
+        self.core.listener = None
+
+    def follow_state(self, may_listen: bool) -> None:
+        """Make the core restore the present state whenever it moves."""
+        self._identity = self._state.identity()
+        self.core.listening = may_listen and self._state.listens
+        self.pin(False)
+        self.core.set_handshake(self._state.handshake())
+
+    def pin(self, for_command: bool) -> None:
+        """Keep the core from moving to the leader, if a command or the state needs that."""
+        self.core.pinned = for_command or self._state.is_pinned
+
+    def route_setting(self, argv: list[bytes]) -> None:
+        """Let any shard answer the next command, if that only sets up the connection."""
+        self.core.route.is_free = self._state.suits_any_shard(argv)
+
+    def route_subscription(self, argv: list[bytes]) -> None:
+        """Go to the shard that has the channels of the next command."""
+        self.core.listen_at(self._state.slot_of_channels(argv))
+
+    def end_session(self) -> None:
+        """Close the session. The next write opens another."""
+        self.core.end_session(self.now)
+
+    def disconnect(self, reason: str) -> None:
+        """Close the connection. The next call opens another."""
+        self.core.disconnect(reason)
+
+    def reset(self) -> None:
+        """Close the connection, and drop the session, which belongs to a user and expires by itself."""
+        self.core.call_queue.session = None
+        self.disconnect("RESET")

@@ -1,0 +1,138 @@
+"""Runs MULTI, the commands after it, and EXEC."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from balsadb.client.core.waiting import NULLS
+from balsadb.client.failover.pipeline import Pipeline
+from balsadb.client.failover.replies import (
+    Pending,
+    has_failed,
+    last_reply,
+)
+from balsadb.client.failover.routes import (
+    OF_NODES,
+    OTHER,
+    name_of,
+)
+from balsadb.client.failover.state_commands import StateCommands
+from balsadb.client.failover.transaction import TOO_LARGE, Transaction, is_discard
+from balsadb.client.protocol.encoding import Kind
+from balsadb.client.protocol.history import REPLACED
+
+
+class TransactionCommands:
+    """Decides when a client's `Transaction` is sent, and follows its effect on the connection."""
+
+    def __init__(self, pipeline: Pipeline, state_commands: StateCommands) -> None:
+        self.open: Transaction | None = None
+        self._pipeline = pipeline
+        self._sender = pipeline.sender
+        self._replies = pipeline.replies
+        self._state = pipeline.state
+        self._state_commands = state_commands
+        self._may_begin = False
+        """True once a node has accepted a MULTI of the current user."""
+
+    def begin(self) -> None:
+        """Take a MULTI."""
+        self.open = Transaction(self._replies.next_shows(), self._pipeline.take_caching())
+
+    def forget_user(self) -> None:
+        """Note that the next MULTI may be that of another user."""
+        self._may_begin = False
+
+    def end_watches(self) -> None:
+        """Follow an EXEC or DISCARD."""
+        self._state.apply([b"UNWATCH"])
+        self._pipeline.follow_state()
+
+    def take(self, transaction: Transaction, argv: list[bytes], route: int) -> bool:
+        """Take a command after MULTI. Return False if it has to wait."""
+        name = name_of(argv[0]) if route == OTHER else b""
+        if name == b"EXEC" or (name == b"ONCE" and len(argv) > 4 and name_of(argv[4]) == b"EXEC"):
+            return self._execute(transaction, argv)
+        leaves = name == b"QUIT" or (name == b"RESET" and len(argv) == 1)
+        if not (leaves or is_discard(argv)) and transaction.fits(argv):
+            # No node knows a command without a name, so it refuses one in place of those that we keep back.
+            transaction.add([b""] if name in OF_NODES else argv, route, self._replies.next_shows())
+            return True
+        if self._replies.due:
+            return False
+        if is_discard(argv):
+            transaction.add(argv, route, self._replies.next_shows())
+            self.dry_run(transaction)
+        elif transaction.is_unanswered:
+            self.dry_run(transaction)
+            return False
+        elif leaves:
+            self.open = None
+            self._pipeline.run_next([argv])
+        else:
+            transaction.fail()
+            self._replies.say(TOO_LARGE)
+        return True
+
+    def dry_run(self, transaction: Transaction) -> None:
+        """Get the replies that the client expects before it sends EXEC."""
+        call = self._sender.submit(transaction.dry_run(self._state.watched))
+        self._pipeline.run_alone(call, partial(self._dry_run_ended, transaction), shows=False)
+
+    def _dry_run_ended(self, transaction: Transaction, pending: Pending) -> list[bytes]:
+        call = pending.call
+        if refusal := transaction.refusal(call):
+            return self._run_singly(transaction, refusal, [])
+        if has_failed(call) or (call.error is not None and call.before):
+            self._pipeline.end()  # the client can't tell whether it is inside a transaction
+            return [last_reply(call)]
+        replies = transaction.take_replies(call)
+        if transaction.is_discarded:
+            self.open = None
+            self.end_watches()
+        return replies
+
+    def _run_singly(self, transaction: Transaction, refusal: bytes, last: list[list[bytes]]) -> list[bytes]:
+        """Run the commands after a MULTI that was refused one by one, as a node does."""
+        self.open = None
+        self._pipeline.run_next([*transaction.commands, *last])
+        return transaction.take_refusal(refusal)
+
+    def _execute(self, transaction: Transaction, argv: list[bytes]) -> bool:
+        is_alone = transaction.select is not None or bool(self._state.watched) or not self._may_begin
+        if self._replies.reads or (self._replies.due and is_alone):
+            return False
+        self.open = None
+        command = transaction.whole(argv, self._state.watched)
+        if self._state.watched:
+            command.pin = self._state.pin_of_watches()
+        call = self._sender.submit(command)
+        if is_alone:
+            self._pipeline.run_alone(call, partial(self._executed_alone, transaction, argv))
+        else:
+            self._replies.expect(call, command.kind is Kind.READ, partial(self._executed, transaction))
+        return True
+
+    def _executed(self, transaction: Transaction, pending: Pending) -> list[bytes]:
+        self._may_begin = self._may_begin and not transaction.refusal(pending.call)
+        return transaction.take_replies(pending.call) + pending.reply()
+
+    def _executed_alone(self, transaction: Transaction, argv: list[bytes], pending: Pending) -> list[bytes]:
+        call = pending.call
+        if refusal := transaction.refusal(call):
+            return self._run_singly(transaction, refusal, [argv])
+        self._may_begin = call.error is None
+        aborted = b""
+        if call.refusal == REPLACED.encode() and not has_failed(call):
+            # The watched keys may have any value in another history.
+            aborted = b"_\r\n" if self._state.resp3 else b"*-1\r\n"
+        if self._state.watched:
+            if has_failed(call) or call.before is None:
+                self._sender.disconnect("an EXEC has not ended its watches")
+            self.end_watches()
+        if transaction.select is not None and has_failed(call):
+            self._pipeline.end()
+        elif transaction.select is not None and call.error is None and call.reply not in NULLS:
+            # A transaction in a session leaves the database of its connection as it was.
+            self._state_commands.select_silently(transaction.select)
+        return transaction.take_replies(call) + pending.reply(aborted)
