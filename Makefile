@@ -265,9 +265,9 @@ bench: $(NATIVE_READY) $(VENV)/.with-bench
 	$(NATIVE)/bin/python benchmarks/vectors.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
 
 # Fails if a command takes over 5 % more instructions than in the last release, or than it did since; needs valgrind.
-# UPDATE=1 records a gain.
-instructions: $(READY)
-	$(BIN)/python benchmarks/instructions.py $(if $(UPDATE),--update)
+# UPDATE=1 records a gain. ONLY="Clerk proxy" counts the loads whose names contain one of these words.
+instructions: $(TEST)
+	$(BIN)/python benchmarks/instructions.py $(if $(UPDATE),--update) $(if $(ONLY),--only $(ONLY))
 
 clean:
 	rm -rf .venv* build dist site/pages site/built site/.cache .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

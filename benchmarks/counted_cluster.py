@@ -62,6 +62,11 @@ class Load(NamedTuple):
     round_us: int
     """How far the clock moves after a round: about as long as it takes in a real cluster."""
 
+    @property
+    def commands(self) -> int:
+        """The number of requests in all rounds."""
+        return self.rounds * self.clients * self.depth
+
 
 SET, OK = encode("SET KEY VALUE"), b"+OK\r\n"
 GET, FOUND = encode("GET KEY"), b"$256\r\n%b\r\n" % VALUE

@@ -1,10 +1,11 @@
-"""The CPU instructions of a command in two nodes, beside the last release. Needs valgrind.
+"""The CPU instructions of a command in nodes, clients and the proxy, beside the last release.
 
     python benchmarks/instructions.py [--against COMMIT | --python OTHER/bin/python] [--only SET] [--update]
 
-A count covers all that `counted_cluster.py` does in user space: leader, follower and the client. Its ratio
-to the release is compared with `instructions.json`, the best ratio so far, so small losses can't add up. The
-exit status is 1 if a load is more than 5 % worse than that, or than the other build.
+A count covers all that one process does in user space. That is `counted_cluster.py`, with a leader, a
+follower and their clients, or `counted_client.py`, with only a client library or the proxy. Its ratio to the
+release is compared with `instructions.json`, the best ratio so far, so small losses can't add up. The exit
+status is 1 if a load is more than 5 % worse than that, or than the other build. Needs valgrind.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import argparse
 import json
 import os
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -20,6 +22,8 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from client_loads import PROXIED, RUNS, run_calls, run_proxied
+from counted_client import CALLS
 from counted_cluster import LOADS, MARK
 from harness import BenchError, run_main
 from report import print_rows
@@ -28,6 +32,31 @@ HERE = Path(__file__).resolve().parent
 RECORD = HERE / "instructions.json"
 """The commit of the last release, and the best ratio to it of each load."""
 TOLERANCE = 1.05
+NAMES = [*LOADS, *CALLS, *PROXIED]
+CALLGRIND = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", f"--dump-before={MARK}"]
+
+
+def run_cluster(names: Sequence[str], python: Sequence[str], environment: Mapping[str, str]) -> list[int]:
+    """Run loads of `LOADS`, and return the number of commands in each."""
+    line = [*python, "-P", str(HERE / "counted_cluster.py"), *names]
+    ended = subprocess.run(line, env=environment, capture_output=True, text=True, check=False)
+    if ended.returncode:
+        raise BenchError(f"the counted cluster failed:\n{ended.stderr[-3000:]}")
+    return [LOADS[name].commands for name in names]
+
+
+PROCESSES = (
+    (LOADS, run_cluster, 1, "from balsadb import Node"),
+    (CALLS, run_calls, RUNS, "from balsadb import BlockingClerk, Clerk; import balsadb.redis.asyncio"),
+    (PROXIED, run_proxied, RUNS, "import balsadb.cli.main, balsadb.proxy.server"),
+)
+"""For each counted process: its loads, what runs them, how often, and what it imports."""
+
+
+def read_total(directory: str, run: int) -> int:
+    """Return the instructions of a run. Callgrind writes one part before each run, and one after it."""
+    text = Path(directory, f"part.{2 * run + 2}").read_text()
+    return int(re.findall(r"^totals: (\d+)", text, re.MULTILINE)[0])
 
 
 def count(
@@ -36,25 +65,17 @@ def count(
     """Return the instructions for a command of each load, with the package of `python` or `sources`."""
     environment = os.environ | {"PYTHONHASHSEED": "0"} | ({"PYTHONPATH": str(sources)} if sources else {})
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
-    # Compiling to bytecode would take long under valgrind.
-    subprocess.run([python, "-P", "-c", "from balsadb import Node"], env=environment, check=True)
-    with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory:
-        valgrind = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", f"--dump-before={MARK}"]
-        line = [
-            *valgrind,
-            f"--callgrind-out-file={directory}/part",
-            python,
-            "-P",
-            str(HERE / "counted_cluster.py"),
-        ]
-        ended = subprocess.run([*line, *names], env=environment, capture_output=True, text=True, check=False)
-        if ended.returncode:
-            raise BenchError(f"the counted cluster failed:\n{ended.stderr[-3000:]}")
-        counts = {}
-        for number, name in enumerate(names, 1):
-            text, load = Path(directory, f"part.{2 * number}").read_text(), LOADS[name]
-            total = int(re.findall(r"^totals: (\d+)", text, re.MULTILINE)[0])
-            counts[name] = total / (load.rounds * load.clients * load.depth)
+    counts = {}
+    for loads, run, runs, imports in PROCESSES:
+        if not (chosen := [name for name in names if name in loads]):
+            continue
+        # Compiling to bytecode would take long under valgrind.
+        subprocess.run([python, "-P", "-c", imports], env=environment, check=True)
+        with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory:
+            line = [*CALLGRIND, f"--callgrind-out-file={directory}/part", python]
+            for number, commands in enumerate(run(chosen, line, environment)):
+                totals = [read_total(directory, number * runs + turn) for turn in range(runs)]
+                counts[chosen[number]] = statistics.median(totals) / commands
     return counts
 
 
@@ -87,7 +108,9 @@ def main() -> int:
         "--update", action="store_true", help="record better ratios, or those to a new release"
     )
     options = parser.parse_args()
-    names = [name for name in LOADS if any(part in name for part in options.only)]
+    names = [name for name in NAMES if any(part in name for part in options.only)]
+    if not names:
+        parser.error(f"--only matches none of the loads: {'; '.join(NAMES)}")
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory, ThreadPoolExecutor() as threads:
         sources = None if options.python else unpack(options.against, Path(directory))
         counting = threads.submit(count, names, options.python or sys.executable, sources)

@@ -8,10 +8,12 @@ from pathlib import Path
 import pytest
 
 import balsadb
+from client_loads import PROXIED
 from compatibility.releases import LAST, RELEASES, sources
+from counted_client import CALLS
 from counted_cluster import LOADS
 from installed import require
-from instructions import RECORD, count, judge
+from instructions import NAMES, RECORD, count, judge
 
 SHORT = ["SET, 1 client", "SET, 64 clients", "GET, 1 client", "GET, 64 clients"]
 BEST = json.loads(RECORD.read_text())
@@ -21,7 +23,7 @@ PLANTED = (
 
 
 def test_every_load_has_a_ratio_to_the_last_release():
-    assert (BEST["release"], set(BEST["ratios"])) == (RELEASES[LAST], set(LOADS))
+    assert (BEST["release"], set(BEST["ratios"])) == (RELEASES[LAST], set(NAMES))
 
 
 @pytest.mark.parametrize(
@@ -46,8 +48,9 @@ def test_set_and_get_take_no_more_instructions(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_no_load_takes_more_instructions(tmp_path):
-    assert judge(*beside_the_release(list(LOADS), tmp_path), BEST["ratios"])
+@pytest.mark.parametrize("loads", [LOADS, CALLS, PROXIED], ids=["nodes", "clients", "proxy"])
+def test_no_load_takes_more_instructions(loads, tmp_path):
+    assert judge(*beside_the_release(list(loads), tmp_path), BEST["ratios"])
 
 
 @pytest.mark.long
