@@ -42,7 +42,10 @@ class Deployment:
             self._servers = Cluster(stack, directory, form.timeout, own_disks="full" in columns)
         self._workers: dict[Worker, Route] = {}
         for route in {row.route for row in self._rows.values()}:
-            for number, words in enumerate(route.workers(self._target(route))):
+            target = self._target(route)
+            if route.has_worker_proxy:
+                target = target._replace(url=self._servers.start_for_workers(route.database))
+            for number, words in enumerate(route.workers(target)):
                 worker = Worker(words, directory / f"worker-{route.database}-{number}.log")
                 stack.callback(worker.kill)
                 self._workers[worker] = route

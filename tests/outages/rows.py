@@ -32,6 +32,7 @@ class Route(NamedTuple):
     database: int
     is_proxied: bool
     workers: Callable[[Target], list[list[str]]] = lambda target: []
+    has_worker_proxy: bool = False
 
 
 class Row(NamedTuple):
@@ -65,6 +66,7 @@ PROXY = Route(5, True)
 PROXY_CELERY = Route(6, True, celery_workers)
 PROXY_RQ = Route(7, True, rq_workers)
 PROXY_BUSY_RQ = Route(8, True, busy_rq_workers)
+WORKER_PROXY_CELERY = Route(9, True, celery_workers, has_worker_proxy=True)
 
 NO_RETRY = Retry(NoBackoff(), 0)
 Chain = partial(Row, steps=STEPS)
@@ -96,6 +98,9 @@ ROWS = MAIN_ROWS | {
     "celery-results-busy": Held("Celery with results, busy worker", RESULTS, celery_results, 60),
     "rq-busy": Held("RQ, busy worker", BUSY_RQ, rq_jobs, 10),
     "proxy-celery-busy": Held("proxy: Celery, busy worker", PROXY_CELERY, celery_chain, 30),
+    "proxy-celery-flag": Held(
+        "proxy: Celery, busy worker, `--for-workers`", WORKER_PROXY_CELERY, celery_chain, 30
+    ),
     "proxy-rq-busy": Held("proxy: RQ, busy worker", PROXY_BUSY_RQ, rq_jobs, 5),
     "proxy-node-redis": Row("proxy: node-redis", PROXY, partial(node_client, library="redis"), 30),
     "proxy-redis-once": Row("proxy: redis-py, no resend", PROXY, partial(redis_py, retry=NO_RETRY), 5),

@@ -36,6 +36,12 @@ class Cluster:
         flags = [] if timeout is None else ["--timeout", str(1.5 * timeout)]
         self._proxy = stack.enter_context(local_proxy(self.nodes.servers, *flags))
         stack.callback(shutil.copy, self._proxy.log, directory / "proxy.log")
+        self._stack = stack
+
+    def start_for_workers(self, database: int) -> str:
+        """Start a proxy for workers, and return its URL."""
+        proxy = self._stack.enter_context(local_proxy(self.nodes.servers, "--for-workers"))
+        return f"redis://127.0.0.1:{proxy.port}/{database}"
 
     def url(self, database: int, is_proxied: bool) -> str:
         if is_proxied:
@@ -74,6 +80,9 @@ class RealRedis:
 
     def resume(self) -> None:
         self._process.send_signal(signal.SIGCONT)
+
+    def start_for_workers(self, database: int) -> str:
+        return self.url(database, True)
 
     def url(self, database: int, is_proxied: bool) -> str:
         return f"redis://127.0.0.1:{self._port}/{database}"

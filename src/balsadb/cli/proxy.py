@@ -54,6 +54,14 @@ def proxy(
             help="Listen beyond loopback although the cluster asks for no password.",
         ),
     ] = False,
+    for_workers: Annotated[
+        bool,
+        typer.Option(
+            "--for-workers",
+            envvar="BALSADB_PROXY_FOR_WORKERS",
+            help="All clients are job workers, whose commands wait until an outage is over.",
+        ),
+    ] = False,
 ) -> None:
     """Give any Redis client failover and exactly-once writes.
 
@@ -73,4 +81,4 @@ def proxy(
             "--servers: each client of a proxy sends its own password and database; leave them out"
         )
     tls = from_environment() or target.tls is not None
-    run(ProxyConfig(target.addresses, listen, http_listen, tls, timeout, max_clients, insecure))
+    run(ProxyConfig(target.addresses, listen, http_listen, tls, timeout, max_clients, insecure, for_workers))

@@ -53,6 +53,7 @@ class ProxyClient:
         self._output = output
         self._parser = CommandParser(discards=True)
         self._input: deque[bytes] = deque()
+        self._unfinished_bytes = 0
         self._parsed_bytes = 0
         """Size of the input that the commands in the connection's queue have come from, at most."""
         self._has_ended = False
@@ -72,20 +73,21 @@ class ProxyClient:
         """Take input from the client."""
         if self._has_ended:
             return
-        now = self._clients.upstreams.clock()
-        if self.connection.remote is not None:
-            self.connection.remote.note_input(now)
         if self._input or len(data) > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:
             self._input += [data[at : at + _PIECE_BYTES] for at in range(0, len(data), _PIECE_BYTES)]
             self.input_bytes += len(data)
         else:
             self._parse(data)
+        now = self._clients.upstreams.clock()
+        if self.connection.remote is not None:
+            self.connection.remote.note_input(now, len(data), self._unfinished_bytes > 0 and not self._input)
         self._advance(now)
 
     def _parse(self, data: bytes) -> None:
         queued, parser = self.connection.queued, self._parser
-        before = parser.memory_bytes
+        before = self._unfinished_bytes
         commands = parser.feed(data)
+        self._unfinished_bytes = parser.memory_bytes
         self._clients.commands += len(commands)
         self._parsed_bytes = (self._parsed_bytes if queued else 0) + (before + len(data) if commands else 0)
         self.connection.enqueue(commands)
@@ -130,6 +132,14 @@ class ProxyClient:
             self.connection.close()
             self._own.retire()
             self._output.close()
+
+    def sweep(self, now: float) -> None:
+        """Do what no event of the client or its connection prompts. Call this periodically."""
+        connection = self.connection
+        if connection.remote is not None and connection.remote.is_forsaken(now):
+            self.close()
+        elif connection.has_ended or now >= connection.repeat_at:  # another client may have ended it
+            self.advance()
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""

@@ -64,6 +64,7 @@ class ProxyConfig:
     timeout: float = 30.0
     max_clients: int = descriptors.CLIENTS_WANTED
     insecure: bool = False
+    for_workers: bool = False
 
     @property
     def socket_path(self) -> str | None:
@@ -85,6 +86,7 @@ class Proxy:
             random.SystemRandom(),
             self.loop.time,
             self._drive,
+            for_workers=config.for_workers,
         )
         self.upstreams.topology.directory.log = lambda text: event_log.say(
             "cluster-changed", "warning", message=text
@@ -187,8 +189,9 @@ class Proxy:
     async def _sweep(self) -> None:
         while True:
             self.upstreams.sweep()
-            for connection in [one for one in self.connections if one.client.connection.has_ended]:
-                connection.client.advance()  # another client may have ended it
+            now = self.loop.time()
+            for connection in list(self.connections):
+                connection.client.sweep(now)
             self._limit_buffers()
             members = self.upstreams.topology.members
             if members and members[0] != self._leader:

@@ -140,13 +140,14 @@ class Upstreams:
         clock: Callable[[], float],
         drive: Drive,
         options: ClerkOptions = OPTIONS,
+        for_workers: bool = False,
     ) -> None:
         self.timeout = timeout
         """How long a command is retried while no node works on it, in seconds."""
         self.clock = clock
         self.drive = drive
         self.topology = Topology()
-        self.outage = Outage()
+        self.outage = Outage(for_workers)
         self.all: dict[Upstream, None] = {}
         self._reading: dict[Identity, Upstream] = {}
         self._writing: dict[Identity, Upstream] = {}

@@ -7,6 +7,7 @@ A `Router` is itself the lane for calls without a key, for subscriptions, and fo
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from math import inf
 from typing import Any, Final
 
@@ -143,6 +144,12 @@ class Router(Lane):
             if lane is not self.lane_of(number) and lane._paused_at == inf:
                 ClerkCore.pause(lane, since)
                 ClerkCore.resume(lane, now)
+
+    def set_session_ttl(self, seconds: float) -> None:
+        """Set the TTL of the sessions that are opened from now on."""
+        for lane in self._lanes():
+            lane.options = replace(lane.options, session_ttl=seconds)
+            lane.call_queue.options = lane.options
 
     def set_handshake(self, handshake: Handshake) -> None:
         """Replace the commands that give a new connection its state."""

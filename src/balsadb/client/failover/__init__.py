@@ -11,6 +11,8 @@ state.py                 the login, database, subscriptions and so on, as the ha
 transaction.py           the commands between MULTI and EXEC, which are sent as a whole
 replies.py               the replies, in the order of their commands
 outages.py               a client of the proxy that gives up, leaves or reconnects
-resends.py               the writes that such clients have abandoned
+workers.py               which clients of the proxy are job workers
+full_disks.py            repeats a worker's write until the disks have room
+resends.py               the writes that clients have abandoned
 pushes.py                which replies answer no command
 """

@@ -87,6 +87,8 @@ class BlockingCommands:
             self._sender.end_wait(call, self._waits_end_at)
 
     def _unblocked(self, pending: Pending) -> list[bytes]:
+        if self._remote is not None and pending.call.error is None and pending.call.kind is Kind.ONCE:
+            self._remote.signs.note_pop(pending.call, pending.call.reply not in NULLS)
         if self._waits_end_at == inf and pending.call.error is None and pending.call.reply in NULLS:
             self._pipeline.end()  # the client must not take this for its timeout
             return []

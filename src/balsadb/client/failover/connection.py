@@ -7,12 +7,14 @@ node gets only commands that the client has sent.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import inf
 from typing import Any, Final
 
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.failover.blocking import BlockingCommands
+from balsadb.client.failover.full_disks import HeldWrite
 from balsadb.client.failover.outages import RemoteClient
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
@@ -57,11 +59,13 @@ class FailoverConnection:
         by_id: dict[bytes, FailoverConnection],
         sharing: Sharing | None = None,
         owner: Any = None,
+        is_worker: Callable[[], bool] | None = None,
     ) -> None:
         """`by_id` has the program's connections that know their CLIENT ID. `owner` is that of all calls.
 
         Without `sharing` the client is a library in this process. It outlives CLIENT KILL, gets the
-        confirmations of restored subscriptions, and ends at a call that gets no reply.
+        confirmations of restored subscriptions, and ends at a call that gets no reply. If full disks refuse
+        its write and `is_worker` returns True, the write is repeated for `timeout` seconds.
         """
         self.core = core
         self.state = state
@@ -81,6 +85,9 @@ class FailoverConnection:
         self._state_commands = StateCommands(self._pipeline, self._follow_client)
         self._blocking = BlockingCommands(self._pipeline)
         self._transactions = TransactionCommands(self._pipeline, self._state_commands)
+        self._held_write = HeldWrite(
+            self._pipeline, is_worker if self.remote is None else self.remote.is_worker
+        )
         self._by_id = by_id
         self._is_held = False
         self._wrong_passwords = 0
@@ -94,6 +101,11 @@ class FailoverConnection:
     def has_ended(self) -> bool:
         """Tell whether no more commands are taken."""
         return self._pipeline.has_ended
+
+    @property
+    def repeat_at(self) -> float:
+        """When `advance` is due although the core has no event; infinity for never."""
+        return self._held_write.repeat_at if self.replies.due else inf
 
     @property
     def is_idle(self) -> bool:
@@ -146,8 +158,12 @@ class FailoverConnection:
         if replies.is_shared and isinstance(due[0].call.error, AuthenticationError):
             self.stop_sharing()  # the shared connection's login is stale, which this client's may not be
         while True:
-            while due and due[0].call.done:
-                self._finish(has_more)
+            while due and (call := due[0].call).done:
+                if call.error is not None and self._held_write.holds(call, now):
+                    if due[0].call is call:
+                        return
+                else:
+                    self._finish(has_more)
             if not self.queued:
                 break
             self._run_queued(has_more)
@@ -164,6 +180,7 @@ class FailoverConnection:
 
     def end(self, now: float) -> None:
         """Note the end of the client's input. As at a node, its commands still run, but none blocks."""
+        self._held_write.give_up()
         # The client may be gone, so a late pop would lose its element. A node tries for about as long.
         self._blocking.end_waits(now + self.core.options.answer_timeout)
         if self.remote is not None and self.remote.leave(now):
@@ -171,6 +188,7 @@ class FailoverConnection:
 
     def stop(self) -> None:
         """Like `end`, for a client that still reads. A command that would block ends it without a reply."""
+        self._held_write.give_up()
         self._blocking.end_waits(inf)
 
     def drop_queued(self) -> None:
@@ -186,6 +204,8 @@ class FailoverConnection:
             self._sender.abandon(pending.call)
         self.replies.forget_due()
         self._sender.detach()
+        if self.remote is not None:
+            self.remote.signs.close()
 
     def stop_sharing(self) -> None:
         """Send a command on the own connection, after a shared one has given it up without any effect."""

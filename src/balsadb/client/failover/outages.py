@@ -9,8 +9,9 @@ from typing import Final
 from balsadb.client.core.call import Call
 from balsadb.client.failover.errors import Loading
 from balsadb.client.failover.replies import Replies, has_failed, may_have_written
-from balsadb.client.failover.resends import RESENT, WAITED_SECONDS, Departure, Resends
+from balsadb.client.failover.resends import BACKOFF_SECONDS, RESENT, WAITED_SECONDS, Departure, Resends
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
+from balsadb.client.failover.workers import Workers, WorkerSigns
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import NotApplied, OutcomeUnknown
 
@@ -24,7 +25,13 @@ OVERDUE_SECONDS: Final = 20.0
 """A blocking command is not sent this long after its timeout. kombu leaves soon, and would lose a pop."""
 ANSWERED_MAX: Final = 16_384
 """How many answered writes of an unfinished pipeline are remembered."""
+PART_BYTES_MIN: Final = 4096
+PART_SECONDS: Final = 1.0
+"""Libraries send a large pipeline in parts of at least that size, with at most this time between them."""
+SENDING_SHARE: Final = 0.75
+"""A returning worker's write is sent only in this part of its timeout, so that the reply has time to come."""
 
+_ANY_DATABASE: Final = -1
 _ONCE: Final = Kind.ONCE
 _SET_UP: Final = frozenset([b"AUTH", b"CLIENT", b"HELLO", b"PING", b"SELECT", *SUBSCRIBING])
 
@@ -32,22 +39,26 @@ _SET_UP: Final = frozenset([b"AUTH", b"CLIENT", b"HELLO", b"PING", b"SELECT", *S
 class Outage:
     """What the clients of one proxy have met."""
 
-    def __init__(self) -> None:
+    def __init__(self, all_are_workers: bool = False) -> None:
+        self.workers = Workers(all_are_workers)
         self.resends = Resends()
         self.failures = 0
         """Number of commands that the cluster did not answer in time."""
-        self.set_up_failed_at = -inf
+        self.set_up_failed_at: dict[int, float] = {}
+        """By database, since each may be in another shard."""
         self.worker_failed_at = -inf
 
-    def note_set_up(self, is_failure: bool, now: float) -> None:
+    def note_set_up(self, database: int, is_failure: bool, now: float) -> None:
         """Record how a command that sets a connection up has ended."""
-        self.set_up_failed_at = now if is_failure else -inf
+        self.set_up_failed_at[database] = now if is_failure else -inf
 
-    def note_failure(self, is_of_worker: bool, now: float) -> None:
+    def note_failure(self) -> None:
         """Record a command that got no reply."""
         self.failures += 1
-        if is_of_worker:
-            self.worker_failed_at = now
+
+    def expect_worker(self, now: float) -> None:
+        """Record that a worker has met a connection error, and so will connect again."""
+        self.worker_failed_at = now
 
 
 class RemoteClient:
@@ -60,36 +71,47 @@ class RemoteClient:
         """When one of its commands last finished."""
         self.has_left = False
         """True after the end of its input. It may still read."""
-        self.is_worker = False
-        """True once it has sent a blocking command."""
+        self.signs = WorkerSigns(outage.workers, state)
+        self.is_returning = False
+        """True while the client may be a worker that has failed, and has connected again."""
+        self._has_blocked = False
+        self._continues_until = 0.0
+        """Input before this time may be the rest of a pipeline; 0 if the last input has ended one."""
         self.answered: deque[int] = deque(maxlen=ANSWERED_MAX)
         """The fingerprints of the finished writes of an unfinished pipeline, which a resend repeats too."""
         self.resends = outage.resends
         self._returns_until = outage.worker_failed_at + RETURN_SECONDS
-        """Until this time the client may be a worker that has failed, and has connected again."""
         self.departure: Departure | None = None
         """Set once the client has given up."""
+        self._served_by = inf
+        """If it has given up on a call that ends after this time, its further commands are dropped."""
         self._outage = outage
         self._state = state
         self._replies = replies
+
+    def is_worker(self) -> bool:
+        """Tell whether the client's commands wait for the end of an outage."""
+        return self.signs.is_worker
 
     def may_share(self, command: Command) -> bool:
         """Tell whether its command may go to a shared connection.
 
         A worker that reconnects needs a definite error. Its own connection has no session, so sends no write.
         """
-        if self.resends.writes and self._fingerprint(command) in self.resends.writes:
+        if self.resends.writes and self.resends.expects(self._fingerprint(command)):
             return False
-        return not (self.has_left or self.sent_at < self._returns_until)
+        return not (self.has_left or self.is_returning or self.signs.is_worker)
 
     def _fingerprint(self, command: Command) -> int:
         return hash((self._state.login, self._state.database, command.lead, command.body))
 
     def refuse_resend(self, command: Command, now: float) -> Call | None:
         """Return a failed call if the command must not be sent."""
-        if self.has_left or not _is_guarded(command):
+        if self.has_left:
             return None
-        if not self.resends.is_resend(self._fingerprint(command), now):
+        fingerprint = self._fingerprint(command)
+        self.resends.note_sent(fingerprint, now)
+        if not (_is_guarded(command) and self.resends.is_resend(fingerprint, now)):
             return None
         call = Call(command, command.kind, now)
         call.done = True
@@ -97,21 +119,33 @@ class RemoteClient:
         call.error = OutcomeUnknown(RESENT)
         return call
 
-    def timeout_of_set_up(self, timeout: float, now: float) -> float:
+    def timeout_of_set_up(self, argv: list[bytes], timeout: float, now: float) -> float:
         """Return how long a command that sets the connection up may wait."""
-        return min(timeout, RECONNECT_SECONDS) if now < self._outage.set_up_failed_at + timeout else timeout
+        failed_at = self._outage.set_up_failed_at.get(self._database_of(argv), -inf)
+        return min(timeout, RECONNECT_SECONDS) if now < failed_at + timeout else timeout
 
-    def note_set_up(self, is_failure: bool, now: float) -> None:
-        """Record how such a command has ended."""
-        self._outage.note_set_up(is_failure, now)
+    def note_set_up(self, argv: list[bytes], is_failure: bool, now: float) -> None:
+        """Record how such a command has ended, before the state follows it."""
+        self._outage.note_set_up(self._database_of(argv), is_failure, now)
 
-    def note_input(self, now: float) -> None:
-        """Record that the client has sent something."""
+    def _database_of(self, argv: list[bytes]) -> int:
+        return _ANY_DATABASE if self._state.suits_any_shard(argv) else self._state.database
+
+    def note_input(self, now: float, size: int, is_cut: bool) -> None:
+        """Record that the client has sent something. With `is_cut` it ends inside a command."""
         self.sent_at = now
+        self.is_returning = now < self._returns_until
+        if not (self._continues_until or is_cut or size >= PART_BYTES_MIN):
+            return
+        if 0 < self._continues_until < now and not self._replies.due:
+            self.answered.clear()
+        is_part = size >= PART_BYTES_MIN or self._continues_until == inf
+        self._continues_until = inf if is_cut else now + PART_SECONDS if is_part else 0.0
 
     def note_blocking(self) -> None:
         """Record that the client has sent a blocking command."""
-        self.is_worker = True
+        self._has_blocked = True
+        self.signs.note_blocking()
 
     def note_finished(self, call: Call, now: float, has_queued: bool) -> bool:
         """Record a finished call. Tell whether the commands that are not sent yet may still run."""
@@ -120,19 +154,24 @@ class RemoteClient:
         self.answered_at = now
         if call.error is not None and has_failed(call):
             self._note_failed(call, now)
-        if has_queued or self._replies.due:
+        if has_queued or self._replies.due or self._continues_until:
             if _is_guarded(call.command) and may_have_written(call):
                 self.answered.append(self._fingerprint(call.command))
         elif self.answered and not (call.wait and call.error):
             self.answered.clear()
-        return not (
-            self.has_left and (has_failed(call) or (self.departure is not None and self.departure.is_resent))
-        )
+        if not self.has_left:
+            return True
+        is_resent = self.departure is not None and self.departure.is_resent
+        is_late = now > self._served_by
+        self._served_by = inf
+        return not (has_failed(call) or is_resent or is_late)
 
     def _note_failed(self, call: Call, now: float) -> None:
         """Choose the error of a call that got no reply. Workers exit at any but a connection error."""
-        is_worker = self.is_worker or self.sent_at < self._returns_until
-        self._outage.note_failure(is_worker, now)
+        self._outage.note_failure()
+        is_worker = self._has_blocked or self.is_returning
+        if is_worker:
+            self._outage.expect_worker(now)
         if not (isinstance(call.error, NotApplied) and (is_worker or call.command.name in _SET_UP)):
             return
         # A connection error makes a library send the whole pipeline again.
@@ -142,20 +181,36 @@ class RemoteClient:
             self.expect_resend(now)  # the client is closed, which is a connection error too
 
     def leave(self, now: float) -> bool:
-        """Note the end of the input. Tell whether the client has given up on a cluster that is down."""
+        """Note the end of the input. Tell whether the commands that are not sent yet must be dropped."""
         calls = [pending.call for pending in self._replies.due]
         has_left = self.has_left
         self.has_left = True
         if has_left or not calls:
             return False
-        is_unserved = bool(calls[0].reason) or not calls[0].first_sent
+        first = calls[0]
+        is_unserved = _is_unserved(first)
         if now >= self.sent_at + WAITED_SECONDS:
-            if is_unserved or calls[0].wait is None:
+            if is_unserved or first.wait is None:
                 self.resends.note_wait(self.sent_at, now)
             self.expect_resend(now)
         for call in calls:
             self._linger(call, max(self.sent_at, self.answered_at), now)
-        return self.departure is not None and is_unserved
+        if self.departure is None or not is_unserved:
+            return False
+        if self.signs.is_worker:
+            self._outage.expect_worker(now)
+        # The client may only have half-closed in a failover. Its commands go on unless it sends them again.
+        self._served_by = now + BACKOFF_SECONDS
+        self.resends.expect(self.departure, self._fingerprint(first.command), now)
+        # The resend of a dry run, or of an XREAD from `$`, would differ from it.
+        return first.command.kind is not _ONCE and (first.command.is_transaction or first.wait is not None)
+
+    def is_forsaken(self, now: float) -> bool:
+        """Tell whether the client has left behind a call that would never time out, nor be sent again."""
+        if not (self.has_left and self._replies.due):
+            return False
+        call = self._replies.due[0].call
+        return call.deadline == inf and now > call.send_by + LINGER_SECONDS and _is_unserved(call)
 
     def expect_resend(self, now: float) -> None:
         """Note that the client is likely to send its whole pipeline again."""
@@ -164,17 +219,23 @@ class RemoteClient:
             self.resends.abandon(departure, self.answered.popleft(), None, now)
 
     def limit_attempts(self, call: Call, now: float) -> None:
-        """Limit the attempts of a new call that blocks, or whose client has left."""
+        """Limit the attempts of a new call that blocks, or whose client has left or is returning."""
         if self.has_left:
             self._linger(call, now, now)
-        else:
+        elif call.command.seconds:
             call.send_by = now + call.command.seconds + OVERDUE_SECONDS
+        elif call.command.kind is _ONCE:
+            call.send_by = now + SENDING_SHARE * (call.deadline - now)
 
     def _linger(self, call: Call, since: float, now: float) -> None:
         """Limit the attempts of a call after `leave`."""
         call.send_by = (since if call.wait is None else now) + LINGER_SECONDS
         if self.departure is not None and _is_guarded(call.command):
             self.resends.abandon(self.departure, self._fingerprint(call.command), call, now)
+
+
+def _is_unserved(call: Call) -> bool:
+    return bool(call.reason) or not call.first_sent
 
 
 def _is_guarded(command: Command) -> bool:

@@ -11,6 +11,7 @@ from balsadb.client.failover.errors import Loading
 from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.encoding import Kind
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
+from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.reply import ErrorReply
 
 IN_FLIGHT_MAX: Final = 1024
@@ -117,6 +118,10 @@ class Replies:
         self.alone = pending
         self.is_shared = is_shared
 
+    def keep_alone(self) -> None:
+        """Make later commands wait for the only one in flight."""
+        self.alone = self.due[0]
+
     def replace_oldest(self, call: Call) -> None:
         """Note that the oldest command was submitted again, on the client's own connection."""
         self.due[0].call = call
@@ -160,6 +165,13 @@ class Replies:
 def has_failed(call: Call) -> bool:
     """Tell whether a finished call has neither its command's reply nor a node's refusal."""
     return call.error is not None and not isinstance(call.error, CommandError)
+
+
+def has_met_full_disks(call: Call) -> bool:
+    """Tell whether a write had no effect because the disks are full. A script could imitate that error."""
+    if not isinstance(call.error, CommandError) or call.refusal != DISKS_FULL.text:
+        return False
+    return call.command.kind is Kind.ONCE and not call.command.runs_script
 
 
 def may_have_written(call: Call) -> bool:

@@ -59,7 +59,7 @@ class Resends:
 
     def __init__(self) -> None:
         self.writes: dict[int, deque[_Abandoned]] = {}
-        """By fingerprint, the oldest first."""
+        """By fingerprint, the oldest first. The commands of `expect` are under the complement of theirs."""
         self._by_age: deque[_Abandoned] = deque()
         self._pending: list[_Abandoned] = []
         self._periods: deque[_Period] = deque(maxlen=int(KEPT_SECONDS / BACKOFF_SECONDS) + 1)
@@ -80,6 +80,19 @@ class Resends:
         if len(self._by_age) > WRITES_MAX:
             self._forget(self._by_age.popleft())
         departure.period.ends_at = now + BACKOFF_SECONDS
+
+    def expect(self, departure: Departure, fingerprint: int, now: float) -> None:
+        """Record the command at which a client has left. Sent again, it shows that the resend has begun."""
+        self.abandon(departure, ~fingerprint, None, now)
+
+    def expects(self, fingerprint: int) -> bool:
+        """Tell whether a command may be part of a resend."""
+        return fingerprint in self.writes or ~fingerprint in self.writes
+
+    def note_sent(self, fingerprint: int, now: float) -> None:
+        """Record any command. It may be the resend of each client that has left at the same one."""
+        while self.is_resend(~fingerprint, now):
+            pass
 
     def note_wait(self, since: float, now: float) -> None:
         """Record that a client was kept waiting. It may have been setting up its connection for a resend."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Any, Final, Protocol
 
 from balsadb.client.core.call import Call, Listener
@@ -12,6 +13,8 @@ from balsadb.client.protocol.encoding import Command
 
 SHARED_BYTES_MAX: Final = 16 * 1024
 """A larger command never goes to a shared connection."""
+WORKER_SESSION_SECONDS: Final = 3600.0
+"""The TTL of a worker's session. A write in flight has an unknown outcome if nodes are frozen for longer."""
 
 
 class Sharing(Protocol):
@@ -47,6 +50,7 @@ class Sender:
         self._sharing = sharing
         self._owner = owner
         self._identity: Identity | None = None
+        self._has_long_sessions = False
 
     def set_time(self, now: float) -> None:
         """Set the time from which the timeouts of further calls count."""
@@ -64,10 +68,27 @@ class Sender:
         if remote is not None and remote.resends.writes and (call := remote.refuse_resend(command, self.now)):
             return call
         seconds = (timeout or self.timeout) + (command.seconds and self.core.options.first_wait(command))
+        if remote is None:
+            return self.core.submit(command, self.now + seconds, self._owner, True, once)
+        if remote.signs.is_worker and not remote.has_left:
+            seconds = max(seconds, command.seconds or inf)
+            self._lengthen_sessions()
         call = self.core.submit(command, self.now + seconds, self._owner, True, once)
-        if remote is not None and (remote.has_left or command.seconds):
+        if remote.has_left or command.seconds or remote.is_returning:
             remote.limit_attempts(call, self.now)
         return call
+
+    def _lengthen_sessions(self) -> None:
+        if not self._has_long_sessions:
+            self._has_long_sessions = True
+            self.core.set_session_ttl(WORKER_SESSION_SECONDS)
+            self.end_session()
+
+    def repeat(self, command: Command) -> Call:
+        """Send a write again that had no effect."""
+        if command.older is not None and self.core.user is None:
+            self.disconnect("an EXEC has used up its watches")  # an older node gets no revisions with it
+        return self.submit(command)
 
     def share(self, command: Command) -> Call | None:
         """Send a command on a shared connection, if the client can't tell that from its own."""

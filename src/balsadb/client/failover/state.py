@@ -84,6 +84,12 @@ class ConnectionState:
         """Tell whether a move to another node would lose something."""
         return bool(self.client_id or self.watched)
 
+    @property
+    def name(self) -> bytes:
+        """The name that the client has given its connection; empty if it has none."""
+        setting = self._settings.get(b"SETNAME")
+        return b"" if setting is None else setting[1][-1]
+
     def begin(self, name: bytes) -> None:
         """Follow a command that is being sent, whose messages may arrive together with its reply."""
         if name == b"SUBSCRIBE":

@@ -90,11 +90,9 @@ class StateCommands:
         command = unchecked(Kind.READ, sent)
         if name == b"WATCH" and not self._state.watched:
             command.pin = self._state.begin_watches()
-        timeout = (
-            0.0
-            if self._remote is None
-            else self._remote.timeout_of_set_up(self._sender.timeout, self._sender.now)
-        )
+        timeout = self._sender.timeout
+        if self._remote is not None and name != b"WATCH":
+            timeout = self._remote.timeout_of_set_up(argv, timeout, self._sender.now)
         self._pipeline.run_alone(self._sender.submit(command, timeout=timeout), then)
 
     def select_silently(self, argv: list[bytes]) -> None:
@@ -105,7 +103,7 @@ class StateCommands:
     def _changed(self, argv: list[bytes], pending: Pending) -> list[bytes]:
         call = pending.call
         if self._remote is not None and not self._remote.has_left:
-            self._remote.note_set_up(has_failed(call), self._sender.now)
+            self._remote.note_set_up(argv, has_failed(call), self._sender.now)
         if has_failed(call):
             self._pipeline.end()  # the next commands would run with a state that the client does not expect
         elif call.error is None:
@@ -114,8 +112,10 @@ class StateCommands:
                 self._follow_caching(argv)
                 self._follow_client(argv, call.reply)
         self._pipeline.follow_state()
-        is_of_proxy = self._remote is not None
-        return reply_as_primary(pending) if is_of_proxy and call.command.name == b"HELLO" else pending.reply()
+        if self._remote is None:
+            return pending.reply()
+        self._remote.signs.note_name(self._state.name)
+        return reply_as_primary(pending) if call.command.name == b"HELLO" else pending.reply()
 
     def _follow_caching(self, argv: list[bytes]) -> None:
         if name_of(argv[1]) == b"CACHING":

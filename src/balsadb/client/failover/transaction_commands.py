@@ -106,6 +106,8 @@ class TransactionCommands:
         command = transaction.whole(argv, self._state.watched)
         if self._state.watched:
             command.pin = self._state.pin_of_watches()
+        if self._sender.remote is not None:
+            self._sender.remote.signs.note_transaction(transaction.commands)
         call = self._sender.submit(command)
         if is_alone:
             self._pipeline.run_alone(call, partial(self._executed_alone, transaction, argv))

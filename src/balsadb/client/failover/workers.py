@@ -1,0 +1,120 @@
+"""Recognizes the connections of job workers, which exit or lose their job at an error, and so should wait.
+
+A worker pops on one connection and may record the job on another. A wrong guess changes only how long a
+command waits in an outage.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final, TypeAlias
+
+from balsadb.client.core.call import Call
+from balsadb.client.failover.routes import name_of
+from balsadb.client.failover.state import ConnectionState, Login
+
+ID_BYTES_MIN: Final = 32
+"""The shortest job id or worker name. Locks and semaphores block too, but pop shorter elements."""
+TAIL_BYTES: Final = 128
+"""A job is known by its last bytes. One of at least this size is a whole message, not an id."""
+IDLE_SECONDS: Final = 60.0
+"""Only a worker waits this long for a pop."""
+SEARCHED_JOBS: Final = 16
+"""A transaction is compared with this many of the latest jobs."""
+
+_Place: TypeAlias = tuple[Login, int]
+"""A login and a database."""
+
+
+class Workers:
+    """What the workers of one proxy are known by."""
+
+    def __init__(self, are_all: bool) -> None:
+        self.are_all = are_all
+        """True if every client is taken for a worker."""
+        self.pops = 0
+        self._jobs: dict[WorkerSigns, tuple[_Place, bytes, int]] = {}
+        """The tail and number of the job that each connection has popped, until it blocks again."""
+        self._names: dict[bytes, WorkerSigns] = {}
+
+    def add_job(self, holder: WorkerSigns, place: _Place, tail: bytes) -> None:
+        """Record a popped job."""
+        self.pops += 1
+        self._jobs[holder] = place, tail, self.pops
+
+    def drop_job(self, holder: WorkerSigns) -> None:
+        """Forget a connection's job."""
+        self._jobs.pop(holder, None)
+
+    def rename(self, holder: WorkerSigns, old: bytes, new: bytes) -> None:
+        """Follow a connection's name."""
+        if self._names.get(old) is holder:
+            del self._names[old]
+        if len(new) >= ID_BYTES_MIN:
+            self._names[new] = holder
+
+    def is_handled_by(self, commands: list[list[bytes]], place: _Place, forked_after: int) -> bool:
+        """Tell whether a transaction handles a job. Its sender may be forked for one up to `forked_after`."""
+        for own_place, tail, number in islice(reversed(self._jobs.values()), SEARCHED_JOBS):
+            if own_place != place:
+                continue
+            if len(tail) == TAIL_BYTES and any(_wraps(argv, tail) for argv in commands):
+                return True
+            if number <= forked_after and any(self._starts(argv, tail) for argv in commands):
+                return True
+        return False
+
+    def _starts(self, argv: list[bytes], job: bytes) -> bool:
+        """Tell whether a command takes a job off its list or stores its worker, as RQ's work horse does."""
+        name = name_of(argv[0])
+        if name == b"LREM":
+            return argv[-1] == job
+        return name == b"HSET" and any(value in self._names for value in argv[3::2])
+
+
+class WorkerSigns:
+    """Follows one connection, until it turns out to be a worker's."""
+
+    def __init__(self, workers: Workers, state: ConnectionState) -> None:
+        self.is_worker = workers.are_all
+        self._workers = workers
+        self._state = state
+        self._name = b""
+        self._forked_after = workers.pops
+        """The number of the last job before the connection was made; 0 after its first transaction."""
+
+    def note_blocking(self) -> None:
+        """Record that the client blocks, and so is done with its job."""
+        self._workers.drop_job(self)
+
+    def note_pop(self, call: Call, has_element: bool) -> None:
+        """Record the reply to a blocking pop."""
+        if not has_element:
+            self.is_worker = self.is_worker or call.command.seconds >= IDLE_SECONDS
+            return
+        tail = call.reply[-TAIL_BYTES - 2 : -2].rpartition(b"\r\n")[2]
+        if len(tail) >= ID_BYTES_MIN:
+            self.is_worker = True
+            self._workers.add_job(self, (self._state.login, self._state.database), tail)
+
+    def note_transaction(self, commands: list[list[bytes]]) -> None:
+        """Record a transaction that is about to be sent."""
+        if self._workers.pops and not self.is_worker:
+            place = self._state.login, self._state.database
+            self.is_worker = self._workers.is_handled_by(commands, place, self._forked_after)
+            self._forked_after = 0
+
+    def note_name(self, name: bytes) -> None:
+        """Record the connection's name."""
+        self._workers.rename(self, self._name, name)
+        self._name = name
+
+    def close(self) -> None:
+        """Forget the connection."""
+        self._workers.drop_job(self)
+        self.note_name(b"")
+
+
+def _wraps(argv: list[bytes], tail: bytes) -> bool:
+    """Tell whether a command stores a message inside a larger value, as kombu does after a pop."""
+    return len(argv) == 4 and name_of(argv[0]) == b"HSET" and tail in argv[3] and not argv[3].endswith(tail)

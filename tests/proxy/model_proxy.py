@@ -1,0 +1,139 @@
+"""The proxy in front of a model of one node, without sockets, and with a clock that the test moves."""
+
+import random
+
+from balsadb.client.core.call import Close, Connect, Send
+from balsadb.proxy.client import Clients, ProxyClient
+from balsadb.proxy.upstreams import Upstreams
+from balsadb.resp.parser import CommandParser
+from client.model_database import Conversation, Database, array, bulk
+from proxy.wire import encoded
+
+STEP_SECONDS = 0.05
+TIMEOUT = 30.0
+
+
+class Node(Database):
+    """BLPOP takes a string, and every write but that and DEL can be refused."""
+
+    def __init__(self):
+        super().__init__()
+        self.refusal = b""
+        self.is_down = False
+
+    def _once(self, id, sequence, ack, command, block):
+        if self.refusal and command[0] not in (b"BLPOP", b"DEL"):
+            return self.refusal
+        return super()._once(id, sequence, ack, command, block)
+
+    def _plain(self, argv):
+        if argv[0] == b"BLPOP":
+            return array(map(bulk, (argv[1], self.data.pop(argv[1])))) if argv[1] in self.data else b"*-1\r\n"
+        if argv[0] in (b"CLIENT", b"HSET", b"LREM", b"SELECT"):
+            return b"+OK\r\n"
+        return super()._plain(argv)
+
+
+class Driver:
+    def __init__(self, node, core, deliver):
+        self._node = node
+        self._core = core
+        self._deliver = deliver
+        self._open = {}
+
+    def wake(self):
+        pass
+
+    def pause(self, pauses):
+        pass
+
+    def stop(self):
+        self._core.close()
+
+    def turn(self, now):
+        core = self._core
+        while self._node.is_down and self._open:
+            core.lost(self._open.popitem()[0], "killed", now)
+        core.tick(now)
+        while actions := core.actions(now):
+            for action in actions:
+                self._perform(action, now)
+        self._deliver(core.finished())
+
+    def _perform(self, action, now):
+        match action:
+            case Connect(number) if self._node.is_down:
+                self._core.connect_failed(number, "refused", now)
+            case Connect(number):
+                self._open[number] = CommandParser(), Conversation()
+                self._core.connected(number, now)
+            case Close(number):
+                self._open.pop(number, None)
+            case Send(number, data):
+                parser, conversation = self._open[number]
+                for taken in map(conversation.take, parser.feed(data)):
+                    self._core.received(
+                        number, taken if isinstance(taken, bytes) else self._node.run(*taken), now
+                    )
+
+
+class ModelProxy:
+    def __init__(self, for_workers=False):
+        self.node = Node()
+        self._now = 1.0
+        self._drivers = []
+        self._programs = []
+        self.clients = Clients(
+            Upstreams(
+                [("node", 1)],
+                TIMEOUT,
+                False,
+                random.Random(1),
+                lambda: self._now,
+                self._drive,
+                for_workers=for_workers,
+            )
+        )
+
+    def _drive(self, core, deliver):
+        self._drivers.append(Driver(self.node, core, deliver))
+        return self._drivers[-1]
+
+    def connect(self):
+        self._programs.append(Program(self))
+        return self._programs[-1]
+
+    def run(self, seconds):
+        for _ in range(round(seconds / STEP_SECONDS)):
+            self._now += STEP_SECONDS
+            for driver in self._drivers:
+                driver.turn(self._now)
+            for program in self._programs:
+                program.client.sweep(self._now)
+
+
+class Program:
+    def __init__(self, proxy):
+        self.client = ProxyClient(proxy.clients, self)
+        self._proxy = proxy
+        self._received = b""
+
+    def ask(self, *commands, seconds=0.5):
+        self.client.feed(encoded(*commands))
+        return self.read(seconds)
+
+    def read(self, seconds=0.5):
+        """Let time pass, and return what has arrived."""
+        self._proxy.run(seconds)
+        received = self._received
+        self._received = b""
+        return received
+
+    def write(self, data):
+        self._received += data
+
+    def close(self):
+        pass
+
+    def progressed(self):
+        pass

@@ -1,0 +1,65 @@
+"""Clients that half-close, resend or reconnect at exact moments of an outage."""
+
+import pytest
+
+from proxy.model_proxy import TIMEOUT, ModelProxy
+from proxy.wire import encoded
+
+QUEUED_WRITE = "SCAN 0", "INCRBY n 1"
+
+
+@pytest.fixture
+def proxy():
+    return ModelProxy()
+
+
+def leave_in_outage(proxy, program, data):
+    proxy.node.is_down = True
+    program.client.feed(data)
+    proxy.run(0.6)
+    program.client.end()
+
+
+def test_a_client_that_half_closes_in_a_failover_gets_all_replies(proxy):
+    program = proxy.connect()
+    leave_in_outage(proxy, program, encoded(*QUEUED_WRITE))
+    proxy.run(1)
+    proxy.node.is_down = False
+    assert program.read().endswith(b":1\r\n")
+
+
+@pytest.mark.parametrize("pause", [0, 1])
+def test_its_queued_write_runs_once_if_it_resends(proxy, pause):
+    leave_in_outage(proxy, proxy.connect(), encoded(*QUEUED_WRITE))
+    proxy.node.is_down = False
+    proxy.run(pause)
+    reply = proxy.connect().ask(*QUEUED_WRITE, seconds=2)
+    assert (b"-UNKNOWN" in reply) == bool(pause)
+    assert proxy.node.data[b"n"] == b"1"
+
+
+@pytest.mark.parametrize(
+    ("size", "cut", "pause", "count"),
+    [(5000, 0, 0.5, b"1"), (1, 20, 5, b"1"), (1, 0, 0.5, b"2"), (5000, 0, 5, b"2")],
+    ids=["large part", "cut command", "small call", "earlier call"],
+)
+def test_the_answered_first_part_of_a_pipeline_is_not_run_again(proxy, size, cut, pause, count):
+    first = "INCRBY n 1", f"SET a {'x' * size}"
+    rest = encoded("INCRBY m 1")
+    program = proxy.connect()
+    program.client.feed(encoded(*first) + rest[:cut])
+    assert program.read(pause) == b":1\r\n+OK\r\n"
+    leave_in_outage(proxy, program, rest[cut:])
+    proxy.node.is_down = False
+    proxy.connect().ask(*first, "INCRBY m 1")
+    assert proxy.node.data[b"n"] == count
+
+
+def test_a_failed_set_up_shortens_only_those_of_its_database(proxy):
+    first, same, other = (proxy.connect() for _ in range(3))
+    for program in first, same:
+        program.ask("SELECT 1")
+    proxy.node.is_down = True
+    assert first.ask("CLIENT SETNAME a", seconds=TIMEOUT + 1).startswith(b"-LOADING")
+    assert same.ask("CLIENT SETNAME b", seconds=2).startswith(b"-LOADING")
+    assert not other.ask("CLIENT SETNAME c", seconds=2)
