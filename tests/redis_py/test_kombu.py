@@ -16,7 +16,7 @@ from queue import Empty
 import pytest
 import redis
 
-from balsadb.redis import Redis, failover
+from balsadb.redis import Redis, adapter
 from e2e.load import wait_until
 from installed import require_package
 
@@ -199,7 +199,7 @@ def test_a_message_that_is_sent_during_an_outage_is_there_once(kombu, cluster, u
         for node in cluster.nodes:
             cluster.resume(node)
 
-    monkeypatch.setattr(failover, "TIMEOUT", 0.5)  # of other calls
+    monkeypatch.setattr(adapter, "TIMEOUT", 0.5)  # of other calls
     with kombu.Connection(url) as connection:
         queue = connection.SimpleQueue("outage")
         for node in cluster.nodes:

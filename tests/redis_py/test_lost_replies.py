@@ -211,7 +211,7 @@ def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
         is_readable = select.select([connection._sock], [], [], 0)[0]
         return connection._sock.recv(65536, socket.MSG_PEEK) if is_readable else b""
 
-    while not (connection._inbox or b"one" in unread()):  # a quick reply is read while sending
+    while not (connection._conversation._inbox or b"one" in unread()):  # a quick reply is read while sending
         time.sleep(0.01)
     for module in failover, sockets:
         monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + 3600)

@@ -97,7 +97,7 @@ def test_a_move_before_the_first_subscription_is_no_gap(cluster, url):
         with frozen(cluster, connection, until_elected=True):
             client.ping()
         messages.subscribe("news")
-        assert not messages.connection._commands.has_gap
+        assert not messages.connection._conversation._commands.has_gap
 
 
 def test_an_asyncio_subscriber_leaves_a_frozen_node(cluster, url):

@@ -9,8 +9,8 @@ import pytest
 import redis.asyncio
 from redis.asyncio.connection import SSLConnection
 
+from balsadb.redis import adapter, connection
 from balsadb.redis import asyncio as twin
-from balsadb.redis import connection, failover, sockets
 
 NAMES = re.compile(r"self\.(_\w+)|def (_[a-z]\w+)")
 USED = {"_connect_callbacks", "_parser", "_reader", "_sock", "_writer"}
@@ -25,5 +25,5 @@ def names(*sources):
 @pytest.mark.slow
 @pytest.mark.parametrize("theirs", [redis.SSLConnection, redis.asyncio.Connection, SSLConnection])
 def test_no_private_name_is_taken_twice(theirs):
-    ours = names(sockets.Driver, failover.FailOver, connection.Blocking, twin.AsyncFailOver)
+    ours = names(adapter.FailOver, connection.Blocking, twin.AsyncFailOver)
     assert ours & names(*theirs.__mro__[:-1]) <= USED

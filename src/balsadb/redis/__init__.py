@@ -3,7 +3,7 @@
     from balsadb.redis import Redis             # instead of redis.Redis
     from balsadb.redis.asyncio import Redis     # instead of redis.asyncio.Redis
 
-See `docs/redis-py.md` for the manual, and `failover.py` for the implementation.
+See `docs/redis-py.md` for the manual, and `adapter.py` for the implementation.
 """
 
 from __future__ import annotations

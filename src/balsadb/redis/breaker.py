@@ -3,30 +3,22 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Coroutine
 from math import inf
 from threading import Thread
 from time import monotonic
-from typing import Any, Final, Protocol
+from typing import Final
 
 from balsadb.client.config.log import warn
 from balsadb.client.core.topology import DOWN_SECONDS, Topology
-from balsadb.client.protocol.encoding import Command, Kind, command
-from balsadb.errors import UsageError
+from balsadb.client.protocol.encoding import Kind, command
+from balsadb.errors import CommandError, UsageError
+from balsadb.redis.sockets import Driver, Setup
 
 PROBE_SECONDS: Final = 3.0
 """The timeout of one probe."""
 
 _probed: dict[tuple[int, Topology], object] = {}
 """The shards that have a thread, by process."""
-
-
-class Prober(Protocol):
-    """A connection without a circuit breaker."""
-
-    def _run_in_thread(self, work: Coroutine[Any, Any, None]) -> None: ...
-    async def _is_answered(self, command: Command, seconds: float) -> bool: ...
-    async def _end(self, reason: str) -> None: ...
 
 
 def read_flag(value: object) -> bool:
@@ -37,7 +29,7 @@ def read_flag(value: object) -> bool:
     return text in ("true", "yes", "on", "1")
 
 
-def watch_over(shard: Topology, slot: int, make: Callable[[], Prober]) -> None:
+def watch_over(shard: Topology, slot: int, setup: Setup) -> None:
     """Probe the shard that has a slot until it serves again, unless a thread does that already."""
     key = os.getpid(), shard
     mine = object()
@@ -46,10 +38,9 @@ def watch_over(shard: Topology, slot: int, make: Callable[[], Prober]) -> None:
 
     def run() -> None:
         try:
-            prober = make()
-            prober._run_in_thread(_probe(prober, shard, slot))
+            setup.carrier.run(_probe(setup._replace(has_breaker=False), shard, slot))
         finally:
-            shard.down_until = -inf
+            shard.set_down_until(-inf)
             del _probed[key]
 
     try:
@@ -58,12 +49,22 @@ def watch_over(shard: Topology, slot: int, make: Callable[[], Prober]) -> None:
         del _probed[key]
 
 
-async def _probe(prober: Prober, shard: Topology, slot: int) -> None:
+async def _probe(setup: Setup, shard: Topology, slot: int) -> None:
     warn("a call has timed out; calls with circuit_breaker fail at once until the cluster is back")
+    endpoint = setup.make_endpoint()
+    driver = Driver(setup, endpoint, lambda now: inf)
+    driver.core.set_handshake(endpoint._initial_state().handshake())
+    try:
+        while not await _is_answered(driver, slot):
+            shard.set_down_until(monotonic() + DOWN_SECONDS)
+    finally:
+        await driver.close()
+
+
+async def _is_answered(driver: Driver, slot: int) -> bool:
+    """Tell whether a shard answers in time, if only with an error."""
     asking = command(Kind.READ, b"SESSION", b"CLOSE", b"-")  # it needs a majority, but no permission
     asking.slot = slot
-    try:
-        while not await prober._is_answered(asking, PROBE_SECONDS):
-            shard.down_until = monotonic() + DOWN_SECONDS
-    finally:
-        await prober._end("the probe has ended")
+    call = driver.core.submit(asking, monotonic() + PROBE_SECONDS)
+    await driver.run(lambda: call.done, inf)
+    return call.error is None or isinstance(call.error, CommandError)

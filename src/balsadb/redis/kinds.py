@@ -11,7 +11,7 @@ from types import FunctionType
 from typing import Any, Final, NamedTuple
 
 from balsadb.errors import UsageError
-from balsadb.redis.failover import FailOver
+from balsadb.redis.adapter import FailOver
 from balsadb.redis.settings import find_settings
 
 _ADDRESS: Final = frozenset({"host", "port", "path"})

@@ -72,14 +72,29 @@ def is_waiting() -> bool:
     return caller is not None and not caller.gives_up()
 
 
+class Overdue:
+    """Watches a step of a waiting caller from the time at which it would have timed out."""
+
+    def __init__(self, at: float) -> None:
+        self._at = at
+        self._has_warned = False
+
+    def check(self, now: float, is_listening: bool) -> float:
+        """Warn once, or end the wait if the worker is stopping. Return when to check again."""
+        if now >= self._at:
+            if not is_waiting():
+                raise OutcomeUnknown("the worker is stopping, and the cluster does not answer")
+            if not (self._has_warned or is_listening):
+                self._has_warned = True
+                _log.warning("The cluster does not answer. Waiting until it is back.")
+        return now + RETRY_SECONDS
+
+
 class Timed(Blocking):
     """Mixin for a connection whose timeout follows `waiting` and `budget`."""
 
     may_wait = True
     """False if there is another broker to turn to."""
-    _overdue_at = inf
-    """When the current step of a waiting caller would have timed out."""
-    _has_warned = False
     _begun = -inf
     """When the latest call with a budget began."""
 
@@ -100,19 +115,14 @@ class Timed(Blocking):
         if self._is_busy:
             return super()._do(work)
         seconds = self.socket_timeout or TIMEOUT
-        self._overdue_at = inf if waiting.get() is None else monotonic() + seconds
-        self._has_warned = False
+        is_watched = self.may_wait and waiting.get() is not None
+        self._conversation.supervise(Overdue(monotonic() + seconds).check if is_watched else None)
         if self.may_wait and is_waiting():
             seconds = FOREVER
         elif (shared := budget.get()) is not None:
             return self._do_within(shared, min(seconds, shared.seconds_max), work)
-        self.set_timeout(seconds)
+        self._conversation.set_timeout(seconds)
         return super()._do(work)
-
-    def set_timeout(self, seconds: float) -> None:
-        """Set the timeout of the calls that follow."""
-        self._patience = seconds
-        self._commands.set_timeout(seconds)
 
     def _do_within(self, shared: Budget, seconds: float, work: Coroutine[Any, Any, _T]) -> _T:
         if self._servers in shared.timeouts:
@@ -121,7 +131,7 @@ class Timed(Blocking):
                 work.close()
                 raise NotApplied(reason)
             seconds = min(seconds, RETRY_SECONDS)
-        self.set_timeout(seconds)
+        self._conversation.set_timeout(seconds)
         if not self.is_awaited:
             self._begun = monotonic()
         try:
@@ -131,17 +141,6 @@ class Timed(Blocking):
                 reason = str(error) if isinstance(error, NotApplied) else "the cluster does not answer"
                 shared.timeouts[self._servers] = monotonic(), reason
             raise
-
-    def _advance(self, now: float) -> float:
-        wake_at = super()._advance(now)
-        if now < self._overdue_at or not self.may_wait or self._inbox:
-            return min(wake_at, now + RETRY_SECONDS)
-        if not is_waiting():
-            raise OutcomeUnknown("the worker is stopping, and the cluster does not answer")
-        if not (self._has_warned or self.is_listening):
-            self._has_warned = True
-            _log.warning("The cluster does not answer. Waiting until it is back.")
-        return min(wake_at, now + RETRY_SECONDS)
 
 
 def timed(kind: type, may_wait: bool = True) -> Callable[..., Timed]:

@@ -6,7 +6,7 @@ import inspect
 from typing import Any, ClassVar, Self
 
 from balsadb.errors import UsageError
-from balsadb.redis.failover import FailOver
+from balsadb.redis.adapter import FailOver
 from balsadb.redis.kinds import Kinds, warn_without_failover
 from balsadb.redis.settings import Host, find_settings, one_of
 

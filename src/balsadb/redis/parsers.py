@@ -59,6 +59,22 @@ def decoder(parse_error: Callable[[str], Any]) -> Callable[[bytes], Any]:
     return decode
 
 
+def decode_strings(reply: Any, decode: Callable[[bytes], Any]) -> Any:
+    """Turn the `bytes` in a reply into `str`."""
+    match reply:
+        case bytes():
+            return decode(reply)
+        case list():
+            return [decode_strings(item, decode) for item in reply]
+        case dict():
+            return {
+                decode_strings(name, decode): decode_strings(item, decode) for name, item in reply.items()
+            }
+        case set():
+            return {decode_strings(item, decode) for item in reply}
+    return reply
+
+
 def _decode(frame: bytes, at: int, parse_error: Callable[[str], Any]) -> tuple[Any, int]:
     """Return the value that begins at `at`, and where it ends."""
     cut = frame.index(b"\r\n", at)

@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 import redis
 import redis.asyncio
 
-from balsadb.redis.failover import FailOver
+from balsadb.redis.adapter import FailOver
 
 DEFAULT_SERVERS = tuple(("127.0.0.1", port) for port in (7001, 7002, 7003))
 TLS_KINDS = redis.SSLConnection, redis.asyncio.SSLConnection

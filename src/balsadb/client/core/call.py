@@ -116,6 +116,8 @@ class Connect:
 
     number: int
     address: Address
+    shard: int = 0
+    """Tells the shards of a spread database apart. It is 0 for the main one, whose connection gets pushes."""
 
 
 @dataclass(frozen=True)

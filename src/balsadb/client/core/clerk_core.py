@@ -73,6 +73,9 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.resp.frames import decode_frame
 from balsadb.util.address import format_address
 
+LANE_SHIFT: Final = 40
+"""A connection's number, shifted right by this, is the index of its lane."""
+
 CUT_OFF: Final = b"cut off"
 """A part of the error replies of a node that has lost contact with the majority."""
 
@@ -766,7 +769,7 @@ class ClerkCore:
         self._numbers += 1
         link = Link(self._numbers, address, self._now + self.options.connect_timeout, to_leader, self._raw)
         self._links[link.number] = link
-        self._actions.append(Connect(link.number, address))
+        self._actions.append(Connect(link.number, address, link.number >> LANE_SHIFT))
         return link
 
     # ------------------------------------------------------------------ which server

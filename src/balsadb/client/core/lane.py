@@ -5,16 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.client.core.call import Call
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.clerk_core import LANE_SHIFT, ClerkCore
 from balsadb.client.core.division import slots_named
 from balsadb.client.core.link import Link
 from balsadb.client.protocol.handshake import ASK_FOR_TAG, Handshake
 from balsadb.kv.protocol.command_slots import NO_SLOT
 from balsadb.kv.protocol.errors import CROSS_SLOT
 from balsadb.kv.protocol.reply import ErrorReply
-
-LANE_SHIFT: Final = 40
-"""A connection's number, shifted right by this, is the index of its lane."""
 
 _OF_SLOTS: Final[tuple[bytes, ...]] = b"MOVED ", b"ELSEWHERE slot ", CROSS_SLOT.text
 

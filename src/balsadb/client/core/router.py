@@ -13,9 +13,9 @@ from typing import Any, Final
 
 from balsadb.client.config.credentials import Credentials
 from balsadb.client.core.call import Action, Address, Call, ClerkOptions, Random
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.clerk_core import LANE_SHIFT, ClerkCore
 from balsadb.client.core.division import Divider
-from balsadb.client.core.lane import LANE_SHIFT, Lane
+from balsadb.client.core.lane import Lane
 from balsadb.client.core.placement import UNSPREAD, Placement
 from balsadb.client.core.topology import Spread, Topology
 from balsadb.client.core.whole import Whole
@@ -231,6 +231,32 @@ class Router(Lane):
     def left(self, number: int, reason: str, now: float) -> None:
         """Report that the frontend closed a connection itself."""
         ClerkCore.left(self.lane_of(number), number, reason, now)
+
+    def turned_away(self, number: int, text: bytes, now: float) -> None:
+        """Report a rejected login, for a frontend that logs in on its own."""
+        ClerkCore.turned_away(self.lane_of(number), number, text, now)
+
+    def login_timed_out(self, number: int, address: Address, now: float) -> None:
+        """Report that a server did not answer such a login. `connect_failed` follows."""
+        self.lane_of(number).server_selector.fell_silent(address, now)
+
+    def login_seconds(self, number: int, now: float, at_least: float) -> float:
+        """Return how long such a login may take. The calls' deadlines shorten that, down to `at_least`."""
+        lane = self.lane_of(number)
+        left = max([call.deadline for call in lane.pending() if call.then is None], default=inf) - now
+        return min(lane.handshake_timeout, max(left, at_least))
+
+    def awaits(self, number: int) -> bool:
+        """Tell whether anything is expected on a connection."""
+        return Lane.awaits(self.lane_of(number), number)
+
+    def describe_servers(self) -> str:
+        """Say what went wrong at each server of the main shard."""
+        return self.server_selector.describe()
+
+    def use_breaker(self) -> None:
+        """Let calls fail at once while their shard is known to be down."""
+        self.has_breaker = True
 
     def probed(self, number: int, speaks_tls: bool, now: float) -> None:
         """Report the result of a `Probe`."""

@@ -93,6 +93,10 @@ class Topology:
         if address in self.silent:
             self.silent = {one: at for one, at in self.silent.items() if one != address}
 
+    def set_down_until(self, when: float) -> None:
+        """Keep the circuit breaker open until a time."""
+        self.down_until = when
+
     def fell_silent(self, address: Address, now: float) -> None:
         """Record that a server did not answer in time."""
         self.silent = {
