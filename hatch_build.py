@@ -29,7 +29,7 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 HOT = (
-    "client/core/*.py",
+    "client/core/**/*.py",
     "client/failover/*.py",
     "client/protocol/encoding.py",
     "client/protocol/error_classes.py",
@@ -107,7 +107,7 @@ HOT = (
 )
 """The modules that every command or log entry passes through, relative to src/balsadb."""
 COLD = {
-    "client/core": "lineage topology",
+    "client/core/cluster": "cluster_map hello lineage",
     "client/failover": "errors",
     "kv/apply": "notifications",
     "kv/commands": "acl changes cluster config connection copy data_types databases define describe dump "

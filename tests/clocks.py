@@ -26,7 +26,7 @@ def clock_of_pauses(monkeypatch):
 
     def monotonic():
         nonlocal now
-        now = max([now, *(core.server_selector.paused_until for core in cores)])
+        now = max([now, *(core._main.cursor.paused_until for core in cores)])
         return now
 
     def sleep(seconds):

@@ -15,7 +15,7 @@ from collections import deque
 from model_database import Conversation, Database
 
 from balsadb.client.core.call import ClerkOptions, Close, Connect, Probe, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.resp.parser import CommandParser
 
 SERVERS = [("a", 1), ("b", 2), ("c", 3)]
@@ -58,7 +58,7 @@ class World:
         self.trouble = trouble
         self.database = Database()
         self.now = 1.0
-        self.core = ClerkCore(
+        self.core = Router(
             SERVERS, ClerkOptions(answer_timeout=1.0, heartbeat_timeout=None, **options), self.random
         )
         self.wires: dict[int, Wire] = {}
@@ -186,7 +186,7 @@ class World:
         """End all trouble, let every call end and everything late arrive."""
         self.trouble = 0.0
         for _ in range(20_000):
-            if not self.core.call_queue.count and not self.late:
+            if not self.core.status.has_calls and not self.late:
                 return
             self.step()
-        raise AssertionError(f"{self.core.call_queue.count} calls never ended, {len(self.late)} late")
+        raise AssertionError(f"some calls never ended, {len(self.late)} late")

@@ -22,7 +22,7 @@ def wait_until(condition, seconds=20.0):
 
 
 def session_id(clerk):
-    return clerk._core.call_queue.session.id
+    return clerk._core.status.session.id
 
 
 def left_ms(cluster, id):

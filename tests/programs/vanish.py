@@ -186,8 +186,8 @@ def saturate(cluster: NetworkCluster, proxy: LocalProxy, seconds: float) -> bool
         def moves() -> int:
             return (
                 int(proxy.metric("moves_total"))
-                + caller.connection._conversation.driver.core.moves
-                + subscriber.connection._conversation.driver.core.moves
+                + caller.connection._conversation.driver.core.status.moves
+                + subscriber.connection._conversation.driver.core.status.moves
             )
 
         before, leader, end = moves(), cluster.wait_leader(), time.monotonic() + seconds

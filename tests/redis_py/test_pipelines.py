@@ -60,7 +60,7 @@ def test_a_sessions_renewal_does_not_prolong_a_call(redis_clock):
         connection = r.connection_pool.make_connection()
         connection.send_command("SET", "k", "v")
         connection.read_response()
-        connection._conversation.driver.core.call_queue.session.renewed_at -= 21  # the renewal is due
+        connection._conversation.driver.core.status.session.renewed_at -= 21  # the renewal is due
         cluster.kill()
         redis_clock.run_at(1)
         began = time.monotonic()

@@ -1,6 +1,6 @@
 """`Clerk`: the asyncio frontend of the client.
 
-All decisions are made by `ClerkCore`, and its I/O is done by `AsyncSockets`.
+All decisions are made by `Router`, and its I/O is done by `AsyncSockets`.
 """
 
 from __future__ import annotations
@@ -91,12 +91,12 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     @property
     def retries(self) -> int:
         """The number of retries so far."""
-        return self._core.retries + sum(other.retries for other in self._others)
+        return self._core.status.retries + sum(other.retries for other in self._others)
 
     @property
     def moves(self) -> int:
         """The number of times that the Clerk has switched to another connection."""
-        return self._core.moves + sum(other.moves for other in self._others)
+        return self._core.status.moves + sum(other.moves for other in self._others)
 
     # ------------------------------------------------------------------ operations
 
@@ -294,7 +294,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         vars(other).update(vars(self))
         other._decodes = False  # the Clerk that created this secondary client decodes its replies
         other._begin()
-        other._core = other._make_core(self._core.server_selector.in_turn())
+        other._core = other._make_core(self._core.status.servers())
         self._others.append(other)
         return other
 

@@ -92,12 +92,12 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     @property
     def retries(self) -> int:
         """The number of retries so far."""
-        return self._core.retries + sum(other.core.retries for other in self._others)
+        return self._core.status.retries + sum(other.core.status.retries for other in self._others)
 
     @property
     def moves(self) -> int:
         """The number of times that the Clerk has switched to another connection."""
-        return self._core.moves + sum(other.core.moves for other in self._others)
+        return self._core.status.moves + sum(other.core.status.moves for other in self._others)
 
     @property
     def _core(self) -> Router:
@@ -268,7 +268,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         while self._idle:
             if (other := self._idle.pop()).process == os.getpid():
                 return other
-        other = self._make_sockets(self._core.server_selector.in_turn())
+        other = self._make_sockets(self._core.status.servers())
         self._others.append(other)
         return other
 

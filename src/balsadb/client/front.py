@@ -15,8 +15,8 @@ from balsadb.client.config.resolution import only_servers, refuse_options, resol
 from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_servers
 from balsadb.client.config.tls import TlsSetting, client_contexts
 from balsadb.client.core.call import Address, ClerkOptions
+from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
-from balsadb.client.core.topology import Topology
 from balsadb.client.protocol.encoding import to_text
 from balsadb.client.protocol.operations import Operation
 from balsadb.client.protocol.revisions import Revisions
@@ -82,21 +82,20 @@ class Front(Generic[Text]):
         self._tls = client_contexts(self._tls_setting)
         self._decodes = decode_responses
         self._database = target.database
-        self._topology = Topology()
-        self._topology.directory.log = warn
+        self._cluster = ClusterMap(warn)
         self._revisions = Revisions()
         self._begin()
 
     def _begin(self) -> None:
-        """Initialize what a Clerk must not share with a forked child, such as its `ClerkCore`."""
+        """Initialize what a Clerk must not share with a forked child, such as its `Router`."""
         raise NotImplementedError
 
     def _make_core(self, known: list[Address] | None = None) -> Router:
-        """Create a `ClerkCore` that starts with the `known` servers, or else with the configured ones."""
+        """Create a `Router` that starts with the `known` servers, or else with the configured ones."""
         addresses = known or self._addresses
         chance, secure = random.SystemRandom(), self._tls is not None
         return Router(
-            addresses, self._options, chance, self._credentials, secure, self._database, self._topology
+            addresses, self._options, chance, self._credentials, secure, self._database, self._cluster
         )
 
     def __reduce__(self) -> tuple[Callable[[], Self], tuple[()]]:
@@ -127,7 +126,9 @@ class Front(Generic[Text]):
 
     def _time_for(self, operation: Operation[Any]) -> float:
         """Return an operation's timeout. A cluster that has never answered may be a wrong address."""
-        if operation.endurance > self._patience and (self._topology.reachable or self._topology.members):
+        if operation.endurance > self._patience and (
+            self._cluster.root.reachable or self._cluster.root.members
+        ):
             return operation.endurance
         return operation.patience if operation.patience < self._patience else self._patience
 

@@ -1,6 +1,6 @@
 """`balsadb proxy`: makes a cluster look like one Redis that never fails, to any Redis client.
 
-    upstreams.py    the connections to the cluster, each a `ClerkCore`: shared, or dedicated to one client
+    upstreams.py    the connections to the cluster, each a `Router`: shared, or dedicated to one client
     client.py       one client: parses its input, and runs it on a `client.failover` connection
     server.py       the listener, client sockets and memory limits
     http.py         health and metrics

@@ -25,13 +25,13 @@ class ProxyCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         """Yield all metrics as of now."""
         proxy, upstreams = self._proxy, self._proxy.upstreams
-        connected = [one for one in upstreams.all if one.core.server is not None]
+        connected = [one for one in upstreams.all if one.core.status.server is not None]
         dedicated = sum(upstream.client is not None for upstream in connected)
         for name, text, value in (
             ("clients", "Connected clients.", len(proxy.connections)),
             ("dedicated_connections", "Connections to the cluster that serve one client.", dedicated),
             ("shared_connections", "Connections that clients share.", len(connected) - dedicated),
-            ("members", "Members that the cluster last reported.", len(upstreams.topology.members)),
+            ("members", "Members that the cluster last reported.", len(upstreams.cluster.root.members)),
             (
                 "buffered_bytes",
                 "Memory of client buffers.",

@@ -44,13 +44,14 @@ class _Owner:
 
 async def probe(upstreams: Upstreams, servers: Sequence[Address]) -> Probed:
     """Ask each shard for a read, without a login. Raises ClientError if none answers it."""
-    loop, directory = asyncio.get_running_loop(), upstreams.topology.directory
+    loop = asyncio.get_running_loop()
+    cluster = upstreams.cluster
     places = [
         (number, start)
         for number in range(DATABASES)
-        for start in (directory.spreads[number].starts if number in directory.spreads else (0,))
+        for start in (cluster.spreads[number].starts if number in cluster.spreads else (0,))
     ]
-    shards = [directory.owner(*place) for place in places]
+    shards = [cluster.owner(*place) for place in places]
     calls: dict[int, Call] = {}
     for at in sorted(set(map(shards.index, shards))):
         number, start = places[at]

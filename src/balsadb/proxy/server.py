@@ -17,6 +17,7 @@ from typing import Final, cast
 
 from balsadb.client.config.tls import Tls, TlsSetting, client_context, load_context
 from balsadb.client.core.call import Address, Call
+from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.transport.aio_sockets import AsyncSockets
 from balsadb.errors import ClientError, UsageError
@@ -87,9 +88,7 @@ class Proxy:
             self.loop.time,
             self._drive,
             for_workers=config.for_workers,
-        )
-        self.upstreams.topology.directory.log = lambda text: event_log.say(
-            "cluster-changed", "warning", message=text
+            cluster=ClusterMap(lambda text: event_log.say("cluster-changed", "warning", message=text)),
         )
         self.clients = Clients(self.upstreams)
         self.connections: dict[ClientSocket, None] = {}
@@ -193,7 +192,7 @@ class Proxy:
             for connection in list(self.connections):
                 connection.client.sweep(now)
             self._limit_buffers()
-            members = self.upstreams.topology.members
+            members = self.upstreams.cluster.root.members
             if members and members[0] != self._leader:
                 self._leader = members[0]
                 event_log.say(

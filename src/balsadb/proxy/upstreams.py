@@ -1,4 +1,4 @@
-"""The proxy's connections to the cluster. Each is a `ClerkCore` with its own session.
+"""The proxy's connections to the cluster. Each is a `Router` with its own session.
 
 Every client has a dedicated connection, which is opened when it is first needed. Clients that send one quick
 command at a time also use shared ones, so that a node gets their commands pipelined. Reads and writes don't
@@ -12,9 +12,9 @@ from math import inf
 from typing import Any, Final, Protocol, TypeAlias
 
 from balsadb.client.core.call import Address, Call, ClerkOptions, Random
+from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
-from balsadb.client.core.topology import Topology
-from balsadb.client.core.whole import Whole
+from balsadb.client.core.spread.whole import Whole
 from balsadb.client.failover.connection import LARGE_REPLY_BYTES
 from balsadb.client.failover.outages import Outage
 from balsadb.client.failover.state import ANONYMOUS, Identity
@@ -92,9 +92,9 @@ class Upstream:
     def retire(self) -> None:
         """Close the session and then the connection. Pending calls are given up."""
         core, self.client, self._is_retired = self.core, None, True
-        core.extension = 0.0
+        core.extend_deadlines(0.0)
         self._driver.pause(False)
-        if core.is_busy or core.end_session(self._pool.clock()) is None:
+        if core.status.is_busy or core.end_session(self._pool.clock()) is None:
             self._stop()
         else:
             self._driver.wake()
@@ -114,10 +114,11 @@ class Upstream:
                 owner: Owner | None = call.owner
                 if owner is not None:
                     owner.advance()
-            lane = self.core.largest_arrival()
-            was_held_up, self.is_held_up = self.is_held_up, lane.arriving_bytes >= LARGE_REPLY_BYTES
-            if self.is_held_up and not was_held_up:
-                self._send_reads_elsewhere(lane.pending()[1:])
+            behind = self.core.status.behind_large_reply(LARGE_REPLY_BYTES)
+            was_held_up = self.is_held_up
+            self.is_held_up = behind is not None
+            if behind and not was_held_up:
+                self._send_reads_elsewhere(behind)
 
     def _send_reads_elsewhere(self, behind: list[Call]) -> None:
         """Keep a large reply from delaying the reads behind it."""
@@ -141,13 +142,14 @@ class Upstreams:
         drive: Drive,
         options: ClerkOptions = OPTIONS,
         for_workers: bool = False,
+        cluster: ClusterMap | None = None,
     ) -> None:
         self.timeout = timeout
         """How long a command is retried while no node works on it, in seconds."""
         self.clock = clock
         self.drive = drive
-        self.topology = Topology()
         self.outage = Outage(for_workers)
+        self.cluster = cluster or ClusterMap()
         self.all: dict[Upstream, None] = {}
         self._reading: dict[Identity, Upstream] = {}
         self._writing: dict[Identity, Upstream] = {}
@@ -163,12 +165,12 @@ class Upstreams:
     @property
     def moves(self) -> int:
         """Number of times that a connection has left its node."""
-        return self._past_moves + sum([upstream.core.moves for upstream in self.all])
+        return self._past_moves + sum([upstream.core.status.moves for upstream in self.all])
 
     @property
     def retries(self) -> int:
         """Number of times that a command was sent again."""
-        return self._past_retries + sum([upstream.core.retries for upstream in self.all])
+        return self._past_retries + sum([upstream.core.status.retries for upstream in self.all])
 
     def share(self, identity: Identity, command: Command, owner: Any, own: Router) -> Call | None:
         """Submit a command to a shared connection, unless the client's own serves it better."""
@@ -176,20 +178,24 @@ class Upstreams:
         core = upstream.core
         if upstream.is_held_up:
             return None
-        if identity[0] and own.server is not None and (core.server is None or core.user != own.user):
+        if (
+            identity[0]
+            and own.status.server is not None
+            and (core.status.server is None or core.status.user != own.status.user)
+        ):
             # The client is logged in, but its password may be stale, so it never waits for another login.
             # And a user that was deleted is not the one who has its name now.
-            if not (core.server or core.call_queue.count or core.was_shut_out):
+            if not (core.status.server or core.status.has_calls or core.status.was_shut_out):
                 upstream.submit(NOTHING, None)
             return None
         return upstream.submit(command, owner)
 
     def shared(self, identity: Identity, writes: bool = False) -> Upstream:
         """Return the shared connection for the reads or the writes of an identity."""
-        lanes = self._writing if writes else self._reading
-        upstream = lanes.get(identity)
+        by_identity = self._writing if writes else self._reading
+        upstream = by_identity.get(identity)
         if upstream is None:
-            upstream = lanes[identity] = self._make(None)
+            upstream = by_identity[identity] = self._make(None)
             upstream.core.set_handshake(Handshake(list(identity[0]), list(identity[1]), None, identity[2]))
             if identity[0]:
                 self._asks_as = identity
@@ -201,9 +207,9 @@ class Upstreams:
 
     def _make(self, client: Owner | None) -> Upstream:
         core = Router(
-            self._servers, self._options, self._random, secure=self._secure, topology=self.topology, raw=True
+            self._servers, self._options, self._random, secure=self._secure, cluster=self.cluster, raw=True
         )
-        core.extension = self.timeout
+        core.extend_deadlines(self.timeout)
         upstream = Upstream(self, core, client)
         self.all[upstream] = None
         return upstream
@@ -211,19 +217,19 @@ class Upstreams:
     def forget(self, upstream: Upstream) -> None:
         """Drop a closed connection."""
         del self.all[upstream]
-        self._past_moves += upstream.core.moves
-        self._past_retries += upstream.core.retries
+        self._past_moves += upstream.core.status.moves
+        self._past_retries += upstream.core.status.retries
 
     def sweep(self) -> None:
         """Close unused shared connections, and keep the member list current. Call this periodically."""
         now = self.clock()
         self.outage.resends.sweep(now)
-        for lanes in self._reading, self._writing:
-            for identity, upstream in list(lanes.items()):
-                if upstream.core.was_shut_out and identity == self._asks_as:
+        for by_identity in self._reading, self._writing:
+            for identity, upstream in list(by_identity.items()):
+                if upstream.core.status.was_shut_out and identity == self._asks_as:
                     self._asks_as = ANONYMOUS
-                if now >= upstream.used_at + IDLE_SECONDS and not upstream.core.has_calls:
-                    del lanes[identity]
+                if now >= upstream.used_at + IDLE_SECONDS and not upstream.core.status.has_calls:
+                    del by_identity[identity]
                     upstream.retire()
         if now >= self._asked_at + 2 * self._options.leader_interval:
             self._asked_at = now

@@ -9,7 +9,7 @@ from time import monotonic
 from typing import Final
 
 from balsadb.client.config.log import warn
-from balsadb.client.core.topology import DOWN_SECONDS, Topology
+from balsadb.client.core.cluster.cluster_map import Shard
 from balsadb.client.protocol.encoding import Kind, command
 from balsadb.errors import CommandError, UsageError
 from balsadb.redis.sockets import Driver, Setup
@@ -17,7 +17,7 @@ from balsadb.redis.sockets import Driver, Setup
 PROBE_SECONDS: Final = 3.0
 """The timeout of one probe."""
 
-_probed: dict[tuple[int, Topology], object] = {}
+_probed: dict[tuple[int, Shard], object] = {}
 """The shards that have a thread, by process."""
 
 
@@ -29,7 +29,7 @@ def read_flag(value: object) -> bool:
     return text in ("true", "yes", "on", "1")
 
 
-def watch_over(shard: Topology, slot: int, setup: Setup) -> None:
+def watch_over(shard: Shard, slot: int, setup: Setup) -> None:
     """Probe the shard that has a slot until it serves again, unless a thread does that already."""
     key = os.getpid(), shard
     mine = object()
@@ -40,7 +40,7 @@ def watch_over(shard: Topology, slot: int, setup: Setup) -> None:
         try:
             setup.carrier.run(_probe(setup._replace(has_breaker=False), shard, slot))
         finally:
-            shard.set_down_until(-inf)
+            shard.close_breaker()
             del _probed[key]
 
     try:
@@ -49,14 +49,14 @@ def watch_over(shard: Topology, slot: int, setup: Setup) -> None:
         del _probed[key]
 
 
-async def _probe(setup: Setup, shard: Topology, slot: int) -> None:
+async def _probe(setup: Setup, shard: Shard, slot: int) -> None:
     warn("a call has timed out; calls with circuit_breaker fail at once until the cluster is back")
     endpoint = setup.make_endpoint()
     driver = Driver(setup, endpoint, lambda now: inf)
     driver.core.set_handshake(endpoint._initial_state().handshake())
     try:
         while not await _is_answered(driver, slot):
-            shard.set_down_until(monotonic() + DOWN_SECONDS)
+            shard.open_breaker(monotonic())
     finally:
         await driver.close()
 

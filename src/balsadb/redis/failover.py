@@ -65,7 +65,7 @@ class Conversation:
         """Begin with what commands have set in `state`, but without watches and subscriptions."""
         state.drop_pending()
         driver = self.driver
-        self._commands = FailoverConnection(driver.core, state, self._timeout, driver.topology.by_id)
+        self._commands = FailoverConnection(driver.core, state, self._timeout, driver.cluster.by_id)
         self._inbox: deque[bytes] = deque()  # the replies and messages that the program has yet to read
         self.is_listening = False
         """Whether the program has subscribed or monitors, or reads as a subscriber does."""
@@ -97,7 +97,7 @@ class Conversation:
     def take_gap(self) -> bool:
         """Tell, once for each move, that a subscriber is back and may have missed messages."""
         commands = self._commands
-        if not (commands.has_gap and commands.is_idle and self.driver.core.server):
+        if not (commands.has_gap and commands.is_idle and self.driver.core.status.server):
             return False
         commands.forget_gap()
         return True
@@ -111,7 +111,7 @@ class Conversation:
 
     def _connects_later(self) -> bool:
         """Tell whether only a command can say which shard to connect to. A `PubSub` must subscribe now."""
-        return self.driver.core.is_spread and not self._owner._connect_callbacks
+        return self.driver.core.status.is_spread and not self._owner._connect_callbacks
 
     async def connect(self) -> None:
         """Connect to a server."""
@@ -167,7 +167,9 @@ class Conversation:
         commands = self._commands
         if commands.queued or self.driver.has_work:
             return False
-        return not self.driver.core.has_unsent or commands.is_idle  # a session's renewal may wait for longer
+        return (
+            not self.driver.core.status.has_unsent or commands.is_idle
+        )  # a session's renewal may wait for longer
 
     # ------------------------------------------------------------------ reading
 
@@ -211,7 +213,7 @@ class Conversation:
         call = commands.failed
         if call is None or call.error is None:
             if self._gives_up_at < inf:
-                return self._translate(NoServer(self.driver.core.describe_servers()))
+                return self._translate(NoServer(self.driver.core.status.describe_servers()))
             return redis.ConnectionError("no reply is to come: the connection was closed")
         if isinstance(call.error, NotApplied) and commands.has_written:
             return translate(OutcomeUnknown(f"a part of the pipeline may have run: {call.error}"))
@@ -228,7 +230,9 @@ class Conversation:
 
     async def end(self, reason: str) -> None:
         """Close the sockets, and give up all commands. What commands have set stays."""
-        for shard, slot in self.driver.core.down_shards(monotonic()) if self._setup.has_breaker else ():
+        for shard, slot in (
+            self.driver.core.status.down_shards(monotonic()) if self._setup.has_breaker else ()
+        ):
             watch_over(shard, slot, self._setup)
         self._forget(reason, self._commands.state)
         await self.driver.close()
@@ -306,7 +310,7 @@ class Conversation:
 
     def _check_subscriber(self, now: float) -> float:
         """End a subscriber that has had no server for a whole timeout. Return when to check again."""
-        if not self._commands.state.hears or self.driver.core.server is not None:
+        if not self._commands.state.hears or self.driver.core.status.server is not None:
             self._gives_up_at = inf
             return now + ABSENCE  # another thread may subscribe meanwhile
         self._gives_up_at = min(self._gives_up_at, now + self._timeout)

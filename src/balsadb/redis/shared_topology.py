@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.client.config.log import warn
 from balsadb.client.core.call import Address
-from balsadb.client.core.topology import Directory, Topology
+from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.failover.connection import FailoverConnection
 
 _SILENCE: Final = struct.Struct("dH255p")
@@ -21,27 +21,24 @@ _latest: Final = mmap(-1, _SILENCE.size)
 only makes a process avoid a server needlessly, or find the silence by itself."""
 
 
-class SharedTopology(Topology):
-    """A `Topology` that exchanges the latest silent server with its forks."""
+class SharedTopology(ClusterMap):
+    """A `ClusterMap` that exchanges the latest silent server with its forks."""
 
-    def __init__(self, directory: Directory | None = None) -> None:
-        super().__init__(directory)
-        self.directory.log = warn
+    def __init__(self) -> None:
+        super().__init__(warn)
         self._seen = _latest[:]
         self.by_id: dict[bytes, FailoverConnection] = {}
         """This process's connections that know their CLIENT ID."""
 
-    def make_sibling(self) -> Topology:
-        """Return an empty topology for another shard."""
-        return SharedTopology(self.directory)
-
     def fell_silent(self, address: Address, now: float) -> None:
         """Record that a server did not answer in time, for the other processes too."""
         super().fell_silent(address, now)
-        self._seen = _latest[:] = _SILENCE.pack(now, address[1], address[0].encode())
+        self._seen = _SILENCE.pack(now, address[1], address[0].encode())
+        _latest[:] = self._seen
 
     def refresh(self) -> None:
         """Learn what another process has recorded."""
         if (latest := _latest[:]) != self._seen:
-            self._seen, (at, port, host) = latest, _SILENCE.unpack(latest)
+            self._seen = latest
+            at, port, host = _SILENCE.unpack(latest)
             super().fell_silent((host.decode(errors="replace"), port), at)

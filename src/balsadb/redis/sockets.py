@@ -66,21 +66,20 @@ class Driver:
     def __init__(self, setup: Setup, endpoint: Endpoint, advance: Callable[[float], float]) -> None:
         """`advance` is called with the time after each event, and returns when to call it at the latest."""
         self.pid = os.getpid()
-        self.topology = topologies.setdefault(setup.servers, SharedTopology())
+        self.cluster = topologies.setdefault(setup.servers, SharedTopology())
         # If this cluster was reachable before, retry until the deadline even when no server is reachable.
-        options = replace(setup.options, fail_fast=False if self.topology.members else None)
+        options = replace(setup.options, fail_fast=False if self.cluster.root.members else None)
         # `secure=True` keeps the core from probing whether a server needs TLS: redis-py handles TLS.
         self.core = Router(
             setup.servers,
             options,
             random.SystemRandom(),
             secure=True,
-            topology=self.topology,
+            cluster=self.cluster,
             single=True,
             raw=True,
+            breaker=setup.has_breaker,
         )
-        if setup.has_breaker:
-            self.core.use_breaker()
         self.lock = RLock()
         """Guards the core and this object. It is never held while waiting for a reply."""
         self.turned_away: Exception | None = None
@@ -109,7 +108,7 @@ class Driver:
         while not is_so():
             with self.lock:
                 now = monotonic()
-                self.topology.refresh()
+                self.cluster.refresh()
                 core.tick(now)
                 wake_at = self.step(now)
                 due = core.wake_at()
@@ -159,9 +158,9 @@ class Driver:
         match action:
             case Connect(number, address, shard):
                 since = monotonic()
-                await self._connect_to(self._carrier_of(shard), number, address)
+                await self._connect_to(shard, number, address)
                 with self.lock:
-                    self.core.was_connecting(number, since, monotonic())
+                    self.core.was_connecting(shard, since, monotonic())
             case Close(number) if carrier := self._find(number):
                 await carrier.close()
 
@@ -171,18 +170,21 @@ class Driver:
                 self._carriers[shard] = self._setup.carrier(self._setup.make_endpoint())
             return self._carriers[shard]
 
-    async def _connect_to(self, carrier: Carrier, number: int, address: Address) -> None:
+    async def _connect_to(self, shard: int, number: int, address: Address) -> None:
         core = self.core
+        carrier = self._carrier_of(shard)
         await self.leave(carrier, "another server was chosen")
         try:
-            await carrier.open(number, address, core.login_seconds(number, monotonic(), LOGIN_SECONDS_MIN))
+            await carrier.open(
+                number, address, core.status.login_seconds(shard, monotonic(), LOGIN_SECONDS_MIN)
+            )
         except (redis.RedisError, OSError) as error:
             if said := getattr(error, "said", ""):
                 self.turned_away = error
                 core.turned_away(number, said.encode(), monotonic())
                 return
             if isinstance(error, TimeoutError | redis.TimeoutError):
-                core.login_timed_out(number, address, monotonic())
+                core.login_timed_out(number, monotonic())
             cause = error.__context__ if isinstance(error.__context__, OSError) else OSError(str(error))
             core.connect_failed(number, describe_failure(cause), monotonic(), is_lasting(cause))
         except BaseException:
@@ -230,7 +232,7 @@ class Driver:
         """Take what arrives within `seconds` on any socket, and tell whether anything did."""
         if len(self._carriers) == 1:
             return self._receive_from(self.main, seconds)
-        awaits = self.core.awaits
+        awaits = self.core.status.awaits
         awaited = [one for one in self._carriers.values() if one.number is not None and awaits(one.number)]
         if len(awaited) > 1:
             return self._receive_from_any(awaited, seconds)

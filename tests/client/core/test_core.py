@@ -8,7 +8,7 @@ from math import inf
 import pytest
 
 from balsadb.client.core.call import SPEAKS_TLS, ClerkOptions, Close, Connect, Probe, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.client.protocol.encoding import Kind, command
 from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ASK_FOR_TAG
 from balsadb.errors import AuthenticationError, CommandError, NoServer, NotApplied, OutcomeUnknown, UsageError
@@ -39,7 +39,7 @@ class Play:
     def __init__(self, servers=SERVERS, *, prefer_leader=False, discover=False, secure=True, **options):
         options.setdefault("heartbeat_timeout", None)
         options = ClerkOptions(prefer_leader=prefer_leader, discover=discover, **options)
-        self.core = ClerkCore(servers, options, Highest(), secure=secure)
+        self.core = Router(servers, options, Highest(), secure=secure)
         self.now = 100.0
         self.open = []
         """Numbers of the connections in the order of their making."""

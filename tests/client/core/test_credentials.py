@@ -5,7 +5,7 @@ import pytest
 from balsadb import BlockingClerk, Clerk
 from balsadb.client.config.credentials import Credentials, make_credentials
 from balsadb.client.core.call import ClerkOptions, Connect, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.router import Router
 from balsadb.errors import AuthenticationError, CommandError, NoServer, OutcomeUnknown, UsageError
 from client.core.test_core import NAMES, READ, SERVERS, WRITE, Highest, Play
 
@@ -17,7 +17,7 @@ NAMES[SECRET.encoded()] = "login"
 class LoginPlay(Play):
     def __init__(self, servers=SERVERS, **options):
         super().__init__(servers, **options)
-        self.core = ClerkCore(servers, self.core.options, Highest(), SECRET, secure=True)
+        self.core = Router(servers, self.core.options, Highest(), SECRET, secure=True)
 
 
 def test_the_password_goes_first_and_everything_else_waits_for_its_answer():
@@ -39,7 +39,7 @@ def test_the_password_goes_first_and_everything_else_waits_for_its_answer():
 @pytest.mark.parametrize("credentials", [None, SECRET])
 def test_the_database_is_chosen_on_every_connection_before_anything_else(credentials):
     play = Play()
-    play.core = ClerkCore(SERVERS, play.core.options, Highest(), credentials, database=7)
+    play.core = Router(SERVERS, play.core.options, Highest(), credentials, database=7)
     call = play.submit(READ)
     play.actions()
     play.connected()
@@ -57,7 +57,7 @@ def test_the_database_is_chosen_on_every_connection_before_anything_else(credent
 
 def test_a_database_that_there_is_not_is_told_at_once():
     play = Play()
-    play.core = ClerkCore(SERVERS[:1], play.core.options, Highest(), SECRET, secure=True, database=99)
+    play.core = Router(SERVERS[:1], play.core.options, Highest(), SECRET, secure=True, database=99)
     call = play.submit(READ)
     play.actions()
     play.connected()
@@ -173,14 +173,13 @@ def test_a_log_in_without_an_answer_leaves_nothing_open(event):
 
 def test_a_write_that_may_have_happened_stays_unknown_when_it_is_shut_out_later():
     play = LoginPlay()
-    play.core.call_queue.options = play.core.options
     call = play.submit(WRITE)
     play.actions()
     let_in(play)
     play.actions()
     call.is_open = True  # as after an attempt in a session whose answer was lost
-    play.core.call_queue.requeue([call])
-    play.core.call_queue.shut_out("WRONGPASS no")
+    play.core._main.queue.requeue([call])
+    play.core._main.rule.shut_out(AuthenticationError("WRONGPASS no"))
     assert isinstance(call.error, OutcomeUnknown)
 
 
@@ -194,7 +193,7 @@ def test_unreachable_servers_are_reported_as_such_with_credentials_too():
 
 
 def test_no_text_shows_the_password():
-    core = ClerkCore(SERVERS, ClerkOptions(), Highest(), SECRET)
+    core = Router(SERVERS, ClerkOptions(), Highest(), SECRET)
     core.submit(READ, 10.0)
     (connect,) = core.actions(0.0)
     assert isinstance(connect, Connect)

@@ -5,8 +5,9 @@ import random
 import pytest
 
 from balsadb.client.core.call import ClerkOptions, Connect
-from balsadb.client.core.clerk_core import ClerkCore
-from balsadb.client.core.topology import Topology
+from balsadb.client.core.cluster.cluster_map import ClusterMap
+from balsadb.client.core.cluster.hello import ShardRow, read_hello
+from balsadb.client.core.router import Router
 from balsadb.client.protocol import operations
 
 HOME = [b"home@0", list(range(16)), b"a:1", 0, 0]
@@ -14,39 +15,39 @@ CACHE = [b"cache@10", [1, 2], b"b:1,[fd00::2]:1", 0, 0]
 YOUNG = [b"young@20", [2], b"c:1", 0, 0]
 
 
-def hello(root, *rows, family=b"one", own=b"home@0"):
-    return root.directory.take_hello(None, [family, own, list(rows)], root, True)
+def hello(cluster, *rows, family=b"one", own=b"home@0"):
+    return cluster.learn(read_hello([b"tag", None, 0, [family, own, list(rows)]]), cluster.root, True)
 
 
 def test_the_youngest_shard_has_a_database_in_whatever_order_the_news_comes():
-    root = Topology()
-    hello(root, HOME, YOUNG)
-    hello(root, HOME, CACHE)
-    owners = [root.directory.owner(database) for database in range(3)]
-    assert owners[0] is root
+    cluster = ClusterMap()
+    hello(cluster, HOME, YOUNG)
+    hello(cluster, HOME, CACHE)
+    owners = [cluster.owner(database) for database in range(3)]
+    assert owners[0] is cluster.root
     assert [owner.members for owner in owners[1:]] == [[("b", 1), ("fd00::2", 1)], [("c", 1)]]
 
 
 def test_a_cluster_that_was_restored_has_no_shards():
-    root = Topology()
-    hello(root, HOME, CACHE)
-    hello(root, family=b"two")
-    assert root.directory.owner(1) is root
+    cluster = ClusterMap()
+    hello(cluster, HOME, CACHE)
+    hello(cluster, family=b"two")
+    assert cluster.owner(1) is cluster.root
 
 
 @pytest.mark.parametrize(
     "row", [*[[key, [1], b"b:1", 0, 0] for key in (b"x", b"x@-1", b"x@" + b"9" * 5000)], 7, [1, 2, 3, 4, 5]]
 )
 def test_a_malformed_row_is_ignored(row):
-    root = Topology()
-    hello(root, row)
-    assert root.directory.owner(1) is root
+    cluster = ClusterMap()
+    hello(cluster, row)
+    assert cluster.owner(1) is cluster.root
 
 
 def test_a_core_asks_the_given_servers_when_all_that_it_knows_of_its_shard_are_gone():
-    root = Topology()
-    assert root.directory.take_refusal(b"ELSEWHERE database 1 is in shard cache@10 at b:1; connect there")
-    core = ClerkCore([("a", 1)], ClerkOptions(), random.Random(1), database=1, topology=root)
+    cluster = ClusterMap()
+    cluster.learn_shard(ShardRow(b"cache@10", [1], [("b", 1)]))
+    core = Router([("a", 1)], ClerkOptions(), random.Random(1), database=1, cluster=cluster)
     call, tried = core.submit(operations.get(b"k").command, 1000.0), []
     for now in range(8):
         (connect,) = [action for action in core.actions(now) if isinstance(action, Connect)]

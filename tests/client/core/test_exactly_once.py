@@ -80,7 +80,7 @@ def test_the_runs_see_what_they_are_for():
     errors = set()
     for seed in range(40):
         world, calls, _ = play(seed)
-        retries += world.core.retries
+        retries += world.core.status.retries
         successes += sum(call.error is None for call in calls.values())
         errors |= {type(call.error) for call in calls.values()}
     assert retries > 200

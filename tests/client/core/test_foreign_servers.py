@@ -7,7 +7,8 @@ from math import inf
 import pytest
 
 from balsadb.client.core.call import ClerkOptions, Connect, Send
-from balsadb.client.core.clerk_core import ClerkCore
+from balsadb.client.core.cluster.cluster_map import ClusterMap
+from balsadb.client.core.router import Router
 from balsadb.client.protocol import operations
 from balsadb.errors import NoServer, NotApplied
 from balsadb.kv.protocol.reply import ErrorReply
@@ -36,13 +37,14 @@ CACHE_ROW = [b"cache@9", [1], ",".join(f"{host}:{port}" for host, port in CACHE)
 class Network:
     """A core that has used its cluster, and three addresses whose nodes change."""
 
-    def __init__(self, shards=(), **options):
+    def __init__(self, shards=(), is_new=False, **options):
         self.shards = list(shards)
-        self.core = ClerkCore(SERVERS, ClerkOptions(**options), random.Random(1))
         self.log = []
-        self.core.topology.directory.log = self.log.append
+        self.core = Router(
+            SERVERS, ClerkOptions(**options), random.Random(1), cluster=ClusterMap(self.log.append)
+        )
         self.now, self.links = 1.0, {}
-        assert self.get("own", "own", "own").reply == b"own"
+        assert is_new or self.get("own", "own", "own").reply == b"own"
 
     def get(self, *kinds, cache="down"):
         """Break all connections, put these nodes at the addresses, and return a finished GET."""
@@ -98,7 +100,7 @@ def orders(*lines):
 def test_a_node_of_the_own_cluster_is_preferred(kinds):
     network = Network()
     assert [network.get(*kinds).reply for _ in range(3)] == [b"own"] * 3
-    assert network.core.server_selector.servers == SERVERS
+    assert sorted(network.core.status.servers()) == SERVERS
 
 
 @pytest.mark.parametrize(
@@ -147,6 +149,26 @@ def test_silence_and_refusals_prove_nothing(kinds):
     assert not network.log
 
 
+def test_an_error_names_the_foreign_server():
+    assert "b:1 does not belong to this cluster" in str(Network().get("down", "other", "down").error)
+
+
+@pytest.mark.parametrize("sessions", [True, False])
+def test_a_cluster_gets_no_data_before_it_has_an_id(sessions):
+    network = Network(is_new=True, sessions=sessions)
+
+    def run(*words):
+        call = network.core.submit(operations.execute(*words).command, network.now + 10)
+        return network.run(call, ["forming"] * 3)
+
+    for words in ("SET", "k", "v"), ("GET", "k"):
+        error = run(*words).error
+        assert isinstance(error, NotApplied)
+        assert "still forming" in str(error)
+    assert [run(*words.split()).reply for words in ("PING", "INFO", "RAFT STATUS")] == [b"forming"] * 3
+    assert network.get("forming", "own", "forming").reply == b"own"
+
+
 def test_a_password_that_the_cluster_now_demands_is_reported():
     assert Network().get("locked", "locked", "down").error.code == "NOAUTH"
 
@@ -177,7 +199,7 @@ def test_a_server_that_returns_while_a_call_blocks_is_tried_again(kinds):
 def test_failures_are_not_recorded_without_a_foreign_server():
     network = Network()
     assert network.get("down", "removed", "own").reply == b"own"
-    assert not network.core.topology.sightings.found
+    assert not network.core.cluster.root.sightings.found
 
 
 @pytest.mark.parametrize("kinds", orders("down removed own", "down leaderless own", "other leaderless own"))

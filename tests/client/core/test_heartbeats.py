@@ -1,8 +1,8 @@
 """How the Clerk's core tells a silent server from a busy one, and keeps the order of retried calls."""
 
 from balsadb.client.core.call import ClerkOptions
-from balsadb.client.core.clerk_core import ClerkCore
-from balsadb.client.core.link import GRACE_SECONDS
+from balsadb.client.core.connection.connection import GRACE_SECONDS
+from balsadb.client.core.router import Router
 from balsadb.errors import OutcomeUnknown
 from balsadb.replica.requests.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
 from client.core.test_core import READ, SERVERS, WRITE, Highest, Play
@@ -29,8 +29,8 @@ def started(*commands, reply=ACCEPTED):
 
 def seconds_until_it_acts(play):
     """Sleep as a frontend does, and leave the resulting actions to the caller."""
-    began, moves = play.now, play.core.moves
-    while play.core.moves == moves:
+    began, moves = play.now, play.core.status.moves
+    while play.core.status.moves == moves:
         play.wait(play.core.wake_at() - play.now + 1e-6)
     return round(play.now - began, 3)
 
@@ -90,7 +90,7 @@ def test_other_connections_of_the_process_avoid_a_server_that_was_silent():
     seconds_until_it_acts(play)
     other = Play()
     other.core, other.now = (
-        ClerkCore(SERVERS, ClerkOptions(), Highest(), topology=play.core.topology),
+        Router(SERVERS, ClerkOptions(), Highest(), cluster=play.core.cluster),
         play.now,
     )
     other.submit(READ)
@@ -101,7 +101,7 @@ def test_a_listener_notices_silence_without_a_call():
     play, _ = started(READ)
     play.reply(b"$-1\r\n")
     assert play.core.wake_at() is None
-    play.core.listening = True
+    play.core.listen(True)
     assert seconds_until_it_acts(play) == 0.7
     assert play.actions() == ["close 0", "connect b"]
 
@@ -121,4 +121,4 @@ def test_a_server_that_is_cut_off_is_avoided_by_other_connections():
     for refusal, is_avoided in (CUT_OFF, True), (CUT_OFF_OPEN, True), (BUSY, False):
         play, _ = started(READ)
         play.reply(b"-tag %b\r\n" % refusal.text)
-        assert (SERVERS[0] in play.core.topology.silent) == is_avoided
+        assert (SERVERS[0] in play.core.cluster.silent) == is_avoided

@@ -2,9 +2,12 @@
 
 import pytest
 
-from balsadb.client.core.server_selector import ServerSelector
+from balsadb.client.core.call import ClerkOptions
+from balsadb.client.core.cluster.cluster_map import MEMBERS_MAX, ClusterMap
+from balsadb.client.core.cluster.cursor import Cursor
+from balsadb.client.core.cluster.hello import Hello, read_members
+from balsadb.client.core.context import Context
 from balsadb.client.core.session import RENEWALS, Session
-from balsadb.client.core.topology import MEMBERS_MAX, Topology, read_members
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Kind, bulk, command
 from balsadb.errors import (
@@ -18,7 +21,7 @@ from balsadb.errors import (
 from balsadb.kv.protocol.limits import SESSION_WINDOW as WINDOW
 from balsadb.resp.parser import CommandParser
 from client.core.test_core import READ as TEST_READ
-from client.core.test_core import Play
+from client.core.test_core import Highest, Play
 
 WRITE = operations.append("k", "v").command
 READ = command(Kind.READ, "GET", "k")
@@ -97,7 +100,7 @@ def test_a_write_that_got_no_answer_is_sent_again_under_its_number():
     assert play.sends() == ["ONCE id 1 1 APPEND k v", "ONCE id 2 1 APPEND k v"]
     play.reply(b":1\r\n:2\r\n")
     assert play.ended() == [first, second]
-    assert play.core.retries == 2
+    assert play.core.status.retries == 2
 
 
 def test_a_number_that_was_given_up_is_never_waited_for_again():
@@ -372,47 +375,42 @@ def test_a_connection_that_worked_is_made_again_to_the_same_server_and_one_that_
     assert play.actions() == ["connect b"]
 
 
-def server_selector(*given, **options):
-    from balsadb.client.core.call import ClerkOptions
-
-    class Highest:
-        def uniform(self, low, high):
-            return high
-
-    return ServerSelector([(host, 1) for host in given], ClerkOptions(**options), Highest(), Topology())
+def cursor(*given):
+    context = Context(ClerkOptions(), Highest(), secure=False, single=False, raw=False, breaker=False)
+    return Cursor(context, ClusterMap(), [(host, 1) for host in given])
 
 
-def learn(server_selector, *hosts):
-    server_selector.learn([(host, 1) for host in hosts])
-    return [host for host, _ in server_selector.servers]
+def learn(cursor, *hosts):
+    cursor.take_members([(host, 1) for host in hosts])
+    return [host for host, _ in cursor.servers]
 
 
 def test_members_are_added_to_the_given_servers_and_go_when_the_cluster_drops_them():
-    servers = server_selector("a", "b")
+    servers = cursor("a", "b")
     assert learn(servers, "b", "c") == ["a", "b", "c"]
     assert learn(servers, "c", "d") == ["a", "c", "d"]
     assert learn(servers, "c", "b") == ["a", "b", "c"]
 
 
 def test_a_given_server_that_was_never_named_as_a_member_stays():
-    servers = server_selector("proxy")
+    servers = cursor("proxy")
     assert learn(servers, "a", "b") == ["proxy", "a", "b"]
     assert learn(servers, "b", "c") == ["proxy", "b", "c"]
 
 
 def test_when_the_candidate_is_dropped_another_one_takes_its_place():
-    servers = server_selector("a", "b")
+    servers = cursor("a", "b")
     learn(servers, "a", "b", "c")
-    servers.candidate = ("a", 1)
+    servers.prefer(("a", 1))
     assert learn(servers, "c", "b") == ["b", "c"]
-    assert servers.candidate == ("b", 1)
+    assert servers.next_server() == ("b", 1)
 
 
 def test_nonsense_about_members_changes_nothing():
-    topology = Topology()
+    cluster = ClusterMap()
     for nodes in [[b"a", 1]], [], [[b"h%d" % number, 1] for number in range(MEMBERS_MAX + 1)]:
-        topology.learn([[0, 16383, *nodes]])
-        assert topology.members == [("a", 1)]
+        cluster.learn(Hello(read_members([[0, 16383, *nodes]])), cluster.root, True)
+        assert cluster.root.members == [("a", 1)]
     assert read_members([[0, 16383, [b"a", 1, b"id"], [b"", 0], [b"b", 70000], [b"c", 3], 5]]) == [
         ("a", 1),
         ("c", 3),

@@ -61,7 +61,7 @@ def test_a_commands_error_is_its_reply_whatever_it_says(text, after_a_loss):
         assert play.sends() == ["ONCE id 1 1 EVAL script 0"]
     play.reply(b"-%b\r\n" % text)
     assert (type(call.error), str(call.error)) == (CommandError, text.decode())
-    assert (play.sends(), play.core.topology.silent) == ([], {})
+    assert (play.sends(), play.core.cluster.silent) == ([], {})
 
 
 def test_a_tagged_error_is_retried_and_shown_without_its_tag():
@@ -108,7 +108,7 @@ def test_a_refusal_after_a_lost_attempt_is_final_once_its_number_is_used_up(repl
 
 def test_heartbeats_postpone_a_call_that_a_node_works_on():
     play = TaggedPlay()
-    play.core.extension = 10.0
+    play.core.extend_deadlines(10.0)
     call = play.begin(SCRIPT)
     play.beat(100)
     play.lost()
@@ -121,7 +121,7 @@ def test_heartbeats_postpone_a_call_that_a_node_works_on():
 @pytest.mark.parametrize("ending", ["refusal", "loss"])
 def test_a_call_ends_although_each_attempt_gets_heartbeats(ending):
     play = TaggedPlay()
-    play.core.extension = 10.0
+    play.core.extend_deadlines(10.0)
     call, began = play.begin(SCRIPT), play.now
     while not call.done:
         assert play.now < began + 25
@@ -164,7 +164,7 @@ def test_a_short_wait_that_a_node_holds_ends_at_its_deadline():
 
 def test_no_call_waits_behind_a_blocked_command_that_was_given_up():
     play = TaggedPlay()
-    play.core.extension = 10.0
+    play.core.extend_deadlines(10.0)
     play.core.abandon(play.begin(blocking("XREAD BLOCK 0 STREAMS s 0")))
     play.begin(operation("GET k").command)
     play.reply(BEAT)
@@ -210,7 +210,7 @@ def test_a_server_may_be_silent_for_longer_while_it_takes_a_large_command():
     play.sends()
     for _ in range(40):
         play.wait(0.1)
-    assert play.core.moves == 0
+    assert play.core.status.moves == 0
 
 
 def test_the_ends_of_streams_are_fixed_before_the_wait():

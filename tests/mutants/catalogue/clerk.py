@@ -11,8 +11,8 @@ CLERK = (
         "S3",
         "client/core/test_exactly_once.py::test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth",
         (
-            "client.core.call_queue:CallQueue._act_on",
-            "call.is_open and call.command.kind is not Kind.READ",
+            "client.core.shard.retry_rule:_final_error",
+            "_may_have_run(call)",
             "False",
         ),
     ),
@@ -26,7 +26,7 @@ CLERK = (
         "an ordered pipeline is resent in reverse order",
         "P9",
         40,
-        ("client.core.call_queue:_in_order", "call.serial", "-call.serial"),
+        ("client.core.shard.call_queue:_in_order", "call.serial", "-call.serial"),
         focus={**LOST_REPLIES, "bulk": False},
     ),
     mutant(
@@ -34,7 +34,7 @@ CLERK = (
         "S2",
         100,
         (
-            "client.core.call_queue:CallQueue.unanswered",
+            "client.core.shard.retry_rule:RetryRule.unanswered",
             "again.append(call)",
             "call.session = None; again.append(call)",
         ),
@@ -51,14 +51,14 @@ CLERK = (
         "a sent write that times out is reported as not applied",
         "S3",
         60,
-        ("client.core.call_queue:CallQueue._unanswered", "if call.kind is Kind.READ:", "if True:"),
+        ("client.core.shard.retry_rule:RetryRule._no_reply", "if call.kind is Kind.READ:", "if True:"),
         focus=LOST_REPLIES,
     ),
     mutant(
         "a write with an unknown outcome that awaits a retry is reported as not applied",
         "S3",
         100,
-        ("client.core.call_queue:CallQueue._gave_up", "if call.is_open:", "if False:"),
+        ("client.core.shard.retry_rule:RetryRule._gave_up", "if call.is_open:", "if False:"),
         focus=LOST_REPLIES,
     ),
     mutant(
@@ -66,9 +66,9 @@ CLERK = (
         "P6",
         100,
         (
-            "client.core.clerk_core:ClerkCore.received",
-            "link = self._links.get(number)",
-            "link = self._links.get(number) or self._current",
+            "client.core.router:Router.received",
+            "self._find(number, now)",
+            "self._find(number, now) or self._main.connections.current",
         ),
         focus=LOST_REPLIES,
     ),
@@ -77,10 +77,10 @@ CLERK = (
         "P6",
         60,
         (
-            "client.core.clerk_core:ClerkCore._answer",
-            "self._answering, what = link, link.sent.popleft()",
-            "self._answering, what = link, link.sent.popleft()\n"
-            "    while link.sent and getattr(what, 'done', False): what = link.sent.popleft()",
+            "client.core.connection.connection:Connection.read",
+            "what = self.sent.popleft()",
+            "what = self.sent.popleft()\n"
+            "    while self.sent and getattr(what, 'done', False): what = self.sent.popleft()",
         ),
         focus=LOST_REPLIES,
     ),

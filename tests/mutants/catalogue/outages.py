@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from mutants.catalogue.mutant import OUTAGES, mutant
 
-OBSTACLES = "client.core.lineage:Sightings.obstacles"
+OBSTACLES = "client.core.cluster.lineage:Sightings.obstacles"
 
 OUTAGE_BUGS = (
     mutant(

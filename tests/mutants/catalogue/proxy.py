@@ -25,7 +25,7 @@ PROXY_BUGS = (
         "a script's error from a node without tags is taken for a refusal",
         "S11",
         60,
-        ("client.core.call_queue:_judge_untagged", "if not call.command.runs_script:", "if True:"),
+        ("client.core.connection.dialect:Dialect.read_refusal", "call.command.runs_script", "False"),
         focus={**PROXY, "untagged_ports": (1, 2, 3)},
     ),
     mutant(
@@ -43,7 +43,7 @@ PROXY_BUGS = (
         "a retried blocking pop ends without a final attempt",
         "S2",
         100,
-        ("client.core.clerk_core:ClerkCore._answer", "and reply in NULLS", "and False"),
+        ("client.core.shard.client:ShardClient._answered", "and reply in NULLS", "and False"),
         focus=HEALTHY_PROXY,
         first=45,
     ),

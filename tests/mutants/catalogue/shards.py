@@ -141,10 +141,10 @@ SHARD_BUGS = (
         "D4",
         60,
         (
-            "client.core.route:Route.follow",
-            "    session = self._calls.session\n",
-            "    session = self._calls.session\n"
-            "    for call in self._calls.queued():\n"
+            "client.core.shard.session_keeper:SessionKeeper.change_shard",
+            "    session = self.session\n",
+            "    session = self.session\n"
+            "    for call in self._queue.queued():\n"
             "        if call.session is not None:\n"
             "            call.sequence = call.session.next_number()\n",
         ),
@@ -223,7 +223,7 @@ SHARD_BUGS = (
         "a write that may have run is divided",
         "D9",
         100,
-        ("client.core.placement:Placement._must_ask", "return call.is_open and", "return False and"),
+        ("client.core.spread.placement:Placement._must_ask", "return call.is_open and", "return False and"),
         focus=SPREADS,
     ),
     mutant(
@@ -241,10 +241,10 @@ SHARD_BUGS = (
         focus=SPREADS,
     ),
     mutant(
-        "a write that moves to another lane gets a new number",
+        "a write that moves to another shard's client gets a new number",
         "D9",
         100,
-        ("client.core.placement:Placement._move", "if has_divided and not call.is_open:", "if True:"),
+        ("client.core.spread.placement:Placement._move", "if has_divided and not call.is_open:", "if True:"),
         focus=SPREADS,
     ),
     mutant(

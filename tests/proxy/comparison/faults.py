@@ -25,9 +25,9 @@ FAULTS = {
     ),
     "exec-retried-without-watches": fault(
         (
-            "client.core.call_queue:CallQueue._detach_from_session",
-            "call.session, call.sequence = None, 0",
-            "call.session, call.sequence, call.command = None, 0, call.command.older or call.command",
+            "client.core.shard.call_queue:CallQueue.detach",
+            "call.sequence = 0",
+            "call.sequence = 0; call.command = call.command.older or call.command",
         ),
         seeds=range(1, 200, 2),
     ),
@@ -41,8 +41,8 @@ FAULTS = {
     "stale-password-throws-out": fault(
         (
             "proxy.upstreams:Upstreams.share",
-            "if identity[0] and own.server is not None and",
-            "if core.server and own.server and",
+            "if identity[0] and own.status.server is not None and",
+            "if core.status.server and own.status.server and",
         ),
         ("client.failover.connection:FailoverConnection.advance", "self.stop_sharing()", "pass"),
         seeds=range(2, 100, 2),
@@ -61,11 +61,11 @@ FAULTS = {
         ("client.protocol.stream_ends:ask_for_ends", "if keys else None", "if False else None"),
     ),
     "waiter-loses-place": fault(
-        ("client.core.clerk_core:ClerkCore._interrupt_at", "bool(link.tag)", "False"),
+        ("client.core.connection.connection:Connection.interrupt_at", "bool(self.dialect.tag)", "False"),
         (
-            "client.core.clerk_core:ClerkCore._interrupt",
-            "if link.tag:",
-            "if link.tag and wait._interrupt_at <= self._now:",
+            "client.core.connection.connection:Connection.interrupt",
+            "if not self.dialect.tag:",
+            "if not self.dialect.tag or wait._interrupt_at > self._context.now:",
         ),
         seeds=range(100, 301, 100),
     ),

@@ -27,7 +27,7 @@ from balsadb.cli.survey import ask_all, explain
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
-from balsadb.client.core.topology import read_members
+from balsadb.client.core.cluster.hello import read_members
 from balsadb.client.protocol.encoding import encode
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import (

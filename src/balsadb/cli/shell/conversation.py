@@ -15,7 +15,7 @@ from typing import Final
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.core.call import Address
-from balsadb.client.core.topology import read_members
+from balsadb.client.core.cluster.hello import read_members
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import CONNECTION_STATE, transaction
 from balsadb.client.protocol.operations import Operation, as_it_is
@@ -47,8 +47,8 @@ class _PlainClerk(BlockingClerk):
 
     def has_left(self, database: int) -> bool:
         """Tell whether a database has turned out to be in another shard than the given servers."""
-        directory = self._core.topology.directory
-        return directory.owner(database) is not directory.root
+        cluster = self._core.cluster
+        return cluster.owner(database) is not cluster.root
 
     def run_all(self, commands: Sequence[Sequence[bytes]]) -> Reply:
         """Run commands as one transaction."""

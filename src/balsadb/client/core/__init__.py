@@ -1,19 +1,13 @@
-"""The Clerk's decisions as a pure state machine: events in, actions out.
+"""The clients' decisions as a pure state machine: events in, actions out.
 
-router.py           the core that frontends drive: in a spread database, one `Lane` for each shard
-lane.py             a core as one of several
-lane_queue.py       a queue whose calls can move to another lane
-placement.py        which lane has which call, also while the shards change
-division.py         a command's slot, its parts, and their joined reply
-whole.py            a call that runs as parts
-clerk_core.py       which connection takes new calls, and what a disconnect means
-call.py             the options, actions and calls that the core shares with its frontends
-call_queue.py       pending calls: which can be sent, and the outcome of each
-session.py          the sequence numbers of writes
-waiting.py          when a blocking command ends
-link.py             one connection, and how long it has been silent
-lineage.py          when a client may change its cluster
-route.py            which shard to talk to
-server_selector.py  which server to try next
-topology.py         what the cores of one process have learned about a cluster
+router.py     what a frontend drives; it has a client for each shard
+status.py     what a frontend may ask about a router
+spread/       which shard's client gets a call, and calls that are divided among several
+shard/        a shard's client: one queue, one session, and the rule for retries
+connection/   one connection: its states, its handshake, and the events that its bytes stand for
+cluster/      the map of the cluster, which tells the server to try next
+context.py    the settings and the output that all parts of a router share
+call.py       options, actions and calls
+session.py    the sequence numbers of writes
+waiting.py    when a blocking command ends
 """

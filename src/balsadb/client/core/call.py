@@ -16,7 +16,7 @@ Address: TypeAlias = tuple[str, int]
 
 
 class Random(Protocol):
-    """The source of randomness of a `ClerkCore`: `random.SystemRandom()`, or a fake in tests."""
+    """The source of randomness of a `Router`: `random.SystemRandom()`, or a fake in tests."""
 
     def uniform(self, a: float, b: float) -> float:
         """Return a random number between `a` and `b`, for backoff jitter."""
@@ -117,10 +117,10 @@ class Connect:
     number: int
     address: Address
     shard: int = 0
-    """Tells the shards of a spread database apart. It is 0 for the main one, whose connection gets pushes."""
+    """The index of the router's client that connects. The main one, which gets the pushes, has 0."""
 
 
-@dataclass(frozen=True)
+@dataclass  # a frozen one is slower to create
 class Send:
     """Tells the frontend to write bytes to a connection. They count as sent even if the write fails."""
 
@@ -203,7 +203,7 @@ class Call:
         self.then = then
         """Completion callback, for the core's internal calls."""
         self.holder: Any = None
-        """In a spread database, the `Lane` that has the call, or its `Whole` if it was divided."""
+        """In a spread database, the `ShardClient` that has the call, or its `Whole` if it was divided."""
         self.serial = 0
         """The call's position in the order of submission."""
         self.ordered = False
@@ -237,7 +237,7 @@ class Call:
 
 
 class Before:
-    """A placeholder in `Link.sent` for a reply that precedes the last one of a call, such as QUEUED."""
+    """A placeholder in `Connection.sent` for a reply that precedes the last one of a call, such as QUEUED."""
 
     __slots__ = ("call",)
 

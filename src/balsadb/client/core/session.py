@@ -19,6 +19,9 @@ RENEWALS: Final = 3
 """Number of renewals per session TTL; with three, a session survives one failed renewal."""
 RELEASE_SECONDS: Final = 0.5
 """A large reply that no write has acknowledged within this time is acknowledged by a renewal."""
+_LARGE_BYTES: Final = 64 * 1024
+_LARGE_ITEMS: Final = 256
+"""A reply is large if it has a string of `_LARGE_BYTES`, or a list of this many items."""
 
 
 class Session:
@@ -93,11 +96,15 @@ class Session:
         due = self.renewed_at + self.ttl / RENEWALS
         if self._acknowledged <= self._large < self._lowest:
             due = min(due, self._release_at)
-        return max(due, self.retry_at)
+        return due if due > self.retry_at else self.retry_at
 
-    def note_large(self, sequence: int, now: float) -> None:
-        """Record that a write had a large reply, which takes up room on the servers until acknowledged."""
-        self._large, self._release_at = max(self._large, sequence), now + RELEASE_SECONDS
+    def note_reply(self, sequence: int, reply: object, sent_at: float, now: float) -> None:
+        """Record a write's success, which renews the session. The servers store its reply."""
+        if sent_at > self.renewed_at:
+            self.renewed_at = sent_at
+        if _is_large(reply):
+            self._large = max(self._large, sequence)
+            self._release_at = now + RELEASE_SECONDS
 
     def renewal(self) -> Command:
         """Return SESSION KEEPALIVE, with an acknowledgement if the servers still keep a large reply.
@@ -123,7 +130,8 @@ class Session:
     def encode(self, command: Command, number: int, is_last: bool = False) -> bytes:
         """Encode a write wrapped in ONCE, with sequence number `number`. The last attempt does not block."""
         self._acknowledged = self._lowest
-        sequence, lowest = b"%d" % number, b"%d" % self._lowest
+        sequence = b"%d" % number
+        lowest = b"%d" % self._lowest
         if is_last:
             lowest += b"!"
         return b"%b*%d\r\n%b$%d\r\n%b\r\n$%d\r\n%b\r\n%b" % (
@@ -141,7 +149,8 @@ class Session:
         """Return the session of the same id in a new shard, which has inherited it, without any write."""
         fork = Session(self.nonce, self.ttl)
         fork.opened(self.id, self.renewed_at)
-        fork._next = fork._lowest = self._next
+        fork._next = self._next
+        fork._lowest = self._next
         return fork
 
     def take_over(self, sequence: int, parent: Session) -> None:
@@ -155,3 +164,9 @@ class Session:
         self._open.discard(sequence)
         while self._lowest < self._next and self._lowest not in self._open:
             self._lowest += 1
+
+
+def _is_large(reply: object) -> bool:
+    if isinstance(reply, bytes):
+        return len(reply) >= _LARGE_BYTES
+    return isinstance(reply, list) and (len(reply) >= _LARGE_ITEMS or any(_is_large(item) for item in reply))

@@ -53,13 +53,16 @@ class Waiting:
         """Note that an attempt is sent."""
         is_timed_by_node = is_first and self._ends_at == inf
         if is_timed_by_node:
-            self._allowance, self._ends_at = deadline - now, now + self._seconds
-        self.sent_at, self.is_last = now, self.has_last and now >= self._ends_at
+            self._allowance = deadline - now
+            self._ends_at = now + self._seconds
+        self.sent_at = now
+        self.is_last = self.has_last and now >= self._ends_at
         self._interrupt_at = inf if is_timed_by_node or self.is_last else max(now, self._ends_at)
 
     def end(self) -> None:
         """End the wait now, as if its timeout had passed."""
-        self._ends_at, self._allowance = -inf, 0.0
+        self._ends_at = -inf
+        self._allowance = 0.0
         self._interrupt_at = inf if self.is_last else 0.0
 
     def interrupt_at(self, has_tag: bool, has_heartbeats: bool, interval: float) -> float:

@@ -270,7 +270,7 @@ class FailoverConnection:
 
     def _take_redirect(self, source: FailoverConnection) -> None:
         self._redirects = True
-        if source.core.server != self.core.server:  # the id is that of another node
+        if source.core.status.server != self.core.status.server:  # the id is that of another node
             source.drop_queued()
             self.drop_queued()
 
@@ -296,7 +296,7 @@ class FailoverConnection:
                 ready.append(call.reply)
             if len(call.reply) >= LARGE_REPLY_BYTES:
                 self._sender.share_no_more()
-        elif self.remote is None and (has_failed(call) or (call.error and self.core.was_shut_out)):
+        elif self.remote is None and (has_failed(call) or (call.error and self.core.status.was_shut_out)):
             self.failed = call
             self.close()
         else:
@@ -315,7 +315,7 @@ class FailoverConnection:
         is_login = call.command.name in (b"AUTH", b"HELLO")
         self._wrong_passwords += is_login and call.refusal.startswith(b"WRONGPASS")
         # At an older node a script can imitate the error. The core has left a node that really sent it.
-        is_real = not (is_login or (call.command.runs_script and self.core.server is not None))
+        is_real = not (is_login or (call.command.runs_script and self.core.status.server is not None))
         if self._wrong_passwords >= WRONG_PASSWORDS_MAX or (self.state.login and is_real):
             self.close()
 

@@ -86,7 +86,7 @@ class Sender:
 
     def repeat(self, command: Command) -> Call:
         """Send a write again that had no effect."""
-        if command.older is not None and self.core.user is None:
+        if command.older is not None and self.core.status.user is None:
             self.disconnect("an EXEC has used up its watches")  # an older node gets no revisions with it
         return self.submit(command)
 
@@ -114,27 +114,27 @@ class Sender:
 
     def attach(self, listener: Listener) -> None:
         """Pass what nodes send unasked to `listener`."""
-        self.core.listener = listener
+        self.core.set_listener(listener)
 
     def detach(self) -> None:
         """Leave the core to its owner."""
-        self.core.listening = False
-        self.core.listener = None
+        self.core.listen(False)
+        self.core.set_listener(None)
 
     def follow_state(self, may_listen: bool) -> None:
         """Make the core restore the present state whenever it moves."""
         self._identity = self._state.identity()
-        self.core.listening = may_listen and self._state.listens
+        self.core.listen(may_listen and self._state.listens)
         self.pin(False)
         self.core.set_handshake(self._state.handshake())
 
     def pin(self, for_command: bool) -> None:
         """Keep the core from moving to the leader, if a command or the state needs that."""
-        self.core.pinned = for_command or self._state.is_pinned
+        self.core.pin(for_command or self._state.is_pinned)
 
     def route_setting(self, argv: list[bytes]) -> None:
         """Let any shard answer the next command, if that only sets up the connection."""
-        self.core.route.is_free = self._state.suits_any_shard(argv)
+        self.core.allow_any_shard(self._state.suits_any_shard(argv))
 
     def route_subscription(self, argv: list[bytes]) -> None:
         """Go to the shard that has the channels of the next command."""
@@ -150,5 +150,4 @@ class Sender:
 
     def reset(self) -> None:
         """Close the connection, and drop the session, which belongs to a user and expires by itself."""
-        self.core.call_queue.session = None
-        self.disconnect("RESET")
+        self.core.disconnect("RESET", drop_session=True)

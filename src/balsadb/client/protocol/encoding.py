@@ -79,6 +79,7 @@ TIMEOUT_AT = {name: place for place in (-1, 1) for name in having(b"timeout=%d" 
 TIMEOUT_AFTER_BLOCK = having(b"timeout=BLOCK")
 """Blocking commands whose timeout follows BLOCK, in milliseconds."""
 _SCRIPTS = having(b"script")
+_OF_DATA = (having(b"read") | having(b"write")) - NODE_COMMANDS - NODE_QUESTIONS
 
 UNKNOWN_SLOT: Final = -3
 
@@ -143,6 +144,11 @@ class Command:
     def name(self) -> bytes:
         """The command's name in upper case; only its beginning if it is too long to be one."""
         return self.body[:48].split(b"\r\n")[1].upper()
+
+    @property
+    def touches_data(self) -> bool:
+        """Tell whether the command reads or writes keys, rather than the state of a node or a connection."""
+        return self.is_transaction or self.kind in (Kind.ONCE, Kind.WRAPPED) or self.name in _OF_DATA
 
     @property
     def runs_script(self) -> bool:

@@ -37,6 +37,9 @@ class ErrorClass(Enum):
     """This attempt was rejected before its command ran, and retrying would not help."""
 
 
+TEMPORARY: Final[tuple[ErrorClass, ...]] = ErrorClass.NOT_APPLIED, ErrorClass.OPEN
+"""After these, another node or a later attempt may succeed."""
+
 _BY_CODE: Final = {
     b"CLUSTERDOWN": ErrorClass.NOT_APPLIED,
     b"TRYAGAIN": ErrorClass.NOT_APPLIED,
@@ -115,6 +118,11 @@ def judge_tagged(error: ErrorReply) -> ErrorClass:
 def may_be_a_refusal(text: bytes) -> bool:
     """Tell whether the error reply to a script has the wording of a node that has no tags."""
     return re.fullmatch(_OF_OLDER_NODES, text) is not None
+
+
+def without_denial(reason: str) -> str:
+    """Remove a node's "nothing was done", which speaks only for the last attempt."""
+    return reason.replace("; nothing was done", "")
 
 
 def judge(text: bytes) -> ErrorClass:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from balsadb.client.protocol.encoding import encode
 
 ASK_FOR_TAG: Final = encode("CLERK", "HELLO")
-"""Its reply is read by `read_hello`. An older server replies with an error."""
+"""Its reply describes the node and its cluster. An older server replies with an error."""
 
 ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
 """Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
@@ -36,11 +36,6 @@ class Handshake:
         """Those of them that a connection to a further shard needs: all but subscriptions and MONITOR."""
         self.slot = 0
         """The slot of the channels, which decides the shard in a spread database."""
-
-
-def read_hello(reply: Any) -> list[Any]:
-    """Return the tag, members, user's number, shards and lineage from a reply to `ASK_FOR_TAG`."""
-    return [*reply, None, None][:5] if isinstance(reply, list) and len(reply) >= 3 else [None] * 5
 
 
 def is_login(command: bytes) -> bool:

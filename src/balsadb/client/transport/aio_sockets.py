@@ -1,4 +1,4 @@
-"""The socket I/O of a `ClerkCore` on an asyncio event loop, for `Clerk` and the proxy.
+"""The socket I/O of a `Router` on an asyncio event loop, for `Clerk` and the proxy.
 
 Calls made in one iteration of the event loop go out in one write, replies that arrive together are delivered
 together, and one timer serves all deadlines. There is no task per call.
@@ -26,7 +26,7 @@ LARGE_READ_BYTES: Final = 64 * 1024
 
 
 class AsyncSockets:
-    """Drives one `ClerkCore` on an event loop, and passes its finished calls to `deliver`."""
+    """Drives one `Router` on an event loop, and passes its finished calls to `deliver`."""
 
     def __init__(
         self,

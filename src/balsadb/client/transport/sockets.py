@@ -1,6 +1,6 @@
 """The socket I/O of `BlockingClerk`, shared by all threads of a process.
 
-This module only performs the actions of `ClerkCore` and waits for events. One of the threads that await a
+This module only performs the actions of `Router` and waits for events. One of the threads that await a
 reply acts as the worker and does the I/O for all; the others sleep until their reply is in or they become the
 worker. So many threads share one connection, and no background thread is needed.
 
@@ -51,7 +51,7 @@ class _Connection:
 
 
 class Sockets:
-    """Drives one `ClerkCore` with non-blocking sockets, on behalf of any number of threads."""
+    """Drives one `Router` with non-blocking sockets, on behalf of any number of threads."""
 
     def __init__(self, core: Router, tls: Callable[[], SSLContext] | None) -> None:
         self.core = core

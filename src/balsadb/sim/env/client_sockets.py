@@ -1,4 +1,4 @@
-"""The I/O of one `ClerkCore` over simulated TCP, in place of `client.transport.aio_sockets`."""
+"""The I/O of one `Router` over simulated TCP, in place of `client.transport.aio_sockets`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ CONNECT_SECONDS_MAX = (0.001, 0.001, 0.001, 0.1)
 """Upper bounds, one picked at random, for the time that connecting takes."""
 TICK_SECONDS_MIN = 0.001
 LINGER_SECONDS_MAX = 0.3
-"""Maximum time for which `ClerkCore` may still get data from a connection that it has asked to close."""
+"""Maximum time for which `Router` may still get data from a connection that it has asked to close."""
 CUT_SECONDS_MAX = (0.001, 0.02, 2.0)
 """Upper bounds, one picked at random, for the time from a send until its connection is cut."""
 BLOCKED_CUTS = 6
@@ -178,7 +178,7 @@ class SimulatedSockets:
         end, rng = self._ends[number], self._rng
         self.on_send(data)
         end.write(data)
-        cuts = self._cuts * (BLOCKED_CUTS if self._core.call_queue.blocked else 1)
+        cuts = self._cuts * (BLOCKED_CUTS if self._core.status.is_blocked else 1)
         if cuts and not self._world.healthy and rng.random() < cuts:
             seconds_max = rng.choice(CUT_SECONDS_MAX)
             if seconds_max < STALL_SECONDS_MAX and rng.random() < 0.5:

@@ -1,4 +1,4 @@
-"""A workload of applications that use the production `ClerkCore` over simulated TCP.
+"""A workload of applications that use the production `Router` over simulated TCP.
 
 They connect to a stand-in for the server's client port (`env.client_port`). The results that the applications
 get are recorded in the history for the linearizability check.

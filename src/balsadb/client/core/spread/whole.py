@@ -6,18 +6,22 @@ from collections.abc import Callable
 from typing import Any
 
 from balsadb.client.core.call import Call
+from balsadb.client.core.context import Context
 from balsadb.client.protocol.encoding import Kind
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 
 
 class Whole:
-    """The `Call.owner` of each part."""
+    """The `holder` of a divided call, and the `owner` of each of its parts."""
 
-    def __init__(self, call: Call, count: int, join: Callable[[list[Any]], Any]) -> None:
+    def __init__(self, call: Call, parts: list[Call], join: Callable[[list[Any]], Any]) -> None:
         self.call = call
-        self.parts: list[Call] = []
-        self._left = count
+        self.parts = parts
+        self._left = len(parts)
         self._join = join
+        call.holder = self
+        for part in parts:
+            part.owner = self
 
     def take_part(self) -> bool:
         """Note that a part has finished. If that finishes the call, give it its result and return True."""
@@ -25,8 +29,11 @@ class Whole:
         call = self.call
         if self._left or call.done:
             return False
-        parts, self.parts, call.holder = self.parts, [], None  # so that no garbage collector is needed
-        call.done, call.first_sent = True, max([part.first_sent for part in parts])
+        parts = self.parts
+        self.parts = []  # this and the next line break the cycles, so that no garbage collector is needed
+        call.holder = None
+        call.done = True
+        call.first_sent = max([part.first_sent for part in parts])
         failed = [part for part in parts if part.error is not None]
         if not failed:
             call.reply = self._join([part.reply for part in parts])
@@ -34,8 +41,22 @@ class Whole:
             some = f"{len(failed)} of the {len(parts)} parts of a divided command"
             call.error = OutcomeUnknown(f"{some} failed, and any may have run: {failed[0].error}")
         else:
-            call.error, call.refusal, call.reason = failed[0].error, failed[0].refusal, failed[0].reason
+            call.error = failed[0].error
+            call.refusal = failed[0].refusal
+            call.reason = failed[0].reason
         return True
+
+
+def join_finished(calls: list[Call], context: Context) -> list[Call]:
+    """Replace the parts among finished calls by the divided calls that they finish."""
+    done: list[Call] = []
+    for call in calls:
+        while isinstance(call.owner, Whole) and call.owner.take_part():
+            call = call.owner.call
+            context.has_news = True
+        if not isinstance(call.owner, Whole):
+            done.append(call)
+    return done
 
 
 def _had_no_effect(part: Call) -> bool:

@@ -8,42 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 
 from balsadb.client.core.call import Address
 
-FOREIGN: Final = "ELSEWHERE it does not belong to this cluster"
-OTHER_SHARD: Final = "ELSEWHERE it belongs to another shard"
-"""Why a core ends a handshake."""
 STALE_SECONDS: Final = 15.0
 """After this time without an attempt to connect, all addresses must be tried again."""
 
 _OWN: Final = "own"
 _GONE: Final = "gone"
 _REMOVED: Final = "removed"
-
-
-class Origin(NamedTuple):
-    """What a node says about the cluster that it belongs to."""
-
-    family: bytes
-    """The id that all shards of its cluster share; empty while the cluster is forming."""
-    shard: bytes
-    id: bytes = b""
-    """The id of its shard, which a restore or a recovery changes. Nodes of 0.5.0 don't report it."""
-    ancestors: frozenset[bytes] = frozenset()
-    """The ids that the shard was restored or recovered from."""
-
-
-def read_origin(shards: object, lineage: object) -> Origin | None:
-    """Read the last two parts of a reply to CLERK HELLO; None for a node that has neither."""
-    match shards:
-        case [bytes(family), bytes(shard), *_]:
-            match lineage:
-                case [bytes(id), list(ids), *_]:
-                    return Origin(family, shard, id, frozenset([one for one in ids if type(one) is bytes]))
-            return Origin(family, shard)
-    return None
 
 
 class Sightings:

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Final, TypeAlias
 
 from balsadb.client.core.call import Random
-from balsadb.client.core.topology import Spread
+from balsadb.client.core.cluster.cluster_map import Spread
 from balsadb.client.protocol.command_table import has_wrong_arity, specs_of
 from balsadb.client.protocol.encoding import UNKNOWN_SLOT, Command, Kind, transaction, unchecked
 from balsadb.kv.protocol.command_slots import (
@@ -105,7 +105,8 @@ class Divider:
         """Return the parts of a command that has several slots; None if it must not be divided."""
         if command.is_transaction:
             return self._divide_transaction(command) if spread.divides else None
-        argv, slots = _argv_of(command), slots_named(command)
+        argv = _argv_of(command)
+        slots = slots_named(command)
         if slots is not None:
             return self._ask_shards(command.kind, unwrap_slots(argv), spread, slots)
         if upper_name(argv) in COMBINED:
@@ -221,7 +222,8 @@ def _argv_of(command: Command) -> _Argv:
 
 def _queued(command: Command) -> tuple[list[_Argv], _Argv]:
     """Return the commands of a transaction, and its watched keys with their revisions."""
-    lead, at = command.lead, 0
+    lead = command.lead
+    at = 0
     commands: list[_Argv] = []
     while at < len(lead):
         end = lead.index(b"\r", at)

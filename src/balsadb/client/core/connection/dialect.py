@@ -1,0 +1,115 @@
+"""What a node's release can do, and what its errors mean. No other module of the core reads their text.
+
+The handshake asks the node to tag its own errors. Only those can make the core retry or give up anything;
+every other error is a command's reply (rule S11).
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from balsadb.client.core.call import Call
+from balsadb.client.core.cluster.hello import ShardRow, read_addresses
+from balsadb.client.core.connection.events import Cause, Event, Goodbye, Heartbeat, Refusal, Rejected
+from balsadb.client.protocol.error_classes import TEMPORARY, ErrorClass, judge, judge_tagged, may_be_a_refusal
+from balsadb.errors import AuthenticationError, CommandError
+from balsadb.kv.protocol.errors import CROSS_SLOT
+from balsadb.kv.protocol.reply import ErrorReply
+
+_GOODBYE: Final = b"BYE "
+_REDIRECT: Final = re.compile(rb"ELSEWHERE database (\d{1,2}) is in shard (\S+) at (\S*);")
+_NOT_EXECUTED: Final = frozenset((ErrorClass.ANSWERED, ErrorClass.REFUSED, ErrorClass.NOT_LOGGED_IN))
+
+
+class Dialect:
+    """What the handshake has shown about a node."""
+
+    __slots__ = ("heartbeat", "needs_login", "tag")
+
+    def __init__(self) -> None:
+        self.tag = b""
+        """What precedes the node's own errors; empty if it does not tag them."""
+        self.heartbeat = b""
+        """The text of its heartbeats; empty if it sends none."""
+        self.needs_login = False
+        """True if it shows neither before a login."""
+
+    @property
+    def keeps_order(self) -> bool:
+        """Tell whether the node, after it has refused a command, refuses all later ones (rule P9)."""
+        return bool(self.heartbeat)
+
+    def unwrap(self, error: ErrorReply) -> ErrorReply | Event:
+        """Return an error without its tag, or the event for one that answers no command."""
+        if self.heartbeat and error.text == self.heartbeat:
+            return Heartbeat()
+        if not (self.tag and error.text.startswith(self.tag)):
+            return error
+        text = error.text[len(self.tag) :]
+        if not text.startswith(_GOODBYE):
+            return ErrorReply(text, by_node=True)
+        why = text[len(_GOODBYE) :]
+        return Goodbye(why.decode(errors="replace"), _cause_of(why), _read_redirect(why))
+
+    def read_refusal(self, call: Call, error: ErrorReply) -> Refusal:
+        """Return what an unwrapped error says about an attempt of a call."""
+        text = error.text
+        is_aborted = text.startswith(b"EXECABORT")
+        first = call.early if call.early and (is_aborted or not self.tag) else text
+        may_be_imitated = not self.tag and call.command.runs_script
+        if self.tag:
+            error_class = judge_tagged(ErrorReply(first, error.by_node))
+        else:
+            error_class = _judge_script(first) if may_be_imitated else judge(first)
+        is_by_node = error.by_node or error_class in TEMPORARY or not (self.tag or may_be_imitated)
+        cause = _cause_of(text) if is_by_node else Cause.OTHER
+        refusal = Refusal(call, text, first.decode(errors="replace"), error_class, cause)
+        refusal.is_certain = bool(self.tag)
+        refusal.may_have_run = may_be_imitated and error_class is ErrorClass.EXPIRED
+        if cause is Cause.DATABASE_MOVED:
+            refusal.redirect = _read_redirect(text)
+        if call.command.is_transaction and not self.tag:
+            refusal.is_inside_multi = error_class in _NOT_EXECUTED and not is_aborted
+        return refusal
+
+
+def read_rejection(text: bytes, of_login: bool) -> Rejected:
+    """Return what an error says about a handshake, in which no script runs."""
+    reason = text.decode(errors="replace")
+    if judge(text) in TEMPORARY:
+        return Rejected(reason, None)
+    return Rejected(reason, AuthenticationError(reason) if of_login else CommandError(reason))
+
+
+def demands_login(error: ErrorReply) -> bool:
+    """Tell whether an error says that the connection is not logged in."""
+    return error.text.startswith(b"NOAUTH ")
+
+
+def _judge_script(text: bytes) -> ErrorClass:
+    """Classify an untagged error for a script, which may have imitated it, and then has run."""
+    if not may_be_a_refusal(text):
+        return ErrorClass.ANSWERED
+    error_class = judge(text)
+    return ErrorClass.OPEN if error_class is ErrorClass.NOT_APPLIED else error_class
+
+
+def _cause_of(text: bytes) -> Cause:
+    if text == CROSS_SLOT.text:
+        return Cause.CROSS_SLOT
+    if text.startswith((b"MOVED ", b"ELSEWHERE slot ")):
+        return Cause.SLOT_MOVED
+    if text.startswith(b"ELSEWHERE "):
+        return Cause.DATABASE_MOVED
+    if text.startswith(b"WRONGPASS"):
+        return Cause.WRONG_PASSWORD
+    # Released nodes have no error codes of their own for these two.
+    if b"cut off" in text:
+        return Cause.CUT_OFF
+    return Cause.REMOVED if b"was removed from this cluster" in text else Cause.OTHER
+
+
+def _read_redirect(text: bytes) -> ShardRow | None:
+    found = _REDIRECT.match(text)
+    return None if found is None else ShardRow(found[2], [int(found[1])], read_addresses(found[3]))
