@@ -106,6 +106,7 @@ def application(address, timeout=TIMEOUT):
     try:
         yield app
     finally:
+        app.backend.result_consumer.subscribed_to.clear()  # or a result would reconnect as it is freed
         app.backend.result_consumer.stop()
         app.backend.client.connection_pool.disconnect()
         app.close()
@@ -195,6 +196,30 @@ def test_a_send_with_a_result_backend_takes_one_timeout(name, node, what):
         result = app.send_task("note", queue=name)
         threading.Timer(0.3, app.backend.mark_as_done, [result.id, 7]).start()
         assert result.get(timeout=30) == 7
+
+
+@pytest.mark.parametrize(
+    "what", ["task", *(pytest.param(one, marks=pytest.mark.long) for one in ("chain", "group"))]
+)
+@pytest.mark.parametrize("moment", ["before", pytest.param("during", marks=pytest.mark.long)])
+def test_the_wait_for_a_result_ends_at_its_timeout_and_can_be_resumed(node, name, what, moment):
+    from celery import exceptions
+
+    with application(node.servers[0], 60) as app:
+        task = app.send_task("note", queue=name)
+        task.parent = app.send_task("note", queue=name) if what == "chain" else None
+        result = app.GroupResult(name, [task]) if what == "group" else task
+        if moment == "before":
+            node.pause(1)
+        begun = time.monotonic()
+        try:
+            with pytest.raises(exceptions.TimeoutError):
+                result.get(timeout=TIMEOUT, on_interval=lambda *_: node.pause(1))
+            assert time.monotonic() - begun < 30  # a read has 120 s
+        finally:
+            node.resume(1)
+        threading.Timer(0.3, app.backend.mark_as_done, [task.id, 7]).start()
+        assert result.get(timeout=30) == ([7] if what == "group" else 7)
 
 
 def test_a_worker_waits_for_a_cluster_that_it_has_never_reached(node, direct, name, monkeypatch):

@@ -11,16 +11,18 @@ import contextlib
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
-from functools import cache, cached_property, partial
+from functools import cached_property, partial
 from time import monotonic
 from typing import Any, Final
 
-from celery import group, states
+from celery import exceptions, group, states
 from celery.app.backends import BACKEND_ALIASES
 from celery.backends.redis import RedisBackend, ResultConsumer
+from celery.result import AsyncResult, ResultSet
 from kombu.utils.encoding import str_to_bytes
 from redis.client import PubSub
 
+from balsadb.redis.celery_deadline import punctual, with_deadline
 from balsadb.redis.celery_worker import Client, is_storing
 from balsadb.redis.connection import ConnectionPool, SSLConnection
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
@@ -29,13 +31,11 @@ from balsadb.redis.kombu_poller import CHECK_SECONDS
 from balsadb.redis.kombu_receipts import chord_part, microseconds
 from balsadb.redis.kombu_send import as_one_send
 from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, in_words_of_redis_py, load_provider
-from balsadb.redis.kombu_timeouts import Budget, budget, is_waiting, setting, timed
+from balsadb.redis.kombu_timeouts import Budget, budget, is_waiting, setting
 from balsadb.redis.settings import split_query
 
 SUBSCRIBE_SECONDS: Final = 1.0
 """How long a change of the subscription may hold a program that does not wait for a result yet."""
-
-_timed: Final = cache(timed)  # each thread or greenlet has a backend of its own
 
 
 class Results(PubSub):
@@ -90,13 +90,17 @@ class Consumer(ResultConsumer):
     @contextlib.contextmanager
     def reconnect_on_error(self) -> Iterator[None]:
         """Subscribe again after an error. In an outage, that is left to whoever waits for a result."""
-        with super().reconnect_on_error():
-            try:
-                yield
-            except (NotApplied, OutcomeUnknown):
-                if budget.get() is not self._changes:
-                    raise
-                self._is_stale = True
+        try:
+            with super().reconnect_on_error():
+                try:
+                    yield
+                except (NotApplied, OutcomeUnknown):
+                    if budget.get() is not self._changes:
+                        raise
+                    self._is_stale = True
+        except exceptions.TimeoutError:
+            self._is_stale = True
+            raise
 
     def note_confirmation(self, key: bytes) -> None:
         """Note that a node has confirmed the subscription to a result."""
@@ -190,7 +194,7 @@ class Backend(RedisBackend):
 
     def _create_client(self, **params: Any) -> Any:
         settings = ConnectionPool.kinds.settle(None, params)  # there may be no URL
-        settings["connection_class"] = _timed(settings["connection_class"])
+        settings["connection_class"] = punctual(settings["connection_class"])
         client = super()._create_client(**settings)
         client.pubsub = partial(Results, client.connection_pool, self._fetch_missed, self._note_confirmation)
         return client
@@ -225,5 +229,8 @@ class Backend(RedisBackend):
 
 
 group.apply_async = as_one_send(group.apply_async)
+AsyncResult.get = with_deadline(AsyncResult.get)
+AsyncResult.wait = with_deadline(AsyncResult.wait)
+ResultSet.join_native = with_deadline(ResultSet.join_native)
 for scheme in OWN_SCHEMES:
     BACKEND_ALIASES[scheme] = f"{__name__}:Backend"

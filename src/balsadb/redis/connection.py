@@ -59,6 +59,13 @@ class Blocking(FailOver):
         if self._conversation.is_awaited and self._conversation.driver.pid == os.getpid():
             run(self._conversation.end("a reply was not read"))
 
+    def _follow_timeout(self, settings: dict[str, Any]) -> None:
+        """Take on a longer timeout of the pool. An RQ worker sets one when the pool may be in use already."""
+        seconds = settings.get("socket_timeout")
+        if seconds and seconds > self._patience:
+            self._patience = seconds
+            run(self._conversation.prolong(seconds))
+
     def connect(self) -> None:
         """Connect to any reachable server of the cluster."""
         if self._conversation.needs_server() and not self._is_busy:
@@ -163,6 +170,7 @@ class _Lending(Pool):
         """Take a connection back, whose call may have been interrupted between its command and its reply."""
         if isinstance(connection, Blocking):
             connection.give_up_replies()
+            connection._follow_timeout(self.connection_kwargs)
         return super().release(connection)
 
 

@@ -14,6 +14,7 @@ import redis
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import NOTHING
+from balsadb.client.protocol.history import REPLACED
 from balsadb.errors import (
     AuthenticationError,
     ClientError,
@@ -21,11 +22,13 @@ from balsadb.errors import (
     NoServer,
     NotApplied,
     OutcomeUnknown,
+    SessionExpired,
 )
+from balsadb.redis import rq_worker
 from balsadb.redis.breaker import watch_over
 from balsadb.redis.carrier import Endpoint
 from balsadb.redis.errors import WaitUnknown, translate
-from balsadb.redis.sockets import Driver, Setup
+from balsadb.redis.sockets import Driver, Setup, outlasting
 
 TIMEOUT: Final = 10.0
 """Default limit for a whole call in seconds, if no `socket_timeout` is given."""
@@ -65,7 +68,10 @@ class Conversation:
         """Begin with what commands have set in `state`, but without watches and subscriptions."""
         state.drop_pending()
         driver = self.driver
-        self._commands = FailoverConnection(driver.core, state, self._timeout, driver.cluster.by_id)
+        self._commands = FailoverConnection(
+            driver.core, state, self._timeout, driver.cluster.by_id, is_worker=rq_worker.is_calling
+        )
+        self._unanswered: list[list[bytes]] | None = None  # the latest commands, until a reply is read
         self._inbox: deque[bytes] = deque()  # the replies and messages that the program has yet to read
         self.is_listening = False
         """Whether the program has subscribed or monitors, or reads as a subscriber does."""
@@ -80,6 +86,12 @@ class Conversation:
         """Set the timeout of the calls that follow."""
         self._timeout = seconds
         self._commands.set_timeout(seconds)
+
+    async def prolong(self, seconds: float) -> None:
+        """Set a longer timeout, and use sessions that outlast it."""
+        self.set_timeout(seconds)
+        self._setup = self._setup._replace(options=outlasting(self._setup.options, seconds))
+        await self.restart()
 
     def supervise(self, supervisor: Callable[[float, bool], float] | None) -> None:
         """Have a function called with the time and `is_listening`, while there is nothing to read.
@@ -156,6 +168,7 @@ class Conversation:
         if connection.has_written and connection.is_idle and not self._inbox:
             connection.forget_writes()
         connection.enqueue(commands)
+        self._unanswered = commands
         if self._connecting:
             connection.set_timeout(self._timeout - self._connecting)
         self.driver.step(monotonic())
@@ -167,9 +180,8 @@ class Conversation:
         commands = self._commands
         if commands.queued or self.driver.has_work:
             return False
-        return (
-            not self.driver.core.status.has_unsent or commands.is_idle
-        )  # a session's renewal may wait for longer
+        # A session's renewal may wait for longer.
+        return not self.driver.core.status.has_unsent or commands.is_idle
 
     # ------------------------------------------------------------------ reading
 
@@ -194,9 +206,9 @@ class Conversation:
         if not await self.await_reply(seconds, subscriber):
             return None
         if not self._inbox:
-            error = self._failure()
-            await self.end("a call has failed")
-            raise error
+            await self._raise_or_repeat()
+            return await self.read(seconds, subscriber, keeps_bytes)
+        self._unanswered = None
         try:
             reply = self._owner._decode(self._inbox.popleft(), keeps_bytes)
         except BaseException:
@@ -206,6 +218,23 @@ class Conversation:
         if isinstance(reply, redis.RedisError):
             raise reply
         return reply
+
+    async def _raise_or_repeat(self) -> None:
+        """Handle commands that get no reply. An RQ worker writes its records again in a restored cluster."""
+        error = self._failure()
+        commands = self._unanswered
+        call = self._commands.failed
+        watches = bool(self._commands.state.watched)
+        await self.end("a call has failed")
+        # Only then is it certain that the first attempt won't run after the second.
+        is_over = call is not None and (
+            isinstance(call.error, SessionExpired) or call.refusal == REPLACED.encode()
+        )
+        if not (is_over and commands and rq_worker.may_repeat(commands)):
+            raise error
+        if watches:
+            raise redis.WatchError("the cluster was restored") from error  # RQ reads the keys again
+        await self.send(commands)
 
     def _failure(self) -> Exception:
         """Return the reason why no reply is to come."""
@@ -230,10 +259,9 @@ class Conversation:
 
     async def end(self, reason: str) -> None:
         """Close the sockets, and give up all commands. What commands have set stays."""
-        for shard, slot in (
-            self.driver.core.status.down_shards(monotonic()) if self._setup.has_breaker else ()
-        ):
-            watch_over(shard, slot, self._setup)
+        if self._setup.has_breaker:
+            for shard, slot in self.driver.core.status.down_shards(monotonic()):
+                watch_over(shard, slot, self._setup)
         self._forget(reason, self._commands.state)
         await self.driver.close()
 
@@ -302,7 +330,7 @@ class Conversation:
         for frame in commands.take_ready():
             if self.is_listening or not frame.startswith(_INVALIDATION):  # redis-py skips those too
                 self._inbox.append(frame)
-        wake_at = self._check_subscriber(now) if self.is_listening else inf
+        wake_at = self._check_subscriber(now) if self.is_listening else commands.repeat_at
         supervisor = self._supervisor
         if supervisor is None or self._inbox:
             return wake_at

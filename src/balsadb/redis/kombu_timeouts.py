@@ -111,10 +111,13 @@ class Timed(Blocking):
                     _log.warning("Waiting for the cluster: %s", error)
             sleep(RETRY_SECONDS)
 
+    def _seconds_per_call(self) -> float:
+        return self.socket_timeout or TIMEOUT
+
     def _do(self, work: Coroutine[Any, Any, _T]) -> _T:
         if self._is_busy:
             return super()._do(work)
-        seconds = self.socket_timeout or TIMEOUT
+        seconds = self._seconds_per_call()
         is_watched = self.may_wait and waiting.get() is not None
         self._conversation.supervise(Overdue(monotonic() + seconds).check if is_watched else None)
         if self.may_wait and is_waiting():

@@ -52,12 +52,16 @@ def choose_options(settings: Mapping[str, Any]) -> ClerkOptions:
         calls_max=2**62,  # pipelines may be of any length
         bytes_max=2**62,
     )
-    timeout = settings.get("socket_timeout") or 0
-    if timeout > LONG_TIMEOUT:  # a session expires while its nodes are frozen, and must outlast the call
-        options = replace(options, session_ttl=min(3.0 * timeout, SESSION_SECONDS_MAX))
     if "path" in settings:  # a Unix socket may be all that this client is allowed to use
         options = replace(options, discover=False)
-    return options
+    return outlasting(options, settings.get("socket_timeout") or 0)
+
+
+def outlasting(options: ClerkOptions, timeout: float) -> ClerkOptions:
+    """Return options whose sessions outlast a call, since a session expires while its nodes are frozen."""
+    if timeout <= LONG_TIMEOUT:
+        return options
+    return replace(options, session_ttl=min(3.0 * timeout, SESSION_SECONDS_MAX))
 
 
 class Driver:

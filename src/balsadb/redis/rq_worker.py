@@ -1,0 +1,36 @@
+"""Recognizes the commands with which an RQ worker keeps its own records.
+
+If one of them fails, the worker drops its job or exits. Jobs share its pool and can handle errors, and RQ has
+no hook that tells the two apart. So the call stack is inspected, but only after a write has failed.
+"""
+
+from __future__ import annotations
+
+import inspect
+from typing import Final
+
+_WORKERS: Final = ["rq", "worker"], ["rq", "scheduler"]
+_LIBRARIES: Final = "balsadb", "redis", "rq"
+_REPEATABLE: Final = frozenset(
+    b"MULTI EXEC DEL EXPIRE PERSIST HDEL HMSET HSET SADD SREM ZADD ZREM LREM".split()
+    + b"HINCRBY HINCRBYFLOAT XADD".split()
+)
+"""RQ stores states and heartbeats with these, and with the last three its statistics and a job's result."""
+
+
+def is_calling() -> bool:
+    """Tell whether a worker makes the current call, and not a job, a callback or any other program."""
+    frame = inspect.currentframe()
+    while frame is not None:
+        module = frame.f_globals.get("__name__", "").split(".")
+        if module[:2] in _WORKERS:
+            return True
+        if module[0] not in _LIBRARIES:
+            return False
+        frame = frame.f_back
+    return False
+
+
+def may_repeat(commands: list[list[bytes]]) -> bool:
+    """Tell whether commands are a worker's own, and neither queue a job nor take one."""
+    return all(argv[0].upper() in _REPEATABLE for argv in commands) and is_calling()

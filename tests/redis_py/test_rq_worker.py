@@ -1,0 +1,84 @@
+"""An RQ worker whose session ends while a write is in flight, as it does in a restore."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+import redis
+
+from balsadb.redis import Connection, Redis
+from installed import require_package
+
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
+
+SESSION = re.compile(rb"ONCE\r\n\$\d+\r\n(\S+)\r\n")
+ended = []
+
+
+def job(writes=False):
+    import rq
+
+    ended.append(rq.get_current_job().id)
+    if writes:
+        rq.get_current_job().connection.hset("own", "field", 1)
+
+
+@pytest.fixture
+def queue(url):
+    require_package("rq")
+    import rq
+
+    ended.clear()
+    with Redis.from_url(url) as client:
+        yield rq.Queue(connection=client)
+
+
+@pytest.fixture
+def work(queue, cluster, monkeypatch):
+    """Run the jobs. After the first has begun, lose the next write that has a word in it, and its session."""
+    import rq
+
+    words = []
+    write = Connection._write
+
+    def losing(connection, data, seconds):
+        if not (ended and words and words[0] in bytes(data) and (found := SESSION.search(bytes(data)))):
+            return write(connection, data, seconds)
+        words.clear()
+        with redis.Redis.from_url(f"redis://{cluster.servers[0]}") as other:
+            other.execute_command("SESSION CLOSE", found[1])
+        raise BrokenPipeError
+
+    def run(word):
+        words.append(word)
+        rq.SimpleWorker([queue], connection=queue.connection).work(burst=True)
+        assert not words
+
+    monkeypatch.setattr(Connection, "_write", losing)
+    monkeypatch.setattr(rq.SimpleWorker, "_install_signal_handlers", lambda self: None)
+    monkeypatch.setattr(rq.SimpleWorker, "death_penalty_class", rq.timeouts.TimerDeathPenalty)
+    return run
+
+
+@pytest.mark.parametrize("word", [b"last_heartbeat", b"successful_job_count", b"idle"])
+def test_the_worker_writes_its_records_again(queue, work, word):
+    first = queue.enqueue(job)
+    second = queue.enqueue(job, depends_on=first)
+    work(word)
+    assert ended == [first.id, second.id]
+    assert [one.get_status() for one in (first, second)] == ["finished"] * 2
+
+
+def test_a_jobs_own_write_is_not_repeated(queue, work):
+    writing = queue.enqueue(job, writes=True)
+    work(b"own")
+    assert "OutcomeUnknown" in writing.latest_result().exc_string
+    assert not queue.connection.exists("own")
+
+
+def test_a_write_that_queues_a_job_is_not_repeated(queue, work):
+    first = queue.enqueue(job)
+    queue.enqueue(job, depends_on=first)
+    work(b"RPUSH")
+    assert ended == [first.id]
