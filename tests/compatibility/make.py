@@ -22,6 +22,7 @@ sys.path.insert(0, str(HERE.parent))
 
 from balsadb.replica.messages import ApplyReport  # noqa: E402
 from balsadb.wire.frame import Refused, Welcome, encode_handshake, encode_messages  # noqa: E402
+from compatibility.make_ancestors import make_ancestors  # noqa: E402
 from compatibility.make_indexes import make_indexes  # noqa: E402
 from compatibility.make_shards import make_shards  # noqa: E402
 from compatibility.recording import FAR_MS, MEMBER, TTL_MS, Client, pack, serving, write_expected  # noqa: E402
@@ -151,3 +152,4 @@ if __name__ == "__main__":
     make(HERE / sys.argv[1])
     make_indexes(HERE / sys.argv[1] / "indexes")
     make_shards(HERE / sys.argv[1] / "shards")
+    make_ancestors(HERE / sys.argv[1] / "ancestors", HERE / sys.argv[1] / "backup.balsa")

@@ -28,6 +28,7 @@ FIXTURES = sorted(path for path in HERE.iterdir() if (path / "expected.json").ex
 FIXTURE_BYTES_MAX = 48 * 1024
 BEFORE_INDEXES = {"v0.1.0", "v0.2.0", "v0.3.0", "v0.4.0"}
 """These have neither indexes nor shards."""
+BEFORE_ANCESTORS = {*BEFORE_INDEXES, "v0.5.0"}
 
 
 @pytest.fixture(params=FIXTURES, ids=lambda path: path.name)
@@ -59,14 +60,18 @@ def test_there_is_a_fixture_and_each_is_small():
         if fixture.name not in BEFORE_INDEXES:
             parts[fixture] |= {"indexes", "shards"}
             parts |= {fixture / "indexes": {"node.tar.xz"}, fixture / "shards": {"nodes.tar.xz"}}
+        if fixture.name not in BEFORE_ANCESTORS:
+            parts[fixture].add("ancestors")
+            parts[fixture / "ancestors"] = {"node.tar.xz"}
         for part, names in parts.items():
             assert sum(path.stat().st_size for path in part.iterdir() if path.is_file()) < FIXTURE_BYTES_MAX
             assert {path.name for path in part.iterdir()} == {"backup.balsa", "expected.json", *names}
 
 
 def test_no_fixture_names_a_path_of_the_machine_that_made_it():
-    contents = {str(path): path.read_bytes() for path in HERE.glob("v*/**/*") if path.is_file()}
-    for path in HERE.glob("v*/**/*.tar.xz"):
+    files = [path for fixture in FIXTURES for path in fixture.rglob("*") if path.is_file()]
+    contents = {str(path): path.read_bytes() for path in files}
+    for path in HERE.rglob("*.tar.xz"):
         with tarfile.open(path) as archive:
             contents |= {
                 f"{path}:{one.name}": archive.extractfile(one).read() for one in archive if one.isfile()

@@ -15,7 +15,7 @@ from compatibility.recording import Client, as_json, expected_of, serving
 from installed import unpack
 
 pytestmark = pytest.mark.slow
-FIXTURES = sorted(Path(__file__).parent.glob("v*/indexes"))
+FIXTURES = sorted(Path(__file__).parent.glob("*/indexes"))
 each_fixture = pytest.mark.parametrize("fixture", FIXTURES, ids=lambda path: path.parent.name)
 
 

@@ -16,7 +16,7 @@ from compatibility.recording import LOG_BYTES, MEMBER, expected_of, serving
 from installed import unpack
 
 pytestmark = pytest.mark.slow
-FIXTURES = sorted(Path(__file__).parent.glob("v*/shards"))
+FIXTURES = sorted(Path(__file__).parent.glob("*/shards"))
 each_fixture = pytest.mark.parametrize("fixture", FIXTURES, ids=lambda path: path.parent.name)
 
 

@@ -8,17 +8,20 @@ import sys
 import urllib.request
 from contextlib import ExitStack, closing, suppress
 from functools import partial
+from pathlib import Path
 
 import pytest
 
 from balsadb import BlockingClerk
 from balsadb.kv.protocol.features import NEWEST
+from balsadb.storage.backup.file import verify_backup
 from balsadb.testing import LocalCluster
 from compatibility.releases import LAST, serve_of, sources
 from compatibility.test_upgrade import ask
 from compatibility.test_upgrade_to_shards import appended, appending
 from e2e.load import wait_until
 from e2e.splits import all_data, fill, split
+from e2e.test_ancestors import lineage
 from e2e.test_backup import balsadb, succeed
 
 LEVEL_OF_LAST = 5
@@ -136,6 +139,41 @@ def test_a_setting_finishes_the_upgrade_with_the_last_node(release, tmp_path):
         wait_until(lambda: facts(newer, 1)[b"feature_level"] == NEWEST, 60, "the level rises")
 
 
+def place_of(cluster, node):
+    members = ",".join(f"{one.id}={one.peer_address}" for one in cluster.nodes.values())
+    return "--id", node, "--cluster", members, "--data-dir", cluster.nodes[node].data_dir
+
+
+@pytest.mark.long
+def test_the_release_reads_files_that_name_ancestors(release, tmp_path):
+    with ExitStack() as stack:
+        newer = stack.enter_context(closing(LocalCluster(directory=tmp_path / "data")))
+        servers = "--servers", ",".join(newer.servers)
+        for node in newer.nodes:
+            succeed("restore", Path(__file__).parent / f"v{LAST}/backup.balsa", *place_of(newer, node))
+        newer.start()
+        newer.wait_ready()
+        older = LocalCluster(directory=tmp_path / "data", command=serve_of(release))
+        stack.callback(older.close)
+        assert lineage(newer.servers[0])[1]
+        assert state(servers) == (LEVEL_OF_LAST, False, True)
+        before = all_data(newer)
+        exchange(newer, older, nodes=[3])  # it finds the ancestors in its log
+        checkpoint(newer)
+        succeed("digest", *servers)
+        succeed("backup", tmp_path / "file", *servers)
+        assert verify_backup(str(tmp_path / "file")).info.ancestors
+        for node in 2, 1:  # these find them in their state
+            exchange(newer, older, nodes=[node])
+            succeed("digest", *servers)
+        assert all_data(older) == before
+
+        restored = LocalCluster(1, directory=tmp_path / "restored", command=serve_of(release))
+        done = of_release(release, "restore", tmp_path / "file", *place_of(restored, 1))
+        assert done.returncode == 0, done.stderr
+        assert all_data(stack.enter_context(restored)) == before
+
+
 def send_snapshot(leading, lagging, node):
     """Stop a node until the others have compacted their logs, and start it as one of `lagging`."""
     last = facts(leading, node)[b"last_index"]
@@ -198,8 +236,6 @@ def test_shards_an_index_a_snapshot_and_a_backup_go_back_too(release, tmp_path):
         succeed("digest", *servers)
 
         restored = LocalCluster(1, directory=tmp_path / "restored", command=serve_of(release))
-        node = restored.nodes[1]
-        where = "--id", 1, "--cluster", f"1={node.peer_address}", "--data-dir", node.data_dir
-        done = of_release(release, "restore", tmp_path / "file", *where)
+        done = of_release(release, "restore", tmp_path / "file", *place_of(restored, 1))
         assert done.returncode == 0, done.stderr
         assert all_data(stack.enter_context(restored)) == before
