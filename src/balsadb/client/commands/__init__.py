@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from balsadb.client.commands.bitmaps import Bitmaps
 from balsadb.client.commands.hashes import Hashes
+from balsadb.client.commands.key_scan import KeyScan
 from balsadb.client.commands.keys import Keys
 from balsadb.client.commands.lists import Lists
 from balsadb.client.commands.methods import CommandHost
@@ -21,6 +22,7 @@ __all__ = ["Commands"]
 
 class Commands(
     Keys[Text],
+    KeyScan[Text],
     Hashes[Text],
     Lists[Text],
     Sets[Text],

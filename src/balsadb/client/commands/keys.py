@@ -1,42 +1,19 @@
-"""Commands for keys of any type: scanning, expiry, type and renaming."""
+"""Commands for keys of any type: expiry, type and renaming."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import Generic
 
 from balsadb.client.commands.conversions import done, duration, flag, options
-from balsadb.client.commands.methods import Method, Scan
-from balsadb.client.commands.scan_at import ScanAt
+from balsadb.client.commands.methods import Method
 from balsadb.client.front import Text
-from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
-from balsadb.client.protocol.revisions import Revisions
 
 
 class Keys(Generic[Text]):
     """Methods for keys of any type."""
-
-    _revisions: Revisions
-
-    @Scan
-    def scan(
-        self, match: Word | None = None, count: int = 100, at: int | None = None
-    ) -> Callable[[int], Operation[tuple[int, Iterable[Text]]]]:
-        """Iterate over all keys, or those matching a pattern such as `user:*`, in pages of about `count`.
-
-        Keys that exist throughout the scan are always yielded; others may or may not be, and a key may appear
-        twice.
-
-        `at` takes a revision from `revision()`. Then only keys unchanged since that revision are yielded, and
-        `watch(since=at)` reports all others. If those changes are no longer retained, a `CommandError` with
-        the code COMPACTED is raised.
-        """
-        if at is not None:
-            return ScanAt(match, count, at, self._revisions.pin_for(at))
-        return lambda cursor: operations.scan(cursor, match, count)
 
     @Method
     def expire(

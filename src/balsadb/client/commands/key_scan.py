@@ -1,4 +1,4 @@
-"""Implements `scan(at=revision)`, which omits the keys that changed after that revision.
+"""Implements `scan`. With `at=revision` it omits the keys that changed after that revision.
 
 `watch(since=revision)` reports the omitted keys. Servers keep no old versions, so after each SCAN page the
 Clerk reads the change feed up to the present, and drops the changed keys from the page.
@@ -7,13 +7,16 @@ Clerk reads the change feed up to the present, and drops the changed keys from t
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
-from typing import Any, Final
+from collections.abc import Callable, Iterable
+from typing import Any, Final, Generic
 
+from balsadb.client.commands.methods import Scan
+from balsadb.client.front import Text
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Kind, Word, command, to_bytes
 from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import Operation
+from balsadb.client.protocol.revisions import Revisions
 from balsadb.errors import CommandError
 
 _SPECIAL: Final = re.compile(rb"[*?\[\\]")
@@ -25,6 +28,29 @@ _DATABASE_REPLACED: Final = (
 )
 
 Part = tuple[int, Iterable[Any]]
+
+
+class KeyScan(Generic[Text]):
+    """The method that iterates over the keys."""
+
+    _revisions: Revisions
+
+    @Scan
+    def scan(
+        self, match: Word | None = None, count: int = 100, at: int | None = None
+    ) -> Callable[[int], Operation[tuple[int, Iterable[Text]]]]:
+        """Iterate over all keys, or those matching a pattern such as `user:*`, in pages of about `count`.
+
+        Keys that exist throughout the scan are always yielded; others may or may not be, and a key may appear
+        twice.
+
+        `at` takes a revision from `revision()`. Then only keys unchanged since that revision are yielded, and
+        `watch(since=at)` reports all others. If those changes are no longer retained, a `CommandError` with
+        the code COMPACTED is raised.
+        """
+        if at is not None:
+            return ScanAt(match, count, at, self._revisions.pin_for(at))
+        return lambda cursor: operations.scan(cursor, match, count)
 
 
 class ScanAt:
