@@ -12,6 +12,7 @@ import balsadb.redis
 from balsadb import BlockingClerk
 from balsadb.errors import CommandError, LeaseLost, NoServer
 from balsadb.testing import LocalCluster, free_ports
+from e2e.load import wait_until
 from e2e.test_backup import succeed
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
@@ -39,6 +40,20 @@ def test_waits_outlast_the_timeout():
         assert job.result(60).value == b"work"
         assert change.result(60).value == b"v"
         assert party.result(60) == 0
+
+
+def test_waiters_keep_their_own_timeout():
+    with (
+        LocalCluster(1) as cluster,
+        ThreadPoolExecutor(2) as pool,
+        BlockingClerk(cluster.servers, timeout=600) as clerk,
+    ):
+        held = clerk.lock("l", ttl=600, renew=False)
+        held.acquire()
+        waits = [pool.submit(wait, timeout=5) for wait in (clerk.lock("l").acquire, clerk.queue("q").get)]
+        wait_until(lambda: b"blocked_clients:2" in clerk.execute("INFO", "clients"), 60, "both wait")
+        cluster.kill()
+        assert [wait.result(9) for wait in waits] == [False, None]
 
 
 def test_a_wait_at_a_wrong_address_fails():

@@ -126,11 +126,14 @@ class Front(Generic[Text]):
 
     def _time_for(self, operation: Operation[Any]) -> float:
         """Return an operation's timeout. A cluster that has never answered may be a wrong address."""
-        if operation.endurance > self._patience and (
-            self._cluster.root.reachable or self._cluster.root.members
-        ):
-            return operation.endurance
-        return operation.patience if operation.patience < self._patience else self._patience
+        seconds = self._patience
+        if operation.endurance > seconds and (self._cluster.root.reachable or self._cluster.root.members):
+            seconds = operation.endurance
+        if operation.patience == inf:
+            return seconds
+        # The frontends add the time for blocking, which `patience` includes.
+        blocking = 0.0 if operation.wait is None else self._options.first_wait(operation.wait.command())
+        return min(seconds, operation.patience - blocking)
 
     def _read(self, operation: Operation[T], reply: Any) -> T:
         """Convert a reply into the operation's result."""

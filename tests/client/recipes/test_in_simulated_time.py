@@ -288,6 +288,43 @@ def test_a_late_reply_does_not_revive_a_lease_that_was_reported_lost(client, lea
     play(client, program)
 
 
+def test_a_waiter_for_a_lease_keeps_its_timeout_in_an_outage(client, rival, lease):
+    async def program():
+        theirs = lease(rival)
+        await rival.call(theirs.acquire)
+        began = client.world.now
+        client.suffer(MUTE, 30, after=1)
+        assert not await client.call(lease(client).acquire, timeout=2)
+        assert 2 <= client.world.now - began < 2.6
+
+    play(client, program)
+
+
+def test_a_waiting_consumer_keeps_its_timeout_in_an_outage_and_takes_no_job(client, rival):
+    async def consume():
+        began = client.world.now
+        client.suffer(MUTE, 30, after=1)
+        assert await client.call(client.queue("q").get, 2) is None
+        assert 2 <= client.world.now - began < 2.6
+        assert (await rival.call(rival.queue("q").get, 0)).attempt == 1
+
+    async def produce():
+        await rival.sleep(1.5)
+        await rival.call(rival.queue("q").put, "a")
+
+    play(client, consume, produce)
+
+
+@pytest.mark.parametrize("outage", [STALLED, MUTE])
+def test_a_short_timeout_does_not_strand_a_job_that_is_being_taken(client, outage):
+    async def program():
+        await client.call(client.queue("q").put, "a")
+        client.suffer(outage, 3)
+        assert (await client.call(client.queue("q").get, 1)).attempt == 1
+
+    play(client, program)
+
+
 def test_acquire_keeps_its_timeout_if_every_grant_is_too_late(client):
     async def program():
         client.world.latency = 1

@@ -107,7 +107,7 @@ class Operation(Generic[T]):
         self.wait: Wait | None = None
         """For a blocking command, its `Wait`, whose command the frontend sends on a connection of its own."""
         self.patience = inf
-        """A timeout in seconds for this operation alone, used if it is shorter than the Clerk's."""
+        """A limit in seconds for this operation alone, blocking included. It only shortens the timeout."""
         self.endurance = 0.0
         """For a step of a long wait, the seconds of an outage that it outlasts whatever the timeout."""
 

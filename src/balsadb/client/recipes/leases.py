@@ -23,6 +23,7 @@ from balsadb.client.recipes.holds import Hold, Holds
 from balsadb.client.recipes.renewal import is_short, renew
 from balsadb.client.recipes.steps import (
     EXEMPT,
+    GRACE,
     AnyClerk,
     InSteps,
     Managed,
@@ -36,7 +37,7 @@ from balsadb.client.recipes.steps import (
     under_lease,
     until,
 )
-from balsadb.errors import ClientError, LeaseLost, SessionExpired, UsageError
+from balsadb.errors import ClientError, LeaseLost, NotApplied, OutcomeUnknown, SessionExpired, UsageError
 
 _ACQUIRE: Final = """
 -- KEYS: a hash of the lease holders, a list of released leases, and a flag that says that clients wait.
@@ -155,7 +156,13 @@ class LeasedSlots(Managed[AnyClerk]):
             if not hold.token:
                 if left <= 0:
                     return False
-                given_back = (yield from message(self._keys[1], min(left, wait_ms / 1000), end)) or ""
+                seconds = min(left, wait_ms / 1000)
+                try:
+                    given_back = (yield from message(self._keys[1], seconds, end, left + GRACE)) or ""
+                except (NotApplied, OutcomeUnknown):
+                    if time.monotonic() < end:
+                        raise
+                    return False
                 continue
             if not is_short(hold.ends_at, ttl):
                 break

@@ -164,21 +164,30 @@ def under_lease(operation: Operation[T]) -> Steps[T]:
         raise
 
 
-def message(messages: bytes, seconds: float, end: float) -> Steps[Any]:
-    """Wait up to `seconds`, or in an outage until `end`, for a wake-up message on the list `messages`."""
+GRACE: Final = 0.5
+"""How many seconds after its timeout a waiter stops expecting a message. That is safe, because a message
+grants nothing. A request that may take a job or a lease is never cut short, since nobody would hold them."""
+
+
+def message(messages: bytes, seconds: float, end: float, patience: float = inf) -> Steps[Any]:
+    """Wait up to `seconds` for a wake-up message on the list `messages`.
+
+    In an outage this raises, not before `end`, and after `patience` seconds at the latest.
+    """
     popping = ask(lambda reply: reply and reply[1], b"BLPOP", messages, max(0.001, seconds))
+    popping.patience = patience
     try:
         return (yield enduring(popping, end))
     except SessionExpired:
         return None
 
 
-def listen(messages: bytes, seconds: float, end: float) -> Steps[None]:
+def listen(messages: bytes, seconds: float, end: float, patience: float = inf) -> Steps[None]:
     """Wait for a `message`, and discard it.
 
     An interrupted pop may have consumed a message, so in that case push a replacement for the other waiters.
     """
-    yield from interruptible(message(messages, seconds, end), run(_PASS_ON, [messages]))
+    yield from interruptible(message(messages, seconds, end, patience), run(_PASS_ON, [messages]))
 
 
 _PASS_ON: Final = EXEMPT + "redis.call('RPUSH', KEYS[1], '') redis.call('PEXPIRE', KEYS[1], 15000)"

@@ -18,6 +18,7 @@ from balsadb.client.protocol.operations import as_it_is, ask
 from balsadb.client.recipes.job import Job
 from balsadb.client.recipes.steps import (
     EXEMPT,
+    GRACE,
     NOW,
     AnyClerk,
     InSteps,
@@ -30,7 +31,7 @@ from balsadb.client.recipes.steps import (
     run,
     until,
 )
-from balsadb.errors import SessionExpired, UsageError
+from balsadb.errors import NotApplied, OutcomeUnknown, SessionExpired, UsageError
 
 # A queue has four keys: a sorted set of job ids, scored by when each job can next be delivered; a hash of job
 # values and attempt counts; a list of wake-up messages; and a flag that is set while consumers wait.
@@ -142,7 +143,12 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
             left = end - time.monotonic()
             if left <= 0:
                 return None
-            yield from listen(self._keys[2], min(left, number / 1000), end)
+            try:
+                yield from listen(self._keys[2], min(left, number / 1000), end, left + GRACE)
+            except (NotApplied, OutcomeUnknown):
+                if time.monotonic() < end:
+                    raise
+                return None
 
     @InSteps
     def qsize(self) -> Steps[int]:

@@ -175,7 +175,7 @@ class Client(Recipes):
             later(world.now, settle, future, NotApplied("refused"))
             return future
         later(outage.end if outage.kind == STALLED else world.now, world.serve, _argv(operation), answer)
-        patience = min(operation.patience, self.timeout) + (operation.wait.seconds if operation.wait else 0)
+        patience = min(operation.patience, self.timeout + (operation.wait.seconds if operation.wait else 0))
         timer = loop.call_later(patience, settle, future, OutcomeUnknown("no reply in time"))
         future.add_done_callback(lambda _: timer.cancel())
         return future
