@@ -84,7 +84,8 @@ class ProxyClient:
         self._advance(now)
 
     def _parse(self, data: bytes) -> None:
-        queued, parser = self.connection.queued, self._parser
+        queued = self.connection.queued
+        parser = self._parser
         before = self._unfinished_bytes
         commands = parser.feed(data)
         self._unfinished_bytes = parser.memory_bytes
@@ -95,7 +96,8 @@ class ProxyClient:
             self._drop_input()
 
     def _drop_input(self) -> None:
-        self._has_ended, self.input_bytes = True, 0
+        self._has_ended = True
+        self.input_bytes = 0
         self._input.clear()
 
     def end(self) -> None:
@@ -159,14 +161,12 @@ class ProxyClient:
         if connection.has_ended:
             self._drop_input()
         self._own.wake()
-        ready = connection.take_ready()
-        is_finished = self._has_ended and connection.is_idle and not self._input
-        error = self._parser.error
-        if is_finished and error is not None and not (connection.has_ended or self._parser.hostile):
-            ready.append(b"-ERR %b\r\n" % error)
-        if ready:
-            self._output.write(b"".join(ready))
-        if is_finished:
+        if connection.replies.ready:
+            self._output.write(b"".join(connection.replies.take_ready()))
+        if self._has_ended and connection.is_idle and not self._input:
+            error = self._parser.error
+            if error is not None and not (connection.has_ended or self._parser.hostile):
+                self._output.write(b"-ERR %b\r\n" % error)
             self.close()
         elif had_input:
             self._output.progressed()

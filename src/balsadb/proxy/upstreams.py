@@ -15,8 +15,8 @@ from balsadb.client.core.call import Address, Call, ClerkOptions, Random
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.core.spread.whole import Whole
-from balsadb.client.failover.connection import LARGE_REPLY_BYTES
 from balsadb.client.failover.outages import Outage
+from balsadb.client.failover.replies import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
 from balsadb.client.protocol.handshake import Handshake

@@ -44,7 +44,7 @@ FAULTS = {
             "if identity[0] and own.status.server is not None and",
             "if core.status.server and own.status.server and",
         ),
-        ("client.failover.connection:FailoverConnection.advance", "self.stop_sharing()", "pass"),
+        ("client.failover.connection:FailoverConnection.advance", "replies.is_shared and", "False and"),
         seeds=range(2, 100, 2),
     ),
     "subscriber-restored-silently": fault(

@@ -19,6 +19,7 @@ from balsadb.client.failover.outages import RemoteClient
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import (
+    LARGE_REPLY_BYTES,
     Pending,
     Replies,
     has_failed,
@@ -41,8 +42,6 @@ from balsadb.client.protocol.encoding import CONNECTION_STATE, Kind, unchecked
 from balsadb.errors import AuthenticationError
 
 WRONG_PASSWORDS_MAX: Final = 3
-LARGE_REPLY_BYTES: Final = 256 * 1024
-"""A client that has got a reply of this size shares no connection from then on."""
 
 
 class FailoverConnection:
@@ -155,15 +154,16 @@ class FailoverConnection:
         self._sender.set_time(now)
         replies = self.replies
         due = replies.due
-        if replies.is_shared and isinstance(due[0].call.error, AuthenticationError):
-            self.stop_sharing()  # the shared connection's login is stale, which this client's may not be
         while True:
             while due and (call := due[0].call).done:
-                if call.error is not None and self._held_write.holds(call, now):
-                    if due[0].call is call:
-                        return
-                else:
+                if calls := replies.pass_on_plain():
+                    self._note_finished(calls, has_more)
+                elif replies.is_shared and isinstance(call.error, AuthenticationError):
+                    self.stop_sharing()  # that connection's login is stale, which this client's may not be
+                elif call.error is None or not self._held_write.holds(call, now):
                     self._finish(has_more)
+                elif due[0].call is call:
+                    return  # its next attempt is not due yet
             if not self.queued:
                 break
             self._run_queued(has_more)
@@ -281,16 +281,20 @@ class FailoverConnection:
 
     # ------------------------------------------------------------------ finishing commands
 
+    def _note_finished(self, calls: list[Call], has_more: bool) -> None:
+        if self.remote is None:
+            for call in calls:
+                self.has_written = self.has_written or may_have_written(call)
+        elif not self.remote.note_finished(calls, self._sender.now, has_more or len(self.queued) > 0):
+            self.drop_queued()
+
     def _finish(self, has_more: bool) -> None:
         replies = self.replies
         was_alone = replies.alone is not None
         pending = replies.take_oldest()
         call = pending.call
         ready = replies.ready
-        if self.remote is None:
-            self.has_written = self.has_written or may_have_written(call)
-        elif not self.remote.note_finished(call, self._sender.now, has_more or bool(self.queued)):
-            self.drop_queued()
+        self._note_finished([call], has_more)
         if call.error is None and pending.then is None:
             if pending.shows:
                 ready.append(call.reply)

@@ -147,16 +147,18 @@ class RemoteClient:
         self._has_blocked = True
         self.signs.note_blocking()
 
-    def note_finished(self, call: Call, now: float, has_queued: bool) -> bool:
-        """Record a finished call. Tell whether the commands that are not sent yet may still run."""
+    def note_finished(self, calls: list[Call], now: float, has_queued: bool) -> bool:
+        """Record any one call, or several plain successes. Tell whether further commands may still run."""
+        call = calls[-1]
         if self.resends.writes and call.wait is None:
             self.resends.note_wait(self.sent_at, now)
         self.answered_at = now
         if call.error is not None and has_failed(call):
             self._note_failed(call, now)
         if has_queued or self._replies.due or self._continues_until:
-            if _is_guarded(call.command) and may_have_written(call):
-                self.answered.append(self._fingerprint(call.command))
+            for one in calls:
+                if _is_guarded(one.command) and may_have_written(one):
+                    self.answered.append(self._fingerprint(one.command))
         elif self.answered and not (call.wait and call.error):
             self.answered.clear()
         if not self.has_left:

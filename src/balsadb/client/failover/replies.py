@@ -17,6 +17,8 @@ from balsadb.kv.protocol.reply import ErrorReply
 IN_FLIGHT_MAX: Final = 1024
 IN_FLIGHT_BYTES_MAX: Final = 16 * 1024 * 1024
 """Limits on one client's commands in flight."""
+LARGE_REPLY_BYTES: Final = 256 * 1024
+"""A client that has got a reply of this size shares no connection from then on."""
 
 _READ: Final = Kind.READ
 
@@ -126,6 +128,30 @@ class Replies:
         """Note that the oldest command was submitted again, on the client's own connection."""
         self.due[0].call = call
         self.is_shared = False
+
+    def pass_on_plain(self) -> list[Call]:
+        """Pass on the oldest replies for as long as they need nothing else, and return their calls."""
+        due = self.due
+        calls: list[Call] = []
+        while due:
+            pending = due[0]
+            call = pending.call
+            if call.reply is None or call.is_open or len(call.reply) >= LARGE_REPLY_BYTES:
+                break
+            if (
+                pending.then is not None
+                or pending.after is not None
+                or pending is self.alone
+                or not pending.shows
+            ):
+                break
+            due.popleft()
+            self.reads -= pending.holds_writes
+            self.bytes -= call.command.size
+            self.is_shared = False
+            self.ready.append(call.reply)
+            calls.append(call)
+        return calls
 
     def take_oldest(self) -> Pending:
         """Remove and return the oldest command."""
