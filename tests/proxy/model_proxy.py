@@ -14,12 +14,18 @@ TIMEOUT = 30.0
 
 
 class Node(Database):
-    """BLPOP takes a string, and every write but that and DEL can be refused."""
+    """A list is a string with its only element. Every write but BLPOP and DEL can be refused."""
 
     def __init__(self):
         super().__init__()
         self.refusal = b""
         self.is_down = False
+        self.fails_after_pop = False
+
+    def run(self, argv, block=None):
+        if argv[0] == b"ONCE":
+            argv[3] = argv[3].rstrip(b"!")  # nothing blocks here anyway
+        return super().run(argv, block)
 
     def _once(self, id, sequence, ack, command, block):
         if self.refusal and command[0] not in (b"BLPOP", b"DEL"):
@@ -27,9 +33,12 @@ class Node(Database):
         return super()._once(id, sequence, ack, command, block)
 
     def _plain(self, argv):
+        if argv[0] == b"LPUSH":
+            return super()._plain([b"APPEND", *argv[1:]])
         if argv[0] == b"BLPOP":
+            self.is_down = self.fails_after_pop
             return array(map(bulk, (argv[1], self.data.pop(argv[1])))) if argv[1] in self.data else b"*-1\r\n"
-        if argv[0] in (b"CLIENT", b"HSET", b"LREM", b"SELECT"):
+        if argv[0] in (b"CLIENT", b"HSET", b"LREM", b"SELECT", b"WATCH"):
             return b"+OK\r\n"
         return super()._plain(argv)
 
@@ -72,9 +81,9 @@ class Driver:
             case Send(number, data):
                 parser, conversation = self._open[number]
                 for taken in map(conversation.take, parser.feed(data)):
-                    self._core.received(
-                        number, taken if isinstance(taken, bytes) else self._node.run(*taken), now
-                    )
+                    reply = taken if isinstance(taken, bytes) else self._node.run(*taken)
+                    if not self._node.is_down:
+                        self._core.received(number, reply, now)
 
 
 class ModelProxy:
@@ -122,7 +131,7 @@ class Program:
         self.client.feed(encoded(*commands))
         return self.read(seconds)
 
-    def read(self, seconds=0.5):
+    def read(self, seconds=1.5):
         """Let time pass, and return what has arrived."""
         self._proxy.run(seconds)
         received = self._received

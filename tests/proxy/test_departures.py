@@ -2,6 +2,9 @@
 
 import pytest
 
+from balsadb.client.core.call import Call
+from balsadb.client.core.spread.whole import Whole, limit_sending
+from balsadb.client.protocol.encoding import NOTHING, Kind
 from proxy.model_proxy import TIMEOUT, ModelProxy
 from proxy.wire import encoded
 
@@ -53,6 +56,20 @@ def test_the_answered_first_part_of_a_pipeline_is_not_run_again(proxy, size, cut
     proxy.node.is_down = False
     proxy.connect().ask(*first, "INCRBY m 1")
     assert proxy.node.data[b"n"] == count
+
+
+def test_a_waiting_client_tries_less_often_in_a_long_outage(proxy):
+    proxy.node.is_down = True
+    proxy.connect().ask("GET a", seconds=5)
+    before = proxy.clients.upstreams.moves
+    proxy.run(20)
+    assert 15 <= proxy.clients.upstreams.moves - before <= 40
+
+
+def test_a_limit_on_sending_reaches_the_parts_of_a_divided_call():
+    call, *parts = (Call(NOTHING, Kind.READ, TIMEOUT) for _ in range(3))
+    limit_sending(Whole(call, parts, list).call, 3.0)
+    assert [part.send_by for part in parts] == [3.0, 3.0]
 
 
 def test_a_failed_set_up_shortens_only_those_of_its_database(proxy):

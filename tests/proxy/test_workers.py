@@ -16,10 +16,10 @@ def proxy():
     return ModelProxy()
 
 
-def pop(proxy, job=ID):
+def pop(proxy, job=ID, timeout=405):
     proxy.node.data[b"jobs"] = job.encode()
     worker = proxy.connect()
-    assert job.encode() in worker.ask("BLPOP jobs 1")
+    assert job.encode() in worker.ask(f"BLPOP jobs {timeout}")
     return worker
 
 
@@ -83,7 +83,7 @@ def test_a_worker_that_leaves_is_not_kept(proxy, is_down):
 )
 def test_a_connection_that_handles_a_popped_job_is_a_workers(proxy, job, command, expected):
     proxy.connect().ask(f"CLIENT SETNAME {NAME}")
-    worker = pop(proxy, job)
+    worker = pop(proxy, job, timeout=1)
     assert waits(proxy, proxy.connect(), command) == expected
     elsewhere = proxy.connect()
     elsewhere.ask("SELECT 1")
@@ -98,8 +98,31 @@ def test_an_older_connection_that_cancels_a_job_is_not(proxy):
     assert not waits(proxy, producer, f"LREM jobs 1 {ID}")
 
 
-def test_a_client_that_has_waited_for_a_lock_is_no_worker(proxy):
-    assert not waits(proxy, pop(proxy, "1"))
+@pytest.mark.parametrize(
+    ("element", "timeout"), [("1", 405), (MESSAGE, 0), (MESSAGE, 5)], ids=["lock", "0", "5"]
+)
+def test_other_clients_that_pop_are_no_workers(proxy, element, timeout):
+    assert not waits(proxy, pop(proxy, element, timeout))
+
+
+def test_a_client_that_is_mistaken_for_a_worker_waits_only_once(proxy):
+    consumer = pop(proxy)
+    assert waits(proxy, consumer)
+    assert consumer.read(405).endswith(FULL)
+    assert not waits(proxy, consumer)
+
+
+@pytest.mark.parametrize("is_horse", [False, True])
+def test_a_work_horse_is_closed_if_the_outcome_of_its_watched_exec_is_unknown(proxy, is_horse):
+    pop(proxy)
+    program = proxy.connect()
+    program.ask("MULTI", f"LREM taken 1 {ID if is_horse else 'other'}", "EXEC", "WATCH a")
+    proxy.node.refusal = b"-UNKNOWN the leader has changed\r\n"
+    program.ask("MULTI", "SET a 1", "EXEC")
+    proxy.node.refusal = b""
+    proxy.node.sessions.clear()
+    assert (b"-UNKNOWN" in program.read()) != is_horse
+    assert program.client.is_closed == is_horse
 
 
 @pytest.mark.parametrize(("seconds", "expected"), [(1, False), (405, True)])
@@ -125,10 +148,29 @@ def test_an_overdue_pop_is_not_sent(proxy, seconds, is_sent):
     assert worker.client.is_closed == (b"jobs" in proxy.node.data) == (not is_sent)
 
 
+@pytest.mark.parametrize(
+    ("seconds", "leaves", "is_delivered"),
+    [(1, False, True), (1, True, False), (60, False, False), (60, True, False)],
+)
+def test_a_job_popped_as_the_outage_begins_is_delivered_or_put_back(proxy, seconds, leaves, is_delivered):
+    worker = pop(proxy)
+    proxy.node.data[b"jobs"] = b"next"
+    proxy.node.fails_after_pop = True
+    assert not worker.ask("BLPOP jobs 1")
+    assert not proxy.node.data
+    if leaves:
+        worker.client.end()
+    proxy.run(seconds)
+    proxy.node.is_down = False
+    assert (b"next" in worker.read()) == is_delivered
+    assert proxy.node.data == ({} if is_delivered else {b"jobs": b"next"})
+    assert worker.client.is_closed != is_delivered
+
+
 def test_a_returning_workers_write_is_not_sent_just_before_its_timeout(proxy):
     proxy.node.is_down = True
     proxy.connect().ask("BLPOP jobs 1", seconds=TIMEOUT + 2)
     worker = proxy.connect()
-    worker.ask("SET alive 1", seconds=TIMEOUT - 1)
+    worker.ask("SET alive 1", seconds=TIMEOUT - 2)
     proxy.node.is_down = False
     assert worker.read().startswith(b"-LOADING")

@@ -23,6 +23,8 @@ from balsadb.client.protocol.handshake import Handshake
 
 IDLE_SECONDS: Final = 30.0
 """A shared connection that was not used for this long is closed."""
+LATE_BACKOFF_SECONDS: Final = 1.0
+"""The backoff in a long outage, in which the attempts of all waiting clients would occupy the proxy."""
 OPTIONS: Final = ClerkOptions(fail_fast=False, calls_max=2**62, bytes_max=2**62, backoff_max=0.25)
 """The proxy bounds the calls of each client itself."""
 
@@ -210,6 +212,7 @@ class Upstreams:
             self._servers, self._options, self._random, secure=self._secure, cluster=self.cluster, raw=True
         )
         core.extend_deadlines(self.timeout)
+        core.set_late_backoff(LATE_BACKOFF_SECONDS)
         upstream = Upstream(self, core, client)
         self.all[upstream] = None
         return upstream

@@ -22,6 +22,8 @@ class Context:
         self.has_breaker = breaker
         self.extension = 0.0
         """See `Router.extend_deadlines`."""
+        self.late_backoff = 0.0
+        """See `Router.set_late_backoff`."""
         self.now = -inf
         """The time of the latest event."""
         self.paused_at: float | None = None

@@ -128,6 +128,10 @@ class Router:
         """
         self._context.extension = seconds
 
+    def set_late_backoff(self, seconds: float) -> None:
+        """Back off for this long once more rounds have failed than in any failover."""
+        self._context.late_backoff = seconds
+
     def set_session_ttl(self, seconds: float) -> None:
         """Set the TTL of the sessions that are opened from now on."""
         self.options = replace(self.options, session_ttl=seconds)

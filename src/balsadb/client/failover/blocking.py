@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 from math import inf
+from typing import Any, Final
 
 from balsadb.client.core.waiting import NULLS
+from balsadb.client.failover.outages import OVERDUE_SECONDS
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.replies import (
     Pending,
@@ -17,11 +19,13 @@ from balsadb.client.failover.routes import (
     WRITE,
 )
 from balsadb.client.protocol import operations
-from balsadb.client.protocol.encoding import Command, Kind
+from balsadb.client.protocol.encoding import Command, Kind, unchecked
 from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import UsageError
 from balsadb.resp.frames import decode_frame
+
+_UNDOING: Final = {b"BLPOP": b"LPUSH", b"BRPOP": b"RPUSH"}
 
 
 class BlockingCommands:
@@ -34,12 +38,27 @@ class BlockingCommands:
         self._remote = pipeline.sender.remote
         self._waits_end_at = -inf
         """After `end_waits`, until when a blocking command may still be sent."""
+        self._wanted_until: float | None = None
+        """Set during a worker's pop. A job that arrives after this time goes back to its list."""
 
     def end_waits(self, deadline: float) -> None:
         """Let no command block from now on. Without a finite `deadline`, one that would ends the client."""
         self._waits_end_at = deadline
-        if self._replies.alone is not None:
-            self._sender.end_wait(self._replies.alone.call, deadline)
+        if self._replies.alone is None:
+            return
+        call = self._replies.alone.call
+        if self._wanted_until is not None:
+            is_stalled = bool(call.reason) or not call.first_sent
+            has_given_up = (
+                is_stalled
+                and deadline < inf
+                and self._remote is not None
+                and self._remote.departure is not None
+            )
+            self._wanted_until = -inf if has_given_up else min(self._wanted_until, deadline)
+            if call.first_sent:
+                deadline = inf  # only a retry can tell whether it has taken a job
+        self._sender.end_wait(call, deadline)
 
     def run(self, name: bytes, argv: list[bytes]) -> None:
         """Run a command that may block, or an administrative one."""
@@ -81,10 +100,28 @@ class BlockingCommands:
         return []
 
     def _block(self, command: Command, shows: bool) -> None:
+        is_worker = self._remote is not None and self._remote.is_worker()
+        if is_worker and self._waits_end_at == -inf and command.name in _UNDOING:
+            self._wanted_until = self._sender.now + command.seconds + OVERDUE_SECONDS
+            self._pipeline.run_alone(self._sender.insist(self._pipeline.cached(command)), self._popped, shows)
+            return
         call = self._sender.submit(self._pipeline.cached(command))
         self._pipeline.run_alone(call, self._unblocked, shows)
         if self._waits_end_at > -inf:
             self._sender.end_wait(call, self._waits_end_at)
+
+    def _popped(self, pending: Pending) -> list[bytes]:
+        call = pending.call
+        is_late = self._wanted_until is not None and self._sender.now > self._wanted_until
+        self._wanted_until = None
+        if not is_late or call.error is not None:
+            return self._unblocked(pending)
+        self._pipeline.end()
+        if call.reply not in NULLS:
+            key_and_job: Any = decode_frame(call.reply)
+            push = unchecked(Kind.ONCE, [_UNDOING[call.command.name], *key_and_job])
+            self._pipeline.run_alone(self._sender.insist(push), Pending.reply, shows=False)
+        return []
 
     def _unblocked(self, pending: Pending) -> list[bytes]:
         if self._remote is not None and pending.call.error is None and pending.call.kind is Kind.ONCE:

@@ -2,7 +2,7 @@
 
 Reads and writes are pipelined. A command that blocks or changes the connection's state runs alone, so that
 the state to restore after a move is always known. Apart from sessions and CLERK, which need no permission, a
-node gets only commands that the client has sent.
+node gets only commands that the client has sent, and the push that returns an undelivered job.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ from balsadb.client.failover.state_commands import StateCommands, logs_in
 from balsadb.client.failover.transaction import OK
 from balsadb.client.failover.transaction_commands import TransactionCommands
 from balsadb.client.protocol.encoding import CONNECTION_STATE, Kind, unchecked
+from balsadb.client.protocol.error_classes import is_wrong_password
 from balsadb.errors import AuthenticationError
 
 WRONG_PASSWORDS_MAX: Final = 3
@@ -181,10 +182,10 @@ class FailoverConnection:
     def end(self, now: float) -> None:
         """Note the end of the client's input. As at a node, its commands still run, but none blocks."""
         self._held_write.give_up()
-        # The client may be gone, so a late pop would lose its element. A node tries for about as long.
-        self._blocking.end_waits(now + self.core.options.answer_timeout)
         if self.remote is not None and self.remote.leave(now):
             self.drop_queued()
+        # The client may be gone, so a late pop would lose its element. A node tries for about as long.
+        self._blocking.end_waits(now + self.core.options.answer_timeout)
 
     def stop(self) -> None:
         """Like `end`, for a client that still reads. A command that would block ends it without a reply."""
@@ -317,7 +318,7 @@ class FailoverConnection:
     def _not_logged_in(self, call: Call) -> None:
         """End a client whose connection a node closes: its user is gone, or it guesses passwords."""
         is_login = call.command.name in (b"AUTH", b"HELLO")
-        self._wrong_passwords += is_login and call.refusal.startswith(b"WRONGPASS")
+        self._wrong_passwords += is_login and is_wrong_password(call.refusal)
         # At an older node a script can imitate the error. The core has left a node that really sent it.
         is_real = not (is_login or (call.command.runs_script and self.core.status.server is not None))
         if self._wrong_passwords >= WRONG_PASSWORDS_MAX or (self.state.login and is_real):

@@ -60,5 +60,7 @@ class HeldWrite:
                 return False
             self._attempt = call
             self._since = now
-            self._deadline = now + pipeline.sender.timeout if pipeline.sender.remote is None else inf
+            self._deadline = now + pipeline.sender.patience
+        if now >= self._deadline and pipeline.sender.remote is not None:
+            self.give_up()  # the client may be one that handles the error, and goes on to free space
         return now < self._deadline

@@ -7,6 +7,7 @@ from math import inf
 from typing import Final
 
 from balsadb.client.core.call import Call
+from balsadb.client.core.spread.whole import limit_sending
 from balsadb.client.failover.errors import Loading
 from balsadb.client.failover.replies import Replies, has_failed, may_have_written
 from balsadb.client.failover.resends import BACKOFF_SECONDS, RESENT, WAITED_SECONDS, Departure, Resends
@@ -85,13 +86,14 @@ class RemoteClient:
         """Set once the client has given up."""
         self._served_by = inf
         """If it has given up on a call that ends after this time, its further commands are dropped."""
+        self._exempt: Call | None = None
         self._outage = outage
         self._state = state
         self._replies = replies
 
     def is_worker(self) -> bool:
         """Tell whether the client's commands wait for the end of an outage."""
-        return self.signs.is_worker
+        return self.signs.patience > 0
 
     def may_share(self, command: Command) -> bool:
         """Tell whether its command may go to a shared connection.
@@ -100,7 +102,7 @@ class RemoteClient:
         """
         if self.resends.writes and self.resends.expects(self._fingerprint(command)):
             return False
-        return not (self.has_left or self.is_returning or self.signs.is_worker)
+        return not (self.has_left or self.is_returning or self.signs.patience)
 
     def _fingerprint(self, command: Command) -> int:
         return hash((self._state.login, self._state.database, command.lead, command.body))
@@ -199,20 +201,20 @@ class RemoteClient:
             self._linger(call, max(self.sent_at, self.answered_at), now)
         if self.departure is None or not is_unserved:
             return False
-        if self.signs.is_worker:
+        if self.is_worker():
             self._outage.expect_worker(now)
         # The client may only have half-closed in a failover. Its commands go on unless it sends them again.
         self._served_by = now + BACKOFF_SECONDS
         self.resends.expect(self.departure, self._fingerprint(first.command), now)
-        # The resend of a dry run, or of an XREAD from `$`, would differ from it.
-        return first.command.kind is not _ONCE and (first.command.is_transaction or first.wait is not None)
+        # But the resend of a blocking command or a dry run may not be recognized.
+        return first.wait is not None or (first.command.is_transaction and first.command.kind is not _ONCE)
 
     def is_forsaken(self, now: float) -> bool:
-        """Tell whether the client has left behind a call that would never time out, nor be sent again."""
+        """Tell whether a worker has left behind a call that is not sent again, and would wait for long."""
         if not (self.has_left and self._replies.due):
             return False
         call = self._replies.due[0].call
-        return call.deadline == inf and now > call.send_by + LINGER_SECONDS and _is_unserved(call)
+        return self.is_worker() and now > call.send_by + LINGER_SECONDS and _is_unserved(call)
 
     def expect_resend(self, now: float) -> None:
         """Note that the client is likely to send its whole pipeline again."""
@@ -225,13 +227,19 @@ class RemoteClient:
         if self.has_left:
             self._linger(call, now, now)
         elif call.command.seconds:
-            call.send_by = now + call.command.seconds + OVERDUE_SECONDS
+            limit_sending(call, now + call.command.seconds + OVERDUE_SECONDS)
         elif call.command.kind is _ONCE:
-            call.send_by = now + SENDING_SHARE * (call.deadline - now)
+            limit_sending(call, now + SENDING_SHARE * (call.deadline - now))
+
+    def exempt(self, call: Call) -> None:
+        """Let the attempts of a call go on after the client has left."""
+        self._exempt = call
 
     def _linger(self, call: Call, since: float, now: float) -> None:
         """Limit the attempts of a call after `leave`."""
-        call.send_by = (since if call.wait is None else now) + LINGER_SECONDS
+        if call is self._exempt:
+            return
+        limit_sending(call, (since if call.wait is None else now) + LINGER_SECONDS)
         if self.departure is not None and _is_guarded(call.command):
             self.resends.abandon(self.departure, self._fingerprint(call.command), call, now)
 

@@ -10,8 +10,8 @@ from balsadb.client.core.call import Call
 from balsadb.client.failover.errors import Loading
 from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.encoding import Kind
+from balsadb.client.protocol.error_classes import is_of_full_disks
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
-from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.reply import ErrorReply
 
 IN_FLIGHT_MAX: Final = 1024
@@ -195,7 +195,7 @@ def has_failed(call: Call) -> bool:
 
 def has_met_full_disks(call: Call) -> bool:
     """Tell whether a write had no effect because the disks are full. A script could imitate that error."""
-    if not isinstance(call.error, CommandError) or call.refusal != DISKS_FULL.text:
+    if not isinstance(call.error, CommandError) or not is_of_full_disks(call.refusal):
         return False
     return call.command.kind is Kind.ONCE and not call.command.runs_script
 

@@ -52,6 +52,11 @@ class Sender:
         self._identity: Identity | None = None
         self._has_long_sessions = False
 
+    @property
+    def patience(self) -> float:
+        """How long a worker's command waits."""
+        return max(self.timeout, 0.0 if self.remote is None else self.remote.signs.patience)
+
     def set_time(self, now: float) -> None:
         """Set the time from which the timeouts of further calls count."""
         self.now = now
@@ -70,12 +75,20 @@ class Sender:
         seconds = (timeout or self.timeout) + (command.seconds and self.core.options.first_wait(command))
         if remote is None:
             return self.core.submit(command, self.now + seconds, self._owner, True, once)
-        if remote.signs.is_worker and not remote.has_left:
-            seconds = max(seconds, command.seconds or inf)
+        if remote.signs.patience and not remote.has_left:
+            seconds = max(seconds, min(command.seconds or inf, remote.signs.patience))
             self._lengthen_sessions()
         call = self.core.submit(command, self.now + seconds, self._owner, True, once)
         if remote.has_left or command.seconds or remote.is_returning:
             remote.limit_attempts(call, self.now)
+        return call
+
+    def insist(self, command: Command) -> Call:
+        """Send a worker's command whose attempts go on even if the worker leaves."""
+        self._lengthen_sessions()
+        call = self.core.submit(command, self.now + self.patience, self._owner, True, False)
+        if self.remote is not None:
+            self.remote.exempt(call)
         return call
 
     def _lengthen_sessions(self) -> None:

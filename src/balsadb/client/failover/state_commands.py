@@ -19,6 +19,7 @@ from balsadb.client.failover.routes import (
 )
 from balsadb.client.failover.transaction import OK
 from balsadb.client.protocol.encoding import Kind, unchecked
+from balsadb.client.protocol.error_classes import is_of_watch_limit
 from balsadb.kv.protocol.command_slots import NO_REVISION
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import decode_frame
@@ -131,7 +132,7 @@ class StateCommands:
             self._state.watch(keys, revisions)
         elif call.error is None:  # an older node keeps them to itself
             self._state.watch(keys, [NO_REVISION] * len(keys))
-        elif has_failed(call) or call.refusal.startswith(b"ERR too many keys"):
+        elif has_failed(call) or is_of_watch_limit(call.refusal):
             self._state.watch(keys[:1], [NO_REVISION])
             self._sender.disconnect("a WATCH has failed")
         self._pipeline.follow_state()

@@ -21,6 +21,7 @@ from balsadb.client.protocol.encoding import (
     Kind,
     unchecked,
 )
+from balsadb.client.protocol.error_classes import fails_transaction, is_aborted_exec
 from balsadb.errors import AuthenticationError
 from balsadb.resp.decode import encode_command
 
@@ -30,8 +31,6 @@ TOO_LARGE: Final = b"-ERR transaction is too large: it may have at most %d comma
     TRANSACTION_BYTES_MAX,
 )
 _QUEUED: Final = b"+QUEUED\r\n"
-_HARMLESS: Final[tuple[bytes, ...]] = b"+", b"-ERR MULTI calls can not be nested", b"-ERR WATCH inside MULTI"
-"""The beginnings of the replies inside MULTI that don't make EXEC fail."""
 _REFUSED: Final = encode_command([b"CLERK", b"HELLO"])
 """A command that every node refuses inside MULTI, so that its EXEC fails."""
 _ARGUMENT_BYTES: Final = 8
@@ -121,7 +120,7 @@ class Transaction:
         before, last = leading_replies(call), last_reply(call)
         if isinstance(call.error, AuthenticationError):
             return last
-        ran_nothing = call.error is None or last.startswith(b"-EXECABORT")
+        ran_nothing = call.error is None or is_aborted_exec(last)
         return before[self._multi_at] if before and ran_nothing and before[self._multi_at] != OK else b""
 
     def take_refusal(self, refusal: bytes) -> list[bytes]:
@@ -139,7 +138,7 @@ class Transaction:
         if unanswered and is_discard(unanswered[-1]):
             self.is_discarded = replies[-1] == OK
             self.commands.pop()  # if it was refused, it must not end a later attempt midway
-        self._has_failed = self._has_failed or not all(reply.startswith(_HARMLESS) for reply in replies)
+        self._has_failed = self._has_failed or any(fails_transaction(reply) for reply in replies)
         replies = replies if self.is_begun else [multi, *replies]
         shown, self._shown, self.is_begun = self._shown, [], True
         return [reply for reply, shows in zip(replies, shown, strict=True) if shows]

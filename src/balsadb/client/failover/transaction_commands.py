@@ -19,7 +19,7 @@ from balsadb.client.failover.routes import (
 from balsadb.client.failover.state_commands import StateCommands
 from balsadb.client.failover.transaction import TOO_LARGE, Transaction, is_discard
 from balsadb.client.protocol.encoding import Kind
-from balsadb.client.protocol.history import REPLACED
+from balsadb.client.protocol.error_classes import is_of_replaced_history
 
 
 class TransactionCommands:
@@ -124,8 +124,12 @@ class TransactionCommands:
         if refusal := transaction.refusal(call):
             return self._run_singly(transaction, refusal, [argv])
         self._may_begin = call.error is None
+        remote = self._sender.remote
+        if remote is not None and remote.signs.keeps_records and self._state.watched and has_failed(call):
+            self._pipeline.end()  # RQ then checks and writes its records again, but fails its job at an error
+            return []
         aborted = b""
-        if call.refusal == REPLACED.encode() and not has_failed(call):
+        if is_of_replaced_history(call.refusal) and not has_failed(call):
             # The watched keys may have any value in another history.
             aborted = b"_\r\n" if self._state.resp3 else b"*-1\r\n"
         if self._state.watched:

@@ -7,6 +7,7 @@ command waits in an outage.
 from __future__ import annotations
 
 from itertools import islice
+from math import inf
 from typing import Final, TypeAlias
 
 from balsadb.client.core.call import Call
@@ -17,8 +18,10 @@ ID_BYTES_MIN: Final = 32
 """The shortest job id or worker name. Locks and semaphores block too, but pop shorter elements."""
 TAIL_BYTES: Final = 128
 """A job is known by its last bytes. One of at least this size is a whole message, not an id."""
-IDLE_SECONDS: Final = 60.0
-"""Only a worker waits this long for a pop."""
+IDLE_SECONDS: Final = 300.0
+"""A pop with a timeout of at least this length is a sign of a worker. That of RQ is 405 s."""
+PATIENCE_SECONDS: Final = 3600.0
+"""The longest wait of a client that is taken for a worker."""
 SEARCHED_JOBS: Final = 16
 """A transaction is compared with this many of the latest jobs."""
 
@@ -53,16 +56,22 @@ class Workers:
         if len(new) >= ID_BYTES_MIN:
             self._names[new] = holder
 
-    def is_handled_by(self, commands: list[list[bytes]], place: _Place, forked_after: int) -> bool:
-        """Tell whether a transaction handles a job. Its sender may be forked for one up to `forked_after`."""
-        for own_place, tail, number in islice(reversed(self._jobs.values()), SEARCHED_JOBS):
+    def find_holder(
+        self, commands: list[list[bytes]], place: _Place, forked_after: int
+    ) -> WorkerSigns | None:
+        """Return the connection that has popped the job which a transaction handles, if any.
+
+        The transaction's sender may have been forked for a job with a number up to `forked_after`.
+        """
+        for holder in islice(reversed(self._jobs.keys()), SEARCHED_JOBS):
+            own_place, tail, number = self._jobs[holder]
             if own_place != place:
                 continue
             if len(tail) == TAIL_BYTES and any(_wraps(argv, tail) for argv in commands):
-                return True
+                return holder
             if number <= forked_after and any(self._starts(argv, tail) for argv in commands):
-                return True
-        return False
+                return holder
+        return None
 
     def _starts(self, argv: list[bytes], job: bytes) -> bool:
         """Tell whether a command takes a job off its list or stores its worker, as RQ's work horse does."""
@@ -76,7 +85,10 @@ class WorkerSigns:
     """Follows one connection, until it turns out to be a worker's."""
 
     def __init__(self, workers: Workers, state: ConnectionState) -> None:
-        self.is_worker = workers.are_all
+        self.patience = inf if workers.are_all else 0.0
+        """How long its commands wait in an outage; 0 unless it is a worker's."""
+        self.keeps_records = False
+        """True once it has recorded a job that another connection has popped."""
         self._workers = workers
         self._state = state
         self._name = b""
@@ -89,20 +101,26 @@ class WorkerSigns:
 
     def note_pop(self, call: Call, has_element: bool) -> None:
         """Record the reply to a blocking pop."""
-        if not has_element:
-            self.is_worker = self.is_worker or call.command.seconds >= IDLE_SECONDS
-            return
         tail = call.reply[-TAIL_BYTES - 2 : -2].rpartition(b"\r\n")[2]
-        if len(tail) >= ID_BYTES_MIN:
-            self.is_worker = True
+        is_job = len(tail) >= ID_BYTES_MIN
+        if (is_job or not has_element) and IDLE_SECONDS <= call.command.seconds <= PATIENCE_SECONDS:
+            self._wait_for(call.command.seconds)
+        if is_job:
             self._workers.add_job(self, (self._state.login, self._state.database), tail)
 
     def note_transaction(self, commands: list[list[bytes]]) -> None:
         """Record a transaction that is about to be sent."""
-        if self._workers.pops and not self.is_worker:
+        if self._workers.pops:
             place = self._state.login, self._state.database
-            self.is_worker = self._workers.is_handled_by(commands, place, self._forked_after)
+            holder = self._workers.find_holder(commands, place, self._forked_after)
             self._forked_after = 0
+            if holder is not None and holder is not self:
+                self.keeps_records = True
+                self._wait_for(PATIENCE_SECONDS)
+                holder._wait_for(PATIENCE_SECONDS)
+
+    def _wait_for(self, seconds: float) -> None:
+        self.patience = max(self.patience, seconds)
 
     def note_name(self, name: bytes) -> None:
         """Record the connection's name."""

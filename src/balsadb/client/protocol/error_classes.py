@@ -15,6 +15,8 @@ import re
 from enum import Enum
 from typing import Final
 
+from balsadb.client.protocol.history import REPLACED
+from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.reply import ErrorReply
 
 
@@ -113,6 +115,36 @@ def judge_tagged(error: ErrorReply) -> ErrorClass:
         return ErrorClass.ANSWERED
     error_class = judge(error.text)
     return ErrorClass.REFUSED if error_class is ErrorClass.ANSWERED else error_class
+
+
+def is_wrong_password(text: bytes) -> bool:
+    """Tell whether an error rejects a login."""
+    return text.startswith(b"WRONGPASS")
+
+
+def is_of_full_disks(text: bytes) -> bool:
+    """Tell whether an error refuses a write because the disks are full, and not for `maxmemory`."""
+    return text == DISKS_FULL.text
+
+
+def is_of_watch_limit(text: bytes) -> bool:
+    """Tell whether an error refuses a WATCH of too many keys."""
+    return text.startswith(b"ERR too many keys")
+
+
+def is_of_replaced_history(text: bytes) -> bool:
+    """Tell whether an error is that of a command whose pin is broken."""
+    return text == REPLACED.encode()
+
+
+def is_aborted_exec(frame: bytes) -> bool:
+    """Tell whether an encoded reply says that a transaction ran nothing."""
+    return frame.startswith(b"-EXECABORT")
+
+
+def fails_transaction(frame: bytes) -> bool:
+    """Tell whether an encoded reply inside MULTI makes EXEC fail."""
+    return not frame.startswith((b"+", b"-ERR MULTI calls can not be nested", b"-ERR WATCH inside MULTI"))
 
 
 def may_be_a_refusal(text: bytes) -> bool:

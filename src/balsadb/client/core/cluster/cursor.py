@@ -18,6 +18,8 @@ from balsadb.client.core.cluster.hello import Hello, Origin
 from balsadb.client.core.context import Context
 from balsadb.errors import UsageError
 
+FAILOVER_ROUNDS: Final = 16
+"""A failover ends before all servers have failed this many times."""
 GUIDE_ROUNDS: Final = 6
 """After this many rounds of failures, which outlast a restart, each further one asks another shard."""
 
@@ -225,6 +227,8 @@ class Cursor:
         if rest == 0:
             options = self._context.options
             longest = min(options.backoff_max, options.backoff_min * 2 ** min(rounds - 1, 20))
+            if rounds > FAILOVER_ROUNDS:
+                longest = max(longest, self._context.late_backoff)
             self.paused_until = self._context.now + longest * self._context.random.uniform(0.5, 1.0)
             self.shard.is_failing = True
             if self._guides and rounds >= GUIDE_ROUNDS and address in servers:

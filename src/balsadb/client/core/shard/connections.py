@@ -19,6 +19,9 @@ from balsadb.client.core.shard.session_keeper import SessionKeeper
 from balsadb.errors import CommandError
 from balsadb.util.address import format_address
 
+JUST_HEARD_SECONDS: Final = 0.25
+"""A pinned connection that has answered within this time is kept, as between the commands of a set-up."""
+
 _REFUSED: Final = State.REFUSED
 _NO_VERSION: Final = -1
 
@@ -141,7 +144,8 @@ class Connections:
         cursor = self._cursor
         members = cursor.shard.members
         if cursor.cluster.silent and cursor.silent_at(idle.address) > idle.heard_at:
-            self.fail(idle, "it has not answered another connection")
+            if not (self._is_pinned and self._context.now < idle.heard_at + JUST_HEARD_SECONDS):
+                self.fail(idle, "it has not answered another connection")
         elif self._context.is_single and members and members[0] != cursor.leader:
             leader = members[0]
             if self._may_move_to(leader) and cursor.take_leader(leader) and leader != idle.address:

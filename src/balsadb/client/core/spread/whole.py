@@ -59,5 +59,13 @@ def join_finished(calls: list[Call], context: Context) -> list[Call]:
     return done
 
 
+def limit_sending(call: Call, until: float) -> None:
+    """Let no attempt of a call, or of its parts, be sent after a time."""
+    call.send_by = until
+    if isinstance(call.holder, Whole):
+        for part in call.holder.parts:
+            limit_sending(part, until)
+
+
 def _had_no_effect(part: Call) -> bool:
     return isinstance(part.error, (NotApplied, CommandError))
