@@ -24,19 +24,14 @@ class Limit(NamedTuple):
 DOWN = ("majority", "frozen", "killed", "restore")
 PAST_TIMEOUTS = ("long", "session")
 RESENDERS = ("proxy-celery", "proxy-celery-busy")
-IDLE_WORKERS = ("rq", "proxy-rq", "proxy-rq-once", "proxy-celery", "proxy-celery-once")
-BUSY_WORKERS = ("rq-busy", "proxy-rq-busy", "proxy-celery-busy")
 
 LIMITS = (
     Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, DOWN, PAST_TIMEOUTS, ("during",)),
     # A frozen node accepts a write on an open connection, and runs it later.
     Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, ("frozen",), PAST_TIMEOUTS),
+    # A process of Celery's pool connects as a producer does. With --for-workers no limit applies.
     Limit("B", (Fault.LOST,), ("proxy-celery-busy",), DOWN, PAST_TIMEOUTS),
-    Limit("B", (Fault.LOST, Fault.EXIT), ("proxy-rq-busy",), DOWN, PAST_TIMEOUTS),
-    Limit("B", (Fault.LOST, Fault.EXIT), ("rq-busy", "proxy-rq-busy"), ("restore",)),
-    Limit("F", (Fault.EXIT,), IDLE_WORKERS + BUSY_WORKERS, ("full",)),
-    Limit("F", (Fault.LOST,), BUSY_WORKERS, ("full",)),
-    Limit("F", (Fault.LOST,), IDLE_WORKERS, ("full",), beginnings=("during",)),
+    Limit("B", (Fault.LOST,), ("proxy-celery-busy",), ("full",)),
 )
 
 
