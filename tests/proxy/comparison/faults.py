@@ -41,8 +41,8 @@ FAULTS = {
     "stale-password-throws-out": fault(
         (
             "proxy.upstreams:Upstreams.share",
-            "if identity[0] and own.status.server is not None and",
-            "if core.status.server and own.status.server and",
+            "identity[0]",
+            "core.status.server",
         ),
         ("client.failover.connection:FailoverConnection.advance", "replies.is_shared and", "False and"),
         seeds=range(2, 100, 2),
