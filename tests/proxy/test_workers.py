@@ -132,6 +132,26 @@ def test_an_idle_worker_is_known_by_its_long_wait(proxy, seconds, expected):
     assert waits(proxy, program) == expected
 
 
+@pytest.mark.parametrize(
+    ("taken", "command", "reply"),
+    [
+        (ID, "HSET job seen 1", b"+OK"),
+        (ID, "INCRBY n 1", b"-UNKNOWN"),
+        ("other", "HSET job seen 1", b"-UNKNOWN"),
+    ],
+)
+def test_only_a_work_horses_heartbeat_is_repeated_after_its_session(proxy, taken, command, reply):
+    pop(proxy)
+    program = proxy.connect()
+    program.ask("MULTI", f"LREM taken 1 {taken}", "EXEC")
+    program.ask("SET a 1")
+    proxy.node.refusal = b"-UNKNOWN the leader has changed\r\n"
+    program.ask(command)
+    proxy.node.refusal = b""
+    proxy.node.sessions.clear()
+    assert program.read().startswith(reply)
+
+
 def test_a_proxy_for_workers_needs_no_sign():
     proxy = ModelProxy(for_workers=True)
     assert waits(proxy, proxy.connect())

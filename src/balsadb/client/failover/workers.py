@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 from balsadb.client.core.call import Call
 from balsadb.client.failover.routes import name_of
 from balsadb.client.failover.state import ConnectionState, Login
+from balsadb.errors import SessionExpired
 
 ID_BYTES_MIN: Final = 32
 """The shortest job id or worker name. Locks and semaphores block too, but pop shorter elements."""
@@ -121,6 +122,11 @@ class WorkerSigns:
 
     def _wait_for(self, seconds: float) -> None:
         self.patience = max(self.patience, seconds)
+
+    def is_lost_heartbeat(self, call: Call) -> bool:
+        """Tell whether a call sets one field of a job's record, and has lost its session, as in a restore."""
+        is_one_field = call.command.count == 4 and call.command.name == b"HSET"
+        return self.keeps_records and is_one_field and isinstance(call.error, SessionExpired)
 
     def note_name(self, name: bytes) -> None:
         """Record the connection's name."""
