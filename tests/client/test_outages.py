@@ -13,6 +13,7 @@ from balsadb import BlockingClerk
 from balsadb.errors import CommandError, LeaseLost, NoServer
 from balsadb.testing import LocalCluster, free_ports
 from e2e.load import wait_until
+from e2e.shard_tools import split
 from e2e.test_backup import succeed
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
@@ -61,6 +62,35 @@ def test_a_wait_at_a_wrong_address_fails():
         clerk.lock("l").acquire()
 
 
+def back_up_and_restore(cluster, path):
+    succeed("backup", path, "--servers", cluster.servers[0])
+    for shard in cluster, *cluster.shards.values():
+        shard.kill()
+    shutil.rmtree(cluster.nodes[1].data_dir)
+    succeed("restore", path, "--config", cluster.nodes[1].config_path)
+    cluster.start()
+    cluster.wait_ready()
+
+
+def test_waits_in_a_shard_follow_a_restore(tmp_path):
+    with (
+        LocalCluster(1) as cluster,
+        ThreadPoolExecutor(2) as pool,
+        BlockingClerk(cluster.servers, db=1, timeout=60) as clerk,
+    ):
+        cluster.start_shard("cache", 1).wait_ready()
+        split(cluster, "cache", 1)
+        change = pool.submit(next, clerk.watch("k", since=clerk.revision()))
+        job = pool.submit(clerk.queue("q").get)
+        wait_until(lambda: b"blocked_clients:2" in clerk.execute("INFO", "clients"), 60, "both wait")
+        back_up_and_restore(cluster, tmp_path / "file")
+        with BlockingClerk(cluster.servers, db=1, timeout=60) as other:
+            other.queue("q").put("work")
+        assert job.result(60).value == b"work"
+        with pytest.raises(CommandError, match="COMPACTED the cluster was restored"):
+            change.result(60)
+
+
 def test_a_restore_ends_leases_jobs_revisions_and_watches(tmp_path, caplog):
     with (
         LocalCluster(1) as cluster,
@@ -74,12 +104,7 @@ def test_a_restore_ends_leases_jobs_revisions_and_watches(tmp_path, caplog):
         revision = clerk.revision()
         transaction = client.pipeline()
         transaction.watch("k")
-        succeed("backup", tmp_path / "file", "--servers", cluster.servers[0])
-        cluster.kill()
-        shutil.rmtree(cluster.nodes[1].data_dir)
-        succeed("restore", tmp_path / "file", "--config", cluster.nodes[1].config_path)
-        cluster.start()
-        cluster.wait_ready()
+        back_up_and_restore(cluster, tmp_path / "file")
 
         for use in job.ack, job.retry, lock.extend:
             with pytest.raises(LeaseLost, match="restored"):

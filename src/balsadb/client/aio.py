@@ -294,7 +294,6 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         vars(other).update(vars(self))
         other._decodes = False  # the Clerk that created this secondary client decodes its replies
         other._begin()
-        other._core = other._make_core(self._core.status.servers())
         self._others.append(other)
         return other
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 from balsadb.client.batch import Batch, as_transaction
 from balsadb.client.commands import Commands
 from balsadb.client.commands.changes import Changes
-from balsadb.client.core.call import Address, Call
+from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.protocol import operations
@@ -103,8 +103,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _core(self) -> Router:
         return self._own_sockets().core
 
-    def _make_sockets(self, known: list[Address] | None = None) -> Sockets:
-        return Sockets(self._make_core(known), self._tls)
+    def _make_sockets(self) -> Sockets:
+        return Sockets(self._make_core(), self._tls)
 
     def _own_sockets(self) -> Sockets:
         """Return this process's `Sockets`, creating new ones after a fork."""
@@ -268,7 +268,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         while self._idle:
             if (other := self._idle.pop()).process == os.getpid():
                 return other
-        other = self._make_sockets(self._core.status.servers())
+        other = self._make_sockets()
         self._others.append(other)
         return other
 

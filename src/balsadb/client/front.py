@@ -14,7 +14,7 @@ from balsadb.client.config.log import warn
 from balsadb.client.config.resolution import only_servers, refuse_options, resolve
 from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_servers
 from balsadb.client.config.tls import TlsSetting, client_contexts
-from balsadb.client.core.call import Address, ClerkOptions
+from balsadb.client.core.call import ClerkOptions
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.protocol.encoding import to_text
@@ -90,12 +90,12 @@ class Front(Generic[Text]):
         """Initialize what a Clerk must not share with a forked child, such as its `Router`."""
         raise NotImplementedError
 
-    def _make_core(self, known: list[Address] | None = None) -> Router:
-        """Create a `Router` that starts with the `known` servers, or else with the configured ones."""
-        addresses = known or self._addresses
-        chance, secure = random.SystemRandom(), self._tls is not None
+    def _make_core(self) -> Router:
+        """Create a `Router`. It finds the members that others have discovered in the map."""
+        chance = random.SystemRandom()
+        secure = self._tls is not None
         return Router(
-            addresses, self._options, chance, self._credentials, secure, self._database, self._cluster
+            self._addresses, self._options, chance, self._credentials, secure, self._database, self._cluster
         )
 
     def __reduce__(self) -> tuple[Callable[[], Self], tuple[()]]:

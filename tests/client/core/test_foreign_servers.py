@@ -100,7 +100,7 @@ def orders(*lines):
 def test_a_node_of_the_own_cluster_is_preferred(kinds):
     network = Network()
     assert [network.get(*kinds).reply for _ in range(3)] == [b"own"] * 3
-    assert sorted(network.core.status.servers()) == SERVERS
+    assert network.core._main.cursor.servers == SERVERS
 
 
 @pytest.mark.parametrize(

@@ -59,10 +59,6 @@ class Status:
         """Tell whether the database is known to be spread."""
         return self._main.cursor.database in self._main.cursor.cluster.spreads
 
-    def servers(self) -> list[Address]:
-        """Return the known servers, in the order in which they would be tried now."""
-        return self._main.cursor.in_turn()
-
     def describe_servers(self) -> str:
         """Return the error message for when no server is reachable."""
         return self._main.cursor.failures.describe(self._main.cursor.servers)

@@ -129,13 +129,9 @@ class Cursor:
             self._guide = None
             return guide
         if self.cluster.silent and not self._has_failed_round():
-            self._candidate = min(self.in_turn(), key=self.silent_at)
+            at = self.servers.index(self._candidate)
+            self._candidate = min(self.servers[at:] + self.servers[:at], key=self.silent_at)
         return self._candidate
-
-    def in_turn(self) -> list[Address]:
-        """Return all servers, in the order in which they would be tried now."""
-        at = self.servers.index(self._candidate)
-        return [*self.servers[at:], *self.servers[:at]]
 
     def prefer(self, address: Address) -> None:
         """Try this server next, unless it has left the list."""
