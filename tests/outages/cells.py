@@ -32,6 +32,8 @@ LIMITS = (
     # A process of Celery's pool connects as a producer does. With --for-workers no limit applies.
     Limit("B", (Fault.LOST,), ("proxy-celery-busy",), DOWN, PAST_TIMEOUTS),
     Limit("B", (Fault.LOST,), ("proxy-celery-busy",), ("full",)),
+    # A restore ends a job in hand with an error, so the jobs that depend on it are not queued.
+    Limit("B", (Fault.LOST,), ("proxy-rq-busy",), ("restore",), beginnings=("during",)),
 )
 
 

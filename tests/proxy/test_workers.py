@@ -113,7 +113,7 @@ def test_a_client_that_is_mistaken_for_a_worker_waits_only_once(proxy):
 
 
 @pytest.mark.parametrize("is_horse", [False, True])
-def test_a_work_horse_is_closed_if_the_outcome_of_its_watched_exec_is_unknown(proxy, is_horse):
+def test_a_worker_is_told_of_an_unknown_outcome_like_any_client(proxy, is_horse):
     pop(proxy)
     program = proxy.connect()
     program.ask("MULTI", f"LREM taken 1 {ID if is_horse else 'other'}", "EXEC", "WATCH a")
@@ -121,8 +121,8 @@ def test_a_work_horse_is_closed_if_the_outcome_of_its_watched_exec_is_unknown(pr
     program.ask("MULTI", "SET a 1", "EXEC")
     proxy.node.refusal = b""
     proxy.node.sessions.clear()
-    assert (b"-UNKNOWN" in program.read()) != is_horse
-    assert program.client.is_closed == is_horse
+    assert b"-UNKNOWN" in program.read()
+    assert not program.client.is_closed
 
 
 @pytest.mark.parametrize(("seconds", "expected"), [(1, False), (405, True)])
@@ -130,26 +130,6 @@ def test_an_idle_worker_is_known_by_its_long_wait(proxy, seconds, expected):
     program = proxy.connect()
     assert program.ask(f"BLPOP jobs {seconds}") == b"*-1\r\n"
     assert waits(proxy, program) == expected
-
-
-@pytest.mark.parametrize(
-    ("taken", "command", "reply"),
-    [
-        (ID, "HSET job seen 1", b"+OK"),
-        (ID, "INCRBY n 1", b"-UNKNOWN"),
-        ("other", "HSET job seen 1", b"-UNKNOWN"),
-    ],
-)
-def test_only_a_work_horses_heartbeat_is_repeated_after_its_session(proxy, taken, command, reply):
-    pop(proxy)
-    program = proxy.connect()
-    program.ask("MULTI", f"LREM taken 1 {taken}", "EXEC")
-    program.ask("SET a 1")
-    proxy.node.refusal = b"-UNKNOWN the leader has changed\r\n"
-    program.ask(command)
-    proxy.node.refusal = b""
-    proxy.node.sessions.clear()
-    assert program.read().startswith(reply)
 
 
 def test_a_proxy_for_workers_needs_no_sign():

@@ -61,7 +61,7 @@ def work(queue, cluster, monkeypatch):
     return run
 
 
-@pytest.mark.parametrize("word", [b"last_heartbeat", b"successful_job_count", b"idle"])
+@pytest.mark.parametrize("word", [b"last_heartbeat", b"idle"])
 def test_the_worker_writes_its_records_again(queue, work, word):
     first = queue.enqueue(job)
     second = queue.enqueue(job, depends_on=first)
@@ -75,6 +75,13 @@ def test_a_jobs_own_write_is_not_repeated(queue, work):
     work(b"own")
     assert "OutcomeUnknown" in writing.latest_result().exc_string
     assert not queue.connection.exists("own")
+
+
+def test_a_result_is_not_stored_again(queue, work):
+    finished = queue.enqueue(job)
+    work(b"successful_job_count")
+    assert finished in queue.failed_job_registry
+    assert "may have happened" in finished.latest_result().exc_string
 
 
 def test_a_write_that_queues_a_job_is_not_repeated(queue, work):

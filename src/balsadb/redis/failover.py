@@ -14,7 +14,7 @@ import redis
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import NOTHING
-from balsadb.client.protocol.history import REPLACED
+from balsadb.client.protocol.error_classes import is_of_replaced_history
 from balsadb.errors import (
     AuthenticationError,
     ClientError,
@@ -228,7 +228,7 @@ class Conversation:
         await self.end("a call has failed")
         # Only then is it certain that the first attempt won't run after the second.
         is_over = call is not None and (
-            isinstance(call.error, SessionExpired) or call.refusal == REPLACED.encode()
+            isinstance(call.error, SessionExpired) or is_of_replaced_history(call.refusal)
         )
         if not (is_over and commands and rq_worker.may_repeat(commands)):
             raise error

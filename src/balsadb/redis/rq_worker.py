@@ -13,9 +13,8 @@ _WORKERS: Final = ["rq", "worker"], ["rq", "scheduler"]
 _LIBRARIES: Final = "balsadb", "redis", "rq"
 _REPEATABLE: Final = frozenset(
     b"MULTI EXEC DEL EXPIRE PERSIST HDEL HMSET HSET SADD SREM ZADD ZREM LREM".split()
-    + b"HINCRBY HINCRBYFLOAT XADD".split()
 )
-"""RQ stores states and heartbeats with these, and with the last three its statistics and a job's result."""
+"""RQ stores states and heartbeats with these, which leave the same data if they run again."""
 
 
 def is_calling() -> bool:
@@ -32,5 +31,5 @@ def is_calling() -> bool:
 
 
 def may_repeat(commands: list[list[bytes]]) -> bool:
-    """Tell whether commands are a worker's own, and neither queue a job nor take one."""
+    """Tell whether commands are a worker's own, and idempotent."""
     return all(argv[0].upper() in _REPEATABLE for argv in commands) and is_calling()

@@ -1,7 +1,4 @@
-"""Holds a worker's write that full disks have refused, and repeats it until there is room.
-
-A heartbeat whose outcome a restore has left unknown is repeated too, since RQ would fail its job.
-"""
+"""Holds a worker's write that full disks have refused, and repeats it until there is room."""
 
 from __future__ import annotations
 
@@ -56,9 +53,7 @@ class HeldWrite:
         # A later command in flight may have run. And messages would pile up behind the held reply.
         if self._is_worker is None or len(pipeline.replies.due) > 1 or pipeline.state.listens:
             return False
-        remote = pipeline.sender.remote
-        is_heartbeat = remote is not None and remote.signs.is_lost_heartbeat(call)
-        if pipeline.has_ended or not (is_heartbeat or has_met_full_disks(call)):
+        if pipeline.has_ended or not has_met_full_disks(call):
             return False
         if call is not self._attempt:
             if not self._is_worker():

@@ -124,10 +124,6 @@ class TransactionCommands:
         if refusal := transaction.refusal(call):
             return self._run_singly(transaction, refusal, [argv])
         self._may_begin = call.error is None
-        remote = self._sender.remote
-        if remote is not None and remote.signs.keeps_records and self._state.watched and has_failed(call):
-            self._pipeline.end()  # RQ then checks and writes its records again, but fails its job at an error
-            return []
         aborted = b""
         if is_of_replaced_history(call.refusal) and not has_failed(call):
             # The watched keys may have any value in another history.

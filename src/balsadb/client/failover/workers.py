@@ -13,7 +13,6 @@ from typing import Final, TypeAlias
 from balsadb.client.core.call import Call
 from balsadb.client.failover.routes import name_of
 from balsadb.client.failover.state import ConnectionState, Login
-from balsadb.errors import SessionExpired
 
 ID_BYTES_MIN: Final = 32
 """The shortest job id or worker name. Locks and semaphores block too, but pop shorter elements."""
@@ -88,8 +87,6 @@ class WorkerSigns:
     def __init__(self, workers: Workers, state: ConnectionState) -> None:
         self.patience = inf if workers.are_all else 0.0
         """How long its commands wait in an outage; 0 unless it is a worker's."""
-        self.keeps_records = False
-        """True once it has recorded a job that another connection has popped."""
         self._workers = workers
         self._state = state
         self._name = b""
@@ -116,17 +113,11 @@ class WorkerSigns:
             holder = self._workers.find_holder(commands, place, self._forked_after)
             self._forked_after = 0
             if holder is not None and holder is not self:
-                self.keeps_records = True
                 self._wait_for(PATIENCE_SECONDS)
                 holder._wait_for(PATIENCE_SECONDS)
 
     def _wait_for(self, seconds: float) -> None:
         self.patience = max(self.patience, seconds)
-
-    def is_lost_heartbeat(self, call: Call) -> bool:
-        """Tell whether a call sets one field of a job's record, and has lost its session, as in a restore."""
-        is_one_field = call.command.count == 4 and call.command.name == b"HSET"
-        return self.keeps_records and is_one_field and isinstance(call.error, SessionExpired)
 
     def note_name(self, name: bytes) -> None:
         """Record the connection's name."""
