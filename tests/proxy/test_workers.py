@@ -7,7 +7,7 @@ from proxy.model_proxy import TIMEOUT, ModelProxy
 
 FULL = b"-%b\r\n" % DISKS_FULL.text
 ID = "i" * 36
-NAME = "n" * 32
+NAME = "w1"
 MESSAGE = "m" * 500
 
 
@@ -90,6 +90,12 @@ def test_a_connection_that_handles_a_popped_job_is_a_workers(proxy, job, command
     assert not waits(proxy, elsewhere, command)
     worker.ask("BLPOP jobs 1")
     assert not waits(proxy, proxy.connect(), command)
+
+
+def test_a_job_may_have_a_short_id(proxy):
+    worker = pop(proxy, "order17")
+    assert waits(proxy, worker)
+    assert waits(proxy, proxy.connect(), "LREM taken 1 order17")
 
 
 def test_an_older_connection_that_cancels_a_job_is_not(proxy):

@@ -75,6 +75,7 @@ class Blocking(FailOver):
         """Close the connection, abandoning any commands in flight."""
         if not self._is_busy:
             run(self._conversation.disconnect())
+            self._conversation.leave_interrupted_read()
         super().disconnect(*args, **named)
 
     def check_health(self) -> None:

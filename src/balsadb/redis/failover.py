@@ -6,6 +6,7 @@ import os
 from collections import deque
 from collections.abc import Callable
 from math import inf
+from threading import get_ident
 from time import monotonic
 from typing import Any, Final, Protocol
 
@@ -58,7 +59,7 @@ class Conversation:
         self._owner = owner
         self._timeout = timeout
         self._supervisor: Callable[[float, bool], float] | None = None
-        self._is_running = False
+        self._reader = 0  # the thread that does the I/O; 0 if none does
         self._connecting = 0.0  # the part of the next call's timeout that `connect` has taken
         self._left_at = monotonic()  # when control last returned to the application
         self.driver = Driver(setup, owner, self._advance)
@@ -152,7 +153,7 @@ class Conversation:
         self._catch_up()
         with self.driver.lock:
             self._enqueue(commands)
-        if not (self._is_running or self._is_sent()):
+        if not (self._reader or self._is_sent()):
             await self._until(self._is_sent)
 
     def _enqueue(self, commands: list[list[bytes]]) -> None:
@@ -273,12 +274,17 @@ class Conversation:
         self._forget("the connection was closed by this program", state)
         await self.driver.close_other_shards()
 
+    def leave_interrupted_read(self) -> None:
+        """Let a signal handler do the I/O, if it has interrupted a read to close the connection."""
+        if self._reader == get_ident():
+            self._reader = 0
+
     async def restart(self, state: ConnectionState | None = None) -> None:
         """Replace the sockets and the core, whose state is another process's or may be inconsistent."""
         await self.driver.close()
         self.driver = Driver(self._setup, self._owner, self._advance)
         self._start(state or self._commands.state)
-        self._is_running = False
+        self._reader = 0
 
     def _forget(self, reason: str, state: ConnectionState) -> None:
         with self.driver.take_over_lock():
@@ -294,7 +300,7 @@ class Conversation:
         For example, a Celery worker sends the pop for its next task, and reads the reply only after it has
         run the current task. Retrying that pop could fail, because the session may have expired by then.
         """
-        if self._is_running:
+        if self._reader:
             return
         now = monotonic()
         if now - self._left_at >= ABSENCE:
@@ -306,11 +312,11 @@ class Conversation:
 
     async def _until(self, is_so: Callable[[], bool], seconds: float = inf) -> None:
         """Do the I/O until `is_so()` is true, or for about `seconds`."""
-        while self._is_running:  # another task is sending its first SUBSCRIBE
+        while self._reader:  # another task is sending its first SUBSCRIBE
             if is_so():
                 return
             await self._setup.carrier.sleep(0.001)
-        self._is_running = True
+        self._reader = get_ident()
         try:
             await self.driver.run(is_so, seconds)
         except BaseException as error:
@@ -320,7 +326,7 @@ class Conversation:
                 await self.end("a call was interrupted")
             raise
         finally:
-            self._is_running = False
+            self._reader = 0
             self._left_at = monotonic()
 
     def _advance(self, now: float) -> float:

@@ -10,7 +10,18 @@ import inspect
 from typing import Final
 
 _WORKERS: Final = ["rq", "worker"], ["rq", "scheduler"]
-_LIBRARIES: Final = "balsadb", "redis", "rq"
+_LIBRARIES: Final = [
+    "balsadb",
+    "redis",
+    "rq",
+    "ddtrace",
+    "elasticapm",
+    "newrelic",
+    "opentelemetry",
+    "sentry_sdk",
+    "wrapt",
+]
+"""What may lie between a worker and its connection. Monitoring libraries wrap the methods of redis-py."""
 _REPEATABLE: Final = frozenset(
     b"MULTI EXEC DEL EXPIRE PERSIST HDEL HMSET HSET SADD SREM ZADD ZREM LREM".split()
 )

@@ -20,6 +20,7 @@ import redis
 from balsadb.client.config.servers import describe_failure, is_lasting
 from balsadb.client.core.call import Action, Address, ClerkOptions, Close, Connect, Send
 from balsadb.client.core.router import Router
+from balsadb.client.protocol.error_classes import TEMPORARY, judge
 from balsadb.redis.carrier import Carrier, Endpoint
 from balsadb.redis.shared_topology import SharedTopology
 
@@ -27,6 +28,9 @@ LOGIN_SECONDS_MIN: Final = 0.6
 """A login gets at least this long, however soon its call times out."""
 LONG_TIMEOUT: Final = 60.0
 SESSION_SECONDS_MAX: Final = 1800.0
+BLOCKED_SECONDS: Final = 0.5
+UNREAD_SECONDS: Final = 0.01
+"""A read that ends `BLOCKED_SECONDS` late is repeated for this long, before any call times out."""
 WAKE_SECONDS: Final = 60.0
 """Longest single sleep or socket read, in seconds, before the calls' deadlines are checked again."""
 
@@ -124,7 +128,11 @@ class Driver:
                 await self.receive(0)
             else:
                 left = min(wake_at, end, now + WAKE_SECONDS, end if due is None else due) - now
-                if not await self.receive(left if left > 0 else 0) and monotonic() >= end:
+                if await self.receive(left if left > 0 else 0):
+                    continue
+                # If the program has blocked its event loop, a reply may have come in time, and be unread.
+                was_blocked = monotonic() > now + max(left, 0) + BLOCKED_SECONDS
+                if not (was_blocked and await self.receive(UNREAD_SECONDS)) and monotonic() >= end:
                     break
 
     def step(self, now: float) -> float:
@@ -184,7 +192,7 @@ class Driver:
             )
         except (redis.RedisError, OSError) as error:
             if said := getattr(error, "said", ""):
-                self.turned_away = error
+                self.turned_away = None if judge(said.encode()) in TEMPORARY else error
                 core.turned_away(number, said.encode(), monotonic())
                 return
             if isinstance(error, TimeoutError | redis.TimeoutError):

@@ -122,3 +122,14 @@ def test_a_server_that_is_cut_off_is_avoided_by_other_connections():
         play, _ = started(READ)
         play.reply(b"-tag %b\r\n" % refusal.text)
         assert (SERVERS[0] in play.core.cluster.silent) == is_avoided
+
+
+def test_a_connection_that_is_being_set_up_stays_with_a_server_that_has_just_answered():
+    for seconds, expected in (0.1, "send 0 read"), (1.0, "connect b"):
+        play, _ = started(READ)
+        play.reply(b"$-1\r\n")
+        play.wait(seconds)
+        play.core.cluster.fell_silent(SERVERS[0], play.now)
+        play.core.pin(True)
+        play.submit(READ)
+        assert play.actions()[-1] == expected

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from math import inf
-from typing import Any
+from typing import Any, Final
 
 from balsadb.client.config.credentials import Credentials
 from balsadb.client.core.call import Action, Address, Call, ClerkOptions, Listener, Random
@@ -33,6 +33,9 @@ from balsadb.client.core.spread.whole import Whole, join_finished
 from balsadb.client.core.status import Status
 from balsadb.client.protocol.encoding import Command, Kind, encode
 from balsadb.client.protocol.handshake import Handshake
+
+CATCH_UP_SECONDS: Final = 0.6
+"""What a working shard's calls have left at least, after connecting to another has used up their time."""
 
 
 class Router:
@@ -275,7 +278,7 @@ class Router:
         self._context.now = now
         for client in self._clients:
             if client is not self._clients[shard] and self._context.paused_at is None:
-                client.postpone(now - since)
+                client.postpone(now - since, -inf if client.cursor.has_failed else now + CATCH_UP_SECONDS)
 
     def wake_at(self) -> float | None:
         """Return the latest time at which `tick` must be called; None for never."""

@@ -15,7 +15,7 @@ from balsadb.client.failover.routes import name_of
 from balsadb.client.failover.state import ConnectionState, Login
 
 ID_BYTES_MIN: Final = 32
-"""The shortest job id or worker name. Locks and semaphores block too, but pop shorter elements."""
+"""The shortest job of a brief pop. Locks and semaphores block too, but pop shorter elements."""
 TAIL_BYTES: Final = 128
 """A job is known by its last bytes. One of at least this size is a whole message, not an id."""
 IDLE_SECONDS: Final = 300.0
@@ -53,7 +53,7 @@ class Workers:
         """Follow a connection's name."""
         if self._names.get(old) is holder:
             del self._names[old]
-        if len(new) >= ID_BYTES_MIN:
+        if new:
             self._names[new] = holder
 
     def find_holder(
@@ -100,8 +100,9 @@ class WorkerSigns:
     def note_pop(self, call: Call, has_element: bool) -> None:
         """Record the reply to a blocking pop."""
         tail = call.reply[-TAIL_BYTES - 2 : -2].rpartition(b"\r\n")[2]
-        is_job = len(tail) >= ID_BYTES_MIN
-        if (is_job or not has_element) and IDLE_SECONDS <= call.command.seconds <= PATIENCE_SECONDS:
+        is_long = IDLE_SECONDS <= call.command.seconds <= PATIENCE_SECONDS
+        is_job = has_element and (len(tail) >= ID_BYTES_MIN or (is_long and len(tail) > 1))
+        if is_long and (is_job or not has_element):
             self._wait_for(call.command.seconds)
         if is_job:
             self._workers.add_job(self, (self._state.login, self._state.database), tail)

@@ -75,10 +75,10 @@ class Shard:
         """Let calls try the shard again."""
         self.down_until = -inf
 
-    def end_history(self) -> None:
-        """Note that another log has taken the place of this shard's."""
+    def end_history(self, version: int) -> None:
+        """Note that another log has taken the place of this shard's, at a version of the map."""
         self.history.is_over = True
-        self.history = History()
+        self.history = History(version)
         self.sightings = Sightings()
         self.members = []
         self.hints = []
@@ -141,6 +141,10 @@ class ClusterMap:
     def find(self, key: bytes) -> Shard:
         """Return the shard with a key."""
         return self._shards.get(key) or self._shards.setdefault(key, Shard())
+
+    def home_members(self) -> list[Address]:
+        """Return the members of the first shard, at whose addresses a backup is restored."""
+        return next((shard.members for key, shard in list(self._shards.items()) if key.endswith(b"@0")), [])
 
     def members_outside(self, shard: Shard) -> list[Address]:
         """Return the members of all other shards."""
@@ -246,7 +250,7 @@ class ClusterMap:
         shards = [self.find(origin.shard)] if is_one_shard else list(self._shards.values())
         old = shards[0].history.id if is_one_shard else self.cluster_id
         for shard in shards:
-            shard.end_history()
+            shard.end_history(next(self._versions))
         self._changed()
         new = origin.id or origin.family
         self._log(f"this client has left cluster {_shown(old)} for cluster {_shown(new)}, which {reason}")

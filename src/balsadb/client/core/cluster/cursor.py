@@ -41,10 +41,10 @@ class Cursor:
         self._context = context
         self._configured = configured
         self._suits_any_shard = False
-        self._enter(cluster.root, configured, ())
+        self._enter(cluster.root, configured)
 
-    def _enter(self, shard: Shard, given: Sequence[Address], guides: Sequence[Address]) -> None:
-        """Start again, with the servers of one shard. If all fail, `guides` may know of others."""
+    def _enter(self, shard: Shard, given: Sequence[Address]) -> None:
+        """Start again, with the servers of one shard."""
         self.shard = shard
         self._given = list(dict.fromkeys(given))
         self.servers = list(self._given)
@@ -53,7 +53,7 @@ class Cursor:
         """The leader that `take_leader` has last taken."""
         self.failures = Failures()
         self._candidate = self.servers[0]
-        self._guides = guides
+        self._guides_asked = 0
         self._guide: Address | None = None  # the guide that is due
         self._to_check: list[Address] = []  # servers of other shards, which may show that the cluster exists
         self._listed: set[Address] = set()  # addresses that the cluster has listed as members
@@ -84,9 +84,9 @@ class Cursor:
         if wanted is self.shard:
             return False
         if wanted is cluster.root or not (wanted.members and self._context.options.discover):
-            self._enter(wanted, self._configured, ())
+            self._enter(wanted, self._configured)
         else:
-            self._enter(wanted, wanted.members, self._configured)
+            self._enter(wanted, wanted.members)
         self.has_contact = True  # the nodes of a new shard restart, and refuse connections meanwhile
         return True
 
@@ -227,8 +227,22 @@ class Cursor:
                 longest = max(longest, self._context.late_backoff)
             self.paused_until = self._context.now + longest * self._context.random.uniform(0.5, 1.0)
             self.shard.is_failing = True
-            if self._guides and rounds >= GUIDE_ROUNDS and address in servers:
-                self._guide = self._guides[rounds % len(self._guides)]
+            if rounds >= GUIDE_ROUNDS and address in servers:
+                self._choose_guide()
+
+    def _choose_guide(self) -> None:
+        """Ask a server of another shard next, which may know of new addresses, or of a restore."""
+        configured = [] if self.shard is self.cluster.root else self._configured
+        home = self.cluster.home_members() if self._context.options.discover else []
+        guides = [one for one in dict.fromkeys([*configured, *home]) if one not in self.servers]
+        if guides:
+            self._guide = guides[self._guides_asked % len(guides)]
+            self._guides_asked += 1
+
+    @property
+    def has_failed(self) -> bool:
+        """Tell whether an attempt has failed since a command last got a final reply."""
+        return self._attempts > 0
 
     def _has_failed_round(self) -> bool:
         return self._attempts >= len(self.servers)

@@ -357,11 +357,14 @@ class ShardClient:
             call.kind = Kind.PLAIN  # a retry would block again
         self.connections.close(connection, "a blocked command was interrupted")
 
-    def postpone(self, seconds: float) -> None:
-        """Don't count the last `seconds`, in which the frontend has read no replies."""
+    def postpone(self, seconds: float, until: float = inf) -> None:
+        """Don't count the last `seconds`, in which the frontend has read no replies.
+
+        No call's deadline is moved beyond `until`.
+        """
         self.rule.work_stopped()
         for call in self.pending():
-            call.deadline += seconds
+            call.deadline = max(call.deadline, min(call.deadline + seconds, until))
             if call.wait is not None:
                 call.wait.sent_at += seconds
         for connection in self.connections.all:

@@ -57,13 +57,13 @@ class RetryRule:
     def may_send(self, call: Call, history: History | None) -> bool:
         """Tell whether a call may go to a server of `history` now. If not, fail it."""
         pin = call.command.pin
+        if pin is not None and not pin.is_broken:
+            pin.follow(history, self._cursor.cluster.version)
         if call.send_by < self._context.now:
             self._queue.fail(call, self._gave_up(call, "its client has left, or is about to"))
         elif pin is not None and pin.is_broken:
             call.refusal = REPLACED.encode()
             self._reject(call, CommandError(REPLACED))
-        elif pin is not None:
-            pin.history = history
         self._context.has_news |= call.done
         return not call.done
 
