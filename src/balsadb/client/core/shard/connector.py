@@ -194,4 +194,5 @@ class Connector:
 
 
 def _about(connection: Connection, text: str) -> str:
-    return f"{format_address(*connection.address)} {text}"
+    """Word a refused server for the caller, who may look for the error code, as the command line does."""
+    return f"ELSEWHERE {format_address(*connection.address)} {text}"
