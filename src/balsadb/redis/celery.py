@@ -26,6 +26,7 @@ from balsadb.redis.celery_deadline import punctual, with_deadline
 from balsadb.redis.celery_worker import Client, is_storing
 from balsadb.redis.connection import ConnectionPool, SSLConnection
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
+from balsadb.redis.finalizers import call_within
 from balsadb.redis.kombu import Channel
 from balsadb.redis.kombu_poller import CHECK_SECONDS
 from balsadb.redis.kombu_receipts import chord_part, microseconds
@@ -84,8 +85,7 @@ class Consumer(ResultConsumer):
 
     def cancel_for(self, task_id: str) -> None:
         """Unsubscribe from a result. Celery does so wherever an `AsyncResult` is garbage collected."""
-        with setting(budget, self._changes):
-            super().cancel_for(task_id)
+        call_within(setting(budget, self._changes), partial(super().cancel_for, task_id))
 
     @contextlib.contextmanager
     def reconnect_on_error(self) -> Iterator[None]:

@@ -14,6 +14,7 @@ from redis.retry import Retry
 from balsadb.client.core.call import Address
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import NOT_READY, BlockingCarrier
+from balsadb.redis.finalizers import call_within
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
 
@@ -132,12 +133,10 @@ class Blocking(FailOver):
         return found
 
     async def _dial(self, address: Address, seconds: float) -> None:
-        with self._dialing(address, seconds):
-            super().connect()
+        call_within(self._dialing(address, seconds), super().connect)
 
     async def _hang_up(self) -> None:
-        with self._bypassing():
-            self.disconnect()
+        call_within(self._bypassing(), self.disconnect)
 
     def _shut_down(self) -> None:
         self._socket.shutdown(socket.SHUT_RDWR)
