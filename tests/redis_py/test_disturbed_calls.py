@@ -77,6 +77,8 @@ def test_a_result_of_celery_may_be_garbage_collected(url):
     require_package("celery")
     from celery import Celery
 
+    import balsadb.redis.celery  # noqa: F401
+
     consumer = Celery(backend=url, set_as_current=False).backend.result_consumer
     assert not changes_its_context(lambda: consumer.cancel_for("task"))
 
