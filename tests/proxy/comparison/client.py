@@ -110,13 +110,15 @@ class Client:
         relay = self._play.rig.relay
         if relay.cuts > cuts and permitted.is_lost_refusal(sent, expected, got):
             raise Undecided
-        if relay.cuts > cuts and self._is_lost_session(got) and relay.late_uses > late_uses:
+        if relay.cuts > cuts and self._is_lost_session(sent, got) and relay.late_uses > late_uses:
             raise Undecided
         fits_move = permitted.fits_move(sent, expected, got)
         raise Difference(self, f"the reply to {sent}", expected, got, fits_move=fits_move)
 
-    def _is_lost_session(self, reply):
+    def _is_lost_session(self, sent, reply):
         """Tell whether a reply is difference 9, or belongs to a transaction that ends with that."""
+        if permitted.is_lost_pop(sent, reply):
+            return True
         while reply in (OK, QUEUED) and self.due:
             reply = self.proxy.reply_to(self.due.popleft()[0])
         return permitted.is_lost_session(reply)

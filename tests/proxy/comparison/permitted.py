@@ -15,13 +15,15 @@ With moves:
    It may get -WRONGPASS or -NOAUTH first.
 7. An administrative command in flight may get -UNKNOWN, and so may a ONCE of the client that is refused.
 8. PUBLISH may count 0 subscribers if its reply was lost.
-9. A write gets -UNKNOWN if its session has ended and an attempt was lost as well. This ends the seed.
+9. A write gets -UNKNOWN if its session has ended and an attempt was lost as well. If it is a blocking one,
+   its client is closed instead, so that a worker reconnects. This ends the seed.
 
 Code that allows for one of these names it, as in "difference 5".
 """
 
 import re
 
+from balsadb.client.protocol.encoding import TIMEOUT_AT
 from proxy.comparison.connection import CLOSED
 
 REFUSED = "HEARTBEAT", "CLERK"
@@ -45,6 +47,11 @@ def normalized(command, reply):
 def is_lost_session(reply):
     """Tell whether a reply is difference 9."""
     return reply.startswith(b"-UNKNOWN the session ended before the outcome could be learned")
+
+
+def is_lost_pop(command, reply):
+    """Tell whether a reply is difference 9 for a blocking write."""
+    return reply == CLOSED and (command.name in TIMEOUT_AT or command.name == b"XREADGROUP")
 
 
 def is_lost_refusal(command, expected, reply):
