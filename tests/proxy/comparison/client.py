@@ -121,6 +121,7 @@ class Client:
             return True
         while reply in (OK, QUEUED) and self.due:
             reply = self.proxy.reply_to(self.due.popleft()[0])
+            self._play.note(self, f"  the proxy goes on with {shown(reply)}")
         return permitted.is_lost_session(reply)
 
     def _follow(self, sent, reply):

@@ -31,6 +31,7 @@ from balsadb.errors import (
     NotApplied,
     OutcomeUnknown,
     ReplyLost,
+    SessionExpired,
 )
 from balsadb.util.address import format_address
 
@@ -89,7 +90,11 @@ class RetryRule:
         self._queue.add(other)
 
     def _used_up(self, call: Call, other: Call) -> None:
-        if not call.done:
+        if call.done:
+            return
+        if isinstance(other.error, SessionExpired):
+            self._act_on(ErrorClass.EXPIRED, call)
+        else:
             call.is_open = not (other.error is None or isinstance(other.error, CommandError))
             self._act_on(ErrorClass.REFUSED, call)
 
