@@ -93,7 +93,12 @@ def test_a_script_that_imitates_an_older_node_runs_once_and_is_not_called_unappl
 
 
 @pytest.mark.parametrize(
-    ("reply", "error"), [(b":0", CommandError), (b"-tag " + SEQUENCE_REUSED.text, OutcomeUnknown)]
+    ("reply", "error"),
+    [
+        (b":0", CommandError),
+        (b"-tag " + SEQUENCE_REUSED.text, OutcomeUnknown),
+        (b"-tag " + SESSION_EXPIRED.text, SessionExpired),
+    ],
 )
 def test_a_refusal_after_a_lost_attempt_is_final_once_its_number_is_used_up(reply, error):
     play = TaggedPlay()
