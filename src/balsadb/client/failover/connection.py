@@ -364,10 +364,10 @@ class FailoverConnection:
             )
         elif name in SUBSCRIBING:
             self._state_commands.subscribe(argv)
+        elif name == b"EXEC" and self.state.watched:
+            self._transactions.execute_without_multi(argv)
         elif self.state.only_listens or name in (b"EXEC", b"DISCARD", b"MULTI"):
             self._pipeline.run(argv, ASK)  # it fails
-            if name == b"EXEC" and len(argv) > 1:
-                self._transactions.end_watches()  # as a rejected EXEC does
         elif name == b"CLIENT" and len(argv) > 1 and name_of(argv[1]) in ON_OTHERS:
             self.replies.expect(self._sender.submit(unchecked(Kind.PLAIN, argv)))
         elif name in CONNECTION_STATE:

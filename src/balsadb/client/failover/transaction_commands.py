@@ -18,8 +18,8 @@ from balsadb.client.failover.routes import (
 )
 from balsadb.client.failover.state_commands import StateCommands
 from balsadb.client.failover.transaction import TOO_LARGE, Transaction, is_discard
-from balsadb.client.protocol.encoding import Kind
-from balsadb.client.protocol.error_classes import is_of_replaced_history
+from balsadb.client.protocol.encoding import Kind, unchecked
+from balsadb.client.protocol.error_classes import is_aborted_exec, is_of_replaced_history
 
 
 class TransactionCommands:
@@ -47,6 +47,17 @@ class TransactionCommands:
         """Follow an EXEC or DISCARD."""
         self._state.apply([b"UNWATCH"])
         self._pipeline.follow_state()
+
+    def execute_without_multi(self, argv: list[bytes]) -> None:
+        """Get the error for such an EXEC. It ends the watches if its arguments or its user are the cause."""
+        self._pipeline.run_alone(
+            self._sender.submit(unchecked(Kind.READ, argv)), self._executed_without_multi
+        )
+
+    def _executed_without_multi(self, pending: Pending) -> list[bytes]:
+        if is_aborted_exec(last_reply(pending.call)):
+            self.end_watches()
+        return pending.reply()
 
     def take(self, transaction: Transaction, argv: list[bytes], route: int) -> bool:
         """Take a command after MULTI. Return False if it has to wait."""
