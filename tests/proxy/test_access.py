@@ -105,3 +105,12 @@ def test_a_unix_socket_a_limit_on_clients_and_a_clean_stop(cluster, socket_path)
             assert len(list(iter(wire.read, b""))) == 1_000
         assert proxy.process.wait(60) == 0
     assert not path.exists()
+
+
+def test_an_exec_that_the_user_may_not_run_ends_the_watches(guarded):
+    with Wire(guarded[1]) as admin, Wire(guarded[1]) as wire:
+        assert admin.ask_all("AUTH secret", "ACL SETUSER watcher on >one ~* +@all -exec") == [OK, OK]
+        assert wire.ask_all("AUTH watcher one", "WATCH watched") == [OK, OK]
+        assert wire.ask("EXEC").startswith(b"-EXECABORT")
+        assert admin.ask_all("SET watched 1", "ACL SETUSER watcher +exec") == [OK, OK]
+        assert wire.ask_all("MULTI", "INCR watched", "EXEC")[-1] == b"*1\r\n:2\r\n"
