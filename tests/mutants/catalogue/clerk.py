@@ -71,6 +71,7 @@ CLERK = (
             "self._find(number, now) or self._main.connections.current",
         ),
         focus=LOST_REPLIES,
+        first=104,
     ),
     mutant(
         "the reply to a timed-out call goes to the next call",
