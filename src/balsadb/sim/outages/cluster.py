@@ -51,6 +51,7 @@ class Cluster:
         self.world = World(seed, structs.replace(plan, proxy_only=True), scheduler, configuration)
         self.world.nemesis = _NoRestarts(self.world, random.Random(seed))
         self.servers = self.world.servers
+        self._had_full_disks = False
         if backup is not None:
             self._restore(backup.state.copy())
         self.inherited_writes = len(self.values())
@@ -91,4 +92,11 @@ class Cluster:
 
     def start(self) -> None:
         """Repair the network and the disks, and start or resume every node."""
+        self._had_full_disks = any(server.disk.full for server in self.servers.values())
         self.world.nemesis.stop()
+
+    def supervise(self) -> None:
+        """Restart a node that has learned of a failed write only after its full disk was repaired."""
+        for server in self.servers.values():
+            if self._had_full_disks and server.replica is None:
+                server.start()

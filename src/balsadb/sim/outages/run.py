@@ -92,7 +92,11 @@ class OutageRun:
         def unserved() -> list[str]:
             return [one.name for one in self._programs if self.journal.served.get(one.name, -1) < since]
 
-        is_served = self._until(lambda: not unserved() and site.own.is_formed())
+        def serves_all() -> bool:
+            site.own.supervise()
+            return not unserved() and site.own.is_formed()
+
+        is_served = self._until(serves_all)
         self.journal.check()
         if not is_served:
             raise LivenessViolation(f"the {site.own.name} runs, and does not serve {', '.join(unserved())}")
