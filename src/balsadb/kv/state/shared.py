@@ -8,6 +8,7 @@ from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS, ClusterSettings
 from balsadb.kv.state.digests import Digests
 from balsadb.kv.state.libraries import Libraries
+from balsadb.kv.state.memory_budget import MemoryBudget
 from balsadb.kv.state.ownership import UNSPLIT, Crossings, Ownership, SlotTraffic
 from balsadb.kv.state.parts import Parts
 from balsadb.kv.state.scan_cursors import Cursors
@@ -50,3 +51,5 @@ class SharedState:
     cursors: Cursors = field(default_factory=Cursors)
     """The SCAN cursors that this node has issued. Not replicated."""
     search_cache: SearchCache = field(default_factory=SearchCache)
+    budget: MemoryBudget = field(default_factory=MemoryBudget)
+    """Not replicated, so only reads outside the log may consult it."""

@@ -23,7 +23,7 @@ Work: TypeAlias = Callable[["WorkMeter"], _T]
 class WorkMeter:
     """Calls `on_interval` regularly while commands work. It is local to a node: no reply depends on it."""
 
-    __slots__ = ("commands", "interval", "left", "on_interval", "on_offload", "units")
+    __slots__ = ("commands", "interval", "left", "on_interval", "on_offload", "reserved", "units")
 
     def __init__(self, on_interval: Callable[[], None] | None = None, interval: int = INTERVAL) -> None:
         self.on_interval = on_interval
@@ -35,6 +35,8 @@ class WorkMeter:
         """Total units of work counted up to the last call of `end_interval`."""
         self.commands: i64 = 0
         """Number of finished commands. The watchdog uses it to tell a slow node from a stuck one."""
+        self.reserved: i64 = 0
+        """Total bytes passed to `reserve`."""
 
     def add_command(self, size: i64) -> None:
         """Count a finished command that has written or returned `size` bytes."""
@@ -46,6 +48,11 @@ class WorkMeter:
         self.left -= units
         if self.left < 0:
             self.end_interval()
+
+    def reserve(self, size: i64) -> None:
+        """Announce that `size` bytes are about to be allocated. A read may wait here, or end (rule R9)."""
+        self.reserved += size
+        self.add(size // UNIT_BYTES)
 
     def offload(self, key: Hashable, units: int, work: Work[_T]) -> _T:
         """Return the result of about `units` of work, which a worker thread may do (rule R8).

@@ -172,7 +172,9 @@ class ConnectionOrder:
         "gapless",
         "held_bytes",
         "in_flight",
+        "is_closed",
         "kind",
+        "left_ms",
         "owner",
         "parked",
         "refused_from",
@@ -205,6 +207,11 @@ class ConnectionOrder:
         """The `Request.number` of the newest request."""
         self.refused_from = 0
         """If `gapless`, the number of the first request behind a retryable refusal; 0 if there was none."""
+        self.left_ms = 0
+        """Monotonic time at which the client has closed its sending side; 0 if it has not. It may be gone, or
+        still expect its replies (rule R6)."""
+        self.is_closed = False
+        """True once nobody can receive the replies."""
 
     def is_refused(self, request: Request) -> bool:
         """Tell whether a request must not run, because an earlier one was refused (rule P9)."""
