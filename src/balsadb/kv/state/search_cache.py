@@ -23,6 +23,28 @@ class SearchCache:
         self.numpy_problem = b""
         """Why numpy can't be imported, once that has been tried."""
 
+    @property
+    def vector_bytes(self) -> int:
+        """The memory of the vectors and their codes."""
+        return sum([table.size for table in self.vectors.values()])
+
+    @property
+    def cursor_bytes(self) -> int:
+        """The memory of the results that cursors hold."""
+        return sum([cursor.size for cursor in self.cursors.values()])
+
+    def shrink(self, size: int) -> int:
+        """Free about `size` bytes that can be derived again, and return how many were freed.
+
+        Vectors go before codes, the least recently used field's first.
+        """
+        freed = 0
+        for table in self.vectors.values():
+            freed += table.drop_vectors(size - freed)
+        for table in self.vectors.values():
+            freed += table.drop_blocks(size - freed)
+        return freed
+
     def forget_index(self, id: int) -> None:
         """Free the memory of an index that is being dropped."""
         self.vectors = {name: table for name, table in self.vectors.items() if name[1] != id}

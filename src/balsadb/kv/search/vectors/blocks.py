@@ -53,19 +53,33 @@ class Table:
         self.blocks: dict[int, Block] = {}
         self.calibration: Calibration | None = None
 
+    @property
+    def size(self) -> int:
+        """The bytes in memory."""
+        return sum([block.size for block in self.blocks.values()])
+
+    def drop_vectors(self, size: int) -> int:
+        """Free about `size` bytes of vectors, and return how many."""
+        freed = 0
+        for block in reversed(self.blocks.values()):
+            if freed >= size:
+                break
+            if block.vectors is not None:
+                freed += block.vectors.nbytes
+                block.vectors = None
+        return freed
+
+    def drop_blocks(self, size: int) -> int:
+        """Free about `size` bytes of whole blocks, and return how many."""
+        freed = 0
+        while freed < size and self.blocks:
+            freed += self.blocks.popitem()[1].size
+        return freed
+
 
 def trim(cache: SearchCache) -> None:
-    """Keep to the memory budget. Vectors go before codes, the least recently used field's first."""
-    tables: list[Table] = list(cache.vectors.values())
-    excess = sum(block.size for table in tables for block in table.blocks.values()) - cache.bytes_max
-    for block in (
-        [block for table in tables for block in reversed(table.blocks.values())] if excess > 0 else ()
-    ):
-        if excess > 0 and block.vectors is not None:
-            excess, block.vectors = excess - block.vectors.nbytes, None
-    for table in tables:
-        while excess > 0 and table.blocks:
-            excess -= table.blocks.popitem()[1].size
+    """Keep to the memory budget."""
+    cache.shrink(cache.vector_bytes - cache.bytes_max)
 
 
 class Blocks:
