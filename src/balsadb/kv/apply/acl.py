@@ -110,6 +110,14 @@ class Users:
         """Yield all users, sorted by name."""
         return (account.user for account in self._accounts.values())
 
+    def copy(self) -> Users:
+        """Return the users as they are now, unaffected by later changes."""
+        other = Users()
+        other._accounts = self._accounts.copy()
+        other.salt = self.salt
+        other.data = self.data
+        return other
+
     def get(self, name: bytes) -> Account | None:
         """Return the current user of this name, or None."""
         return self._accounts.get(name)

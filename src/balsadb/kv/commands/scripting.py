@@ -259,7 +259,7 @@ def run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) 
     finally:
         if collects:
             _start_collecting()
-        space.state.scripts.steps += program.steps
+        space.state.scripts.count_steps(program.steps)
         if program.steps > _GARBAGE_STEPS:
             COLLECTOR.after_script()
 

@@ -45,6 +45,8 @@ class Scripts:
         self._read_size = 0
         self.is_trial = False
         """True for the copy that a dry run uses."""
+        self.origin: Scripts | None = None
+        """In the copy for a read view, the node's own cache, which compiles, counts and logs for it."""
         self.steps = 0
         """Lua steps run by scripts and functions since the node last collected this count. Not replicated."""
         self.lines: list[tuple[int, bytes]] = []
@@ -52,8 +54,15 @@ class Scripts:
 
     def log(self, level: int, text: bytes) -> None:
         """Buffer a `redis.log` line for the node's event log, unless the buffer is full."""
-        if len(self.lines) < LINES_MAX:
+        if self.origin is not None:
+            self.origin.log(level, text)
+        elif len(self.lines) < LINES_MAX:
             self.lines.append((level, text[:LINE_BYTES_MAX]))
+
+    def count_steps(self, steps: int) -> None:
+        """Add the steps of a script that has ended to the node's count."""
+        counter = self if self.origin is None else self.origin
+        counter.steps += steps
 
     def take_steps(self) -> int:
         """Return how many Lua interpreter steps scripts have run since the last call."""
@@ -75,6 +84,14 @@ class Scripts:
         other.is_trial = True
         return other
 
+    def for_view(self) -> Scripts:
+        """Return a copy for a read view, which keeps the scripts that the cluster knows now."""
+        other = Scripts()
+        other._sources = self._sources.copy()
+        other._size = self._size
+        other.origin = self
+        return other
+
     def __len__(self) -> int:
         """Return the number of scripts."""
         return len(self._sources)
@@ -94,6 +111,8 @@ class Scripts:
 
     def read(self, source: bytes, host: Host) -> Script:
         """Return the compiled script for a source. Raises LuaSyntaxError."""
+        if self.origin is not None:
+            return self.origin.read(source, host)
         script = self._read.get(source)
         if script is None or script.is_legacy != host.is_legacy():
             sha = sha1(source, usedforsecurity=False).hexdigest().encode()
@@ -115,7 +134,12 @@ class Scripts:
             return None
         script = self._compiled.get(sha)
         if script is None or script.is_legacy != host.is_legacy():
-            script = self._compiled[sha] = self._compile(self._sources[sha][0], host)
+            source = self._sources[sha][0]
+            if self.origin is not None:
+                return self.origin.find(sha, host) or self.origin.read(source, host)
+            script = self._compile(source, host)
+            if sha in self._sources:  # it may have been evicted while a long read compiled it
+                self._compiled[sha] = script
         return script
 
     def _compile(self, source: bytes, host: Host) -> Script:

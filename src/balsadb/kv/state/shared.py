@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS, ClusterSettings
@@ -53,3 +53,10 @@ class SharedState:
     search_cache: SearchCache = field(default_factory=SearchCache)
     budget: MemoryBudget = field(default_factory=MemoryBudget)
     """Not replicated, so only reads outside the log may consult it."""
+
+    def for_view(self) -> SharedState:
+        """Return the state for a read view: users, scripts, libraries and settings stay as they are now.
+
+        Sessions, digests, parts and all that is not replicated remain the node's own.
+        """
+        return replace(self, users=self.users.copy(), scripts=self.scripts.for_view())
