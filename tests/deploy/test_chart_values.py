@@ -70,6 +70,7 @@ def test_settings_may_be_spelled_as_in_yaml_and_kubernetes():
         settings:
           cacheBytes: 1.5Gi
           vector-cache-bytes: 512Mi
+          memory-bytes: 4Gi
           snapshot_log_bytes: 134217728
           maxmemory: 2G,db1=512Mi
           max-clients: 1000000
@@ -83,6 +84,7 @@ def test_settings_may_be_spelled_as_in_yaml_and_kubernetes():
         """.replace("\n        ", "\n")
     )
     assert (config.cache_bytes, config.snapshot_log_bytes) == (3 << 29, 1 << 27)
+    assert config.memory_bytes == 1 << 32
     assert config.vector_cache_bytes == 1 << 29
     assert (config.maxmemory, config.max_clients) == (f"2000000000,db1={1 << 29}", 1_000_000)
     assert (config.dashboard_commands, config.cluster_enabled, config.log_format) == ("no", False, "text")

@@ -51,6 +51,13 @@ def test_the_cache_is_shared_out_to_the_last_byte():
     )
 
 
+def test_the_memory_budget_is_a_size_that_a_node_can_run_in():
+    assert make_config({**MINIMAL, "memory_bytes": "2GiB"}).memory_bytes == 2 << 30
+    assert make_config({**MINIMAL, "memory_bytes": "0"}) == make_config(MINIMAL)
+    with pytest.raises(UsageError, match="--memory-bytes must be at least 128MiB"):
+        make_config({**MINIMAL, "memory_bytes": 2048})
+
+
 def test_none_means_not_given():
     assert make_config({**MINIMAL, "heartbeat_ms": None, "http_listen": None}) == make_config(MINIMAL)
 

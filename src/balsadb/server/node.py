@@ -50,6 +50,7 @@ from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
+from balsadb.server.runtime.process_memory import ProcessMemory
 from balsadb.server.sharding import Sharding
 from balsadb.server.status.introspection import Introspection, Parts
 from balsadb.server.status.readiness import why_unready
@@ -251,6 +252,10 @@ class Node:
         stack.callback(self._logins.close)
 
     def _watch(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
+        budget = self.replica.machine.state.budget
+        memory = ProcessMemory(budget, self.config.memory_bytes, lambda: self._registry.buffers.total_bytes)
+        memory.start()
+        stack.callback(memory.stop)
         self._introspection = Introspection(
             Parts(
                 self,
@@ -269,6 +274,7 @@ class Node:
                 self._disk_guard,
                 self.config.cache_bytes,
                 self.credentials,
+                memory,
             )
         )
         self._introspection.leadership.on_leader = self._tell_master

@@ -10,11 +10,11 @@ COMMON: Final = "Common options"
 OTHER: Final = "Other options"
 _GROUPS: Final = {
     COMMON: "config name peers data-dir certs password-file peer-secret-file listen http-listen backup-dir "
-    "maxmemory cache-bytes",
+    "maxmemory memory-bytes",
     "Addresses": "peer-listen advertise unix-socket*",
     "Security": "tls-* peer-tls-* *password* dashboard-commands insecure",
     "Clients": "max-clients* client-* request-timeout-ms master-names sentinel-listen cluster-enabled",
-    "Backups and storage": "backup-* maxmemory-* snapshot-* vector-cache-bytes",
+    "Backups and storage": "backup-* maxmemory-* snapshot-* cache-bytes vector-cache-bytes",
     "Timing": "election-* heartbeat-* read-leases watchdog-* rejoin-after",
     "Clusters with fixed ids": "id cluster join dial",
     "Shards": "shard",

@@ -149,6 +149,15 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = 64 * MIB
     """A checkpoint is due after half this many log bytes. A WAL segment has at most 64 MiB."""
+    memory_bytes: Annotated[
+        int,
+        Setting(
+            "SIZE",
+            "Memory budget of the whole process.  [default: the cgroup's limit, or the machine's memory]",
+            parse_size,
+        ),
+    ] = 0
+    """0 for the default. If the node runs inside a program, the program's memory counts too."""
     cache_bytes: Annotated[
         int, Setting("SIZE", "Memory for data that is also on disk.  [default: 256MiB]", parse_size)
     ] = 256 * MIB

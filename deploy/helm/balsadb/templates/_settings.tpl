@@ -2,7 +2,7 @@
 {{- define "balsadb.flags" -}}
 advertise auto-finish-upgrades backup-dir backup-every backup-keep cache-bytes certs client-idle-ms cluster cluster-enabled
 dashboard-commands data-dir dial election-timeout-ms heartbeat-ms http-listen id insecure join listen log-format
-master-names max-clients max-clients-per-address maxmemory maxmemory-policy name password-file peer-listen
+master-names max-clients max-clients-per-address maxmemory maxmemory-policy memory-bytes name password-file peer-listen
 peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after request-timeout-ms
 sentinel-listen shard skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional
 trust-node unix-socket unix-socket-mode vector-cache-bytes watchdog-ms
@@ -69,7 +69,7 @@ trust-node unix-socket unix-socket-mode vector-cache-bytes watchdog-ms
 {{- end }}
 {{- range $name, $value := $all }}
 {{- if kindIs "string" $value }}
-{{- if has $name (list "cache-bytes" "maxmemory" "snapshot-log-bytes" "vector-cache-bytes") }}
+{{- if has $name (list "cache-bytes" "maxmemory" "memory-bytes" "snapshot-log-bytes" "vector-cache-bytes") }}
 {{- $value = include "balsadb.bytes" $value }}
 {{- else if has $name (list "backup-every" "rejoin-after") }}
 {{- $value = include "balsadb.duration" $value }}

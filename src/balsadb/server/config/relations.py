@@ -14,6 +14,8 @@ SNAPSHOT_LOG_BYTES_MIN = 4 * MIB
 would fill faster than files can be created."""
 CACHE_BYTES_MIN = 16 * MIB
 """Lower bound of `--cache-bytes`. With less, even a small data set would be read from disk constantly."""
+MEMORY_BYTES_MIN = 128 * MIB
+"""Lower bound of `--memory-bytes`. A smaller value was probably meant in another unit."""
 
 
 def check_relations(config: ServeConfig) -> None:
@@ -53,6 +55,8 @@ def check_relations(config: ServeConfig) -> None:
         raise UsageError(f"--snapshot-log-bytes must be at least {SNAPSHOT_LOG_BYTES_MIN // MIB}MiB")
     if config.cache_bytes < CACHE_BYTES_MIN:
         raise UsageError(f"--cache-bytes must be at least {CACHE_BYTES_MIN // MIB}MiB")
+    if config.memory_bytes and config.memory_bytes < MEMORY_BYTES_MIN:
+        raise UsageError(f"--memory-bytes must be at least {MEMORY_BYTES_MIN // MIB}MiB")
 
 
 def _check_certificates(config: ServeConfig) -> None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
+from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -32,12 +34,16 @@ BASE_BYTES: Final = 256 * 1024 * 1024
 """The least memory that a node needs besides its cache and a script: for itself, buffers and checkpoints."""
 _UNLIMITED: Final = 1 << 62
 """cgroup v1 shows the lack of a limit as a number above this."""
+_NO_LIMIT: Final = (FileNotFoundError, NotADirectoryError, PermissionError, ValueError)
 
 
 def cgroup_limit(root: Path = Path("/")) -> int:
-    """Return the lowest memory limit of this process's cgroup (v1 or v2) and its parents; 0 for none."""
+    """Return the lowest memory limit of this process's cgroup (v1 or v2) and its parents; 0 for none.
+
+    Raises OSError if it can't be read right now.
+    """
     limit = _UNLIMITED
-    with suppress(OSError, ValueError):  # not Linux
+    with suppress(*_NO_LIMIT):  # not Linux
         for line in (root / "proc/self/cgroup").read_text().splitlines():
             _, controllers, name = line.split(":", 2)
             if controllers and "memory" not in controllers.split(","):
@@ -45,7 +51,7 @@ def cgroup_limit(root: Path = Path("/")) -> int:
             file = "memory.limit_in_bytes" if controllers else "memory.max"
             # A container may see its own cgroup as the root, and so only the last of these paths.
             for group in Path(name), *Path(name).parents:
-                with suppress(OSError, ValueError):  # no such file, or `max`
+                with suppress(*_NO_LIMIT):  # no such file, or `max`
                     directory = root / "sys/fs/cgroup" / controllers / group.relative_to("/")
                     limit = min(limit, int((directory / file).read_text()))
     return limit if limit < _UNLIMITED else 0
@@ -53,10 +59,14 @@ def cgroup_limit(root: Path = Path("/")) -> int:
 
 def give_back() -> None:
     """Return free memory to the OS if the allocator would keep it. Takes a few milliseconds."""
-    # Only glibc has `malloc_trim`, and other allocators don't need it.
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if trim is not None:
+    if (trim := _malloc_trim()) is not None:
         trim(0)
+
+
+@cache  # each CDLL is a reference cycle, and a node may never collect those
+def _malloc_trim() -> Callable[[int], int] | None:
+    """Only glibc has `malloc_trim`, and other allocators don't need it."""
+    return getattr(ctypes.CDLL(None), "malloc_trim", None)
 
 
 def leaves_garbage(loop: asyncio.AbstractEventLoop) -> bool:

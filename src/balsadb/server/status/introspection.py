@@ -27,8 +27,9 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import TICK_SECONDS, Driver
-from balsadb.server.runtime.memory import BASE_BYTES, cgroup_limit
+from balsadb.server.runtime.memory import BASE_BYTES
 from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.runtime.process_memory import ProcessMemory
 from balsadb.server.status.fault_facts import fault_facts
 from balsadb.server.status.history import History
 from balsadb.server.status.shard_facts import ShardFacts, list_shards
@@ -78,6 +79,7 @@ class Parts(NamedTuple):
     disk: DiskGuard
     cache_bytes: int
     credentials: Credentials
+    memory: ProcessMemory
 
 
 class Introspection:
@@ -192,7 +194,7 @@ class Introspection:
             "memory_bytes": resident_bytes(),
             "memory_needed_bytes": BASE_BYTES + parts.cache_bytes + settings.script_memory,
             "memory_vectors_bytes": _vectors_bytes(parts.replica),
-            "memory_limit_bytes": cgroup_limit(),
+            "memory_limit_bytes": parts.memory.cgroup_bytes,
             "disk_bytes": volume.f_frsize * volume.f_blocks,
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
             "disk_spare_bytes": parts.disk.budget.spare,
