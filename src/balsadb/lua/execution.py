@@ -56,9 +56,10 @@ class Program:
     flags: frozenset[bytes] | None = None
     """The declared flags, such as `no-writes`; None for a script without a shebang line."""
     steps = 0
-    """The steps that the last run used, plus `ITEM_STEPS` for each element that its commands read."""
+    """The steps that the last run used, plus `ITEM_STEPS` for each element that its commands read. Read it
+    at once: several runs may be under way."""
     longest = 0
-    """The highest step count of any run of this program in this process."""
+    """The highest step count of any run of this program that this process has finished."""
 
     def __init__(self) -> None:
         self.commands: dict[bytes, Any] = {}
@@ -76,18 +77,22 @@ class Program:
         run = Run(host, steps, memory, _check_held)
         # Raise the recursion limit, so that the script's result never depends on the caller's stack depth.
         _set_recursion_limit(_get_recursion_limit() + FRAMES_MAX)
+        is_aborted = False
         try:
             return self.execute(run, keys, arguments)
         except INTERNAL_ERRORS as error:
             if not run.is_legacy:
                 raise
             raise ScriptError(internal_error_text(error)) from error
+        except BaseException as stop:
+            is_aborted = not isinstance(stop, Exception)
+            raise
         finally:
             # Subtract this run's increase from the recursion limit instead of restoring the old value: in the
             # simulator, other nodes' scripts may have changed the limit while this run was suspended.
             _set_recursion_limit(_get_recursion_limit() - FRAMES_MAX)
             self.steps = run.steps_used + ITEM_STEPS * run.looked
-            if self.steps > self.longest:
+            if self.steps > self.longest and not is_aborted:
                 self.longest = self.steps
 
     def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:

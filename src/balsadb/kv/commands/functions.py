@@ -19,6 +19,7 @@ from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries, libraries_full
 from balsadb.lua import Kept, Library, LuaSyntaxError
+from balsadb.lua.memory.garbage import COLLECTOR
 from balsadb.lua.runtime.limits import STEPS_MAX
 
 _functions = Family("scripting")
@@ -169,7 +170,7 @@ def function(space: Keyspace, argv: list[bytes]) -> Reply:
     finally:
         if collects:
             gc.enable()
-        gc.collect(0)
+        COLLECTOR.after_loading()
 
 
 def _read(space: Keyspace, name: bytes, argv: list[bytes]) -> Reply:

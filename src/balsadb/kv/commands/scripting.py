@@ -47,6 +47,7 @@ from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStor
 from balsadb.kv.store.work_meter import COMMAND_UNITS
 from balsadb.lua.execution import Program, ScriptError
 from balsadb.lua.memory.garbage import COLLECTOR
+from balsadb.lua.memory.heap import Heap
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.host import Forms, Host
 from balsadb.lua.runtime.limits import ITEM_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
@@ -223,6 +224,11 @@ class _Commands(Host):
     def worked(self, steps: int) -> None:
         self._inner.meter.add(steps // _UNIT_STEPS)
 
+    def allocating(self, size: int) -> None:
+        if self._space.is_reader:
+            COLLECTOR.allocating(size)
+            self._space.meter.reserve(size)
+
     def seed(self) -> int:
         return self._space.rng().draw()
 
@@ -252,16 +258,37 @@ def run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) 
     them. The collector is paused while the script runs, or it would promote those tables to an old
     generation, which is never collected.
     """
+    scripts = space.state.scripts
+    if scripts.origin is not None:
+        return _run_on_view(space, program, argv)
+    lines = len(scripts.lines)
     collects = _collects()
     _stop_collecting()
     try:
         return _run(space, program, argv, reads_only)
+    except BaseException as stop:
+        if space.is_reader and not isinstance(stop, Exception):  # it will run again, as a long read
+            del scripts.lines[lines:]
+            stop.__traceback__ = stop.__context__ = None  # their frames hold the script's values
+        raise
     finally:
         if collects:
             _start_collecting()
-        space.state.scripts.count_steps(program.steps)
-        if program.steps > _GARBAGE_STEPS:
+        if scripts.last_steps > _GARBAGE_STEPS:
             COLLECTOR.after_script()
+
+
+def _run_on_view(space: Keyspace, program: Program, argv: list[bytes]) -> Reply:
+    """Run a script as a long read, beside which other scripts and the garbage collector go on."""
+    heap = Heap(Compiling(space).worked)
+    COLLECTOR.enter(heap)
+    try:
+        reply = _run(space, program, argv, True)
+        heap.free_in_steps()
+        return reply
+    finally:
+        COLLECTOR.leave()
+        heap.free()
 
 
 def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) -> Reply:
@@ -309,6 +336,7 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
         space.spent = space.spent_max + 1  # the discarded script still uses up the write budget
         return script_too_large(space.limits.change_bytes)
     finally:
+        space.state.scripts.count_steps(program.steps)
         used = min(steps, program.steps)
         if space.in_transaction:
             space.steps += used

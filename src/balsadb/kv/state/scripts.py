@@ -49,6 +49,8 @@ class Scripts:
         """In the copy for a read view, the node's own cache, which compiles, counts and logs for it."""
         self.steps = 0
         """Lua steps run by scripts and functions since the node last collected this count. Not replicated."""
+        self.last_steps = 0
+        """The steps of the last script that ran with this cache, and not with a copy. Not replicated."""
         self.lines: list[tuple[int, bytes]] = []
         """(level, text) of the `redis.log` lines that the node has not collected yet. Not replicated."""
 
@@ -61,6 +63,7 @@ class Scripts:
 
     def count_steps(self, steps: int) -> None:
         """Add the steps of a script that has ended to the node's count."""
+        self.last_steps = steps
         counter = self if self.origin is None else self.origin
         counter.steps += steps
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import gc
 from typing import Final
 
+from balsadb.lua.memory.heap import Heap
+
 _OLD_GARBAGE_BYTES: Final = 32 * 1024 * 1024
 """How much garbage may wait in the old generations, whose collection visits all objects of the process."""
 
@@ -15,19 +17,57 @@ class Collector:
     def __init__(self) -> None:
         self._promoted = 0
         """At most this many bytes of Lua values are in the old generations."""
+        self._generation = 0
+        """1 if a long read's collections have moved a suspended script's values to that generation."""
+        self._heap: Heap | None = None
+        """The heap of the long read-only script that is running, as opposed to suspended."""
+        self._was_enabled = False
+
+    def enter(self, heap: Heap) -> None:
+        """Pause the collector for a time slice of a long read-only script."""
+        self._was_enabled = gc.isenabled()
+        if not self._was_enabled:
+            self._generation = 1
+        gc.disable()
+        self._heap = heap
+        heap.begin_slice()
+
+    def leave(self) -> Heap | None:
+        """Undo `enter`, before anything else runs. Return its heap, or None if there is nothing to undo."""
+        heap = self._heap
+        if heap is not None:
+            self._heap = None
+            heap.end_slice()
+            if self._was_enabled:
+                gc.enable()
+        return heap
+
+    def allocating(self, size: int) -> None:
+        """Note that the running script takes `size` more bytes. It may be suspended here."""
+        if self._heap is not None:
+            self._heap.allocating(size)
 
     def during_script(self, held: int) -> None:
         """Collect the garbage of a running script that holds `held` bytes."""
+        if self._heap is not None:
+            self._heap.end_slice()
+            self._heap.begin_slice()
+            return
         if self._promoted > _OLD_GARBAGE_BYTES:
             gc.collect()
             self._promoted = 0
         else:
-            gc.collect(0)
+            gc.collect(self._generation)
         self._promoted += held
+
+    def after_loading(self) -> None:
+        """Collect what the top-level code of a library has left behind."""
+        gc.collect(self._generation)
 
     def after_script(self) -> None:
         """Collect all that a script has left behind."""
-        gc.collect(2 if self._promoted else 0)
+        gc.collect(2 if self._promoted else self._generation)
+        self._generation = 0
         self._promoted = 0
 
 

@@ -80,6 +80,9 @@ class Host:
     def worked(self, steps: int) -> None:
         """Note that the script has run `steps` more steps. The host may suspend the script here."""
 
+    def allocating(self, size: int) -> None:
+        """Note that the script takes `size` more bytes. The host may suspend the script here."""
+
     def seed(self) -> int:
         """Return the seed for the run's `math.random`."""
         return 0

@@ -31,6 +31,8 @@ FRAMES_MAX: Final = 12 * DEPTH_MAX + 1_000
 """Python stack frames that a run may need: at most twelve per Lua call, plus a pattern match or a command."""
 PORTION_STEPS: Final = 4_096
 """A run calls `Host.worked` about once per this many steps, so that the host can suspend a long script."""
+_PORTION_BYTES: Final = 256 * 1024
+"""A run calls `Host.allocating` whenever it has allocated this much."""
 
 
 class LibraryState:
@@ -81,6 +83,10 @@ class Run:
         """The bytes allocated so far, garbage included."""
         self.allowed = memory
         """The highest value of `allocated` that needs no check."""
+        self._announced = 0
+        """The value of `allocated` at the last call of `Host.allocating`."""
+        self._unnoticed = min(memory, _PORTION_BYTES)
+        """The highest value of `allocated` that needs neither a check nor such a call."""
         self._check_held = check_held
         self.steps_max = steps
         self.steps = min(steps, PORTION_STEPS)
@@ -116,8 +122,15 @@ class Run:
     def allocate(self, size: int) -> None:
         """Count `size` bytes towards the limit on memory. Raises LimitExceeded beyond it."""
         self.allocated += size
+        if self.allocated > self._unnoticed:
+            self._announce(size)
+
+    def _announce(self, size: int) -> None:
         if self.allocated > self.allowed:
             self._check_memory(size)
+        self.host.allocating(self.allocated - self._announced)
+        self._announced = self.allocated
+        self._unnoticed = min(self.allowed, self.allocated + _PORTION_BYTES)
 
     def _check_memory(self, size: int) -> None:
         check_held = self._check_held

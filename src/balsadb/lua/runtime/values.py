@@ -53,7 +53,7 @@ class Table(dict[Value, Value]):
     entries that it skips.
     """
 
-    __slots__ = ("metatable",)
+    __slots__ = ("__weakref__", "metatable")
     metatable: Table
     """The table's metatable; set only while the table's class is TableWithMetatable."""
 

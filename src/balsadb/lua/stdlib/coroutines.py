@@ -22,7 +22,7 @@ from balsadb.lua.stdlib.base import caught
 class Coroutine:
     """A Lua coroutine, backed by a Python generator."""
 
-    __slots__ = ("depth", "function", "generator", "status")
+    __slots__ = ("__weakref__", "depth", "function", "generator", "status")
 
     def __init__(self, function: Function) -> None:
         self.function = function
