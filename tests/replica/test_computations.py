@@ -22,7 +22,7 @@ def search(rig, order=None):
     return request
 
 
-def test_others_are_served_during_a_computation_and_the_read_sees_their_writes():
+def test_others_are_served_during_a_computation_and_the_read_sees_one_state():
     rig, order = searching(), ConnectionOrder()
     first, second = search(rig, order), search(rig)
     later = rig.look("DBSIZE", order=order)
@@ -30,13 +30,14 @@ def test_others_are_served_during_a_computation_and_the_read_sees_their_writes()
     computation.run()
     rig.do("DEL b", "HSET c v 7")
     assert (first.replies, second.replies, later.replies) == (None, None, None)
-    following = computation.finish()
+    computation.is_finished = True
     rig.turn()
-    assert (first.replies[0].resp2, second.replies, later.replies) == ([1, b"c"], None, [2])
+    assert (first.replies[0].resp2, second.replies, later.replies) == ([1, b"b"], None, [2])
+    [_, following] = rig.computations
     following.run()
-    assert following.finish() is None
+    following.is_finished = True
     rig.turn()
-    assert second.replies[0].resp2 == [1, b"c"]
+    assert second.replies[0].resp2 == [1, b"b"]
 
 
 def test_a_node_that_stops_answers_the_reads_that_wait_for_a_computation():
@@ -44,4 +45,3 @@ def test_a_node_that_stops_answers_the_reads_that_wait_for_a_computation():
     request = search(rig)
     rig.replica.stop()
     assert request.replies[0].text.startswith(b"TRYAGAIN")
-    assert rig.computations[0].finish() is None

@@ -8,19 +8,44 @@ from balsadb.kv.commands.raft import DIGEST_ABORTED
 from balsadb.kv.protocol.errors import TOO_MUCH, ViewClosed
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
-from balsadb.replica.reads import long_reads, runner
-from balsadb.replica.reads.long_reads import SLICE_UNITS
-from balsadb.replica.requests.refusals import NOT_APPLIED, VIEW_CLOSED
-from balsadb.replica.requests.request import ConnectionOrder
+from balsadb.replica.reads import parked_read, runner
+from balsadb.replica.reads.job import SLICE_UNITS
+from balsadb.replica.reads.job_queue import HALF_CLOSED_ALONE_MS, HALF_CLOSED_MS
+from balsadb.replica.requests.refusals import (
+    CLIENT_LEFT,
+    NOT_APPLIED,
+    QUEUE_FULL,
+    READ_INTERRUPTED,
+    VIEW_CLOSED,
+)
+from balsadb.replica.requests.request import ConnectionOrder, RequestKind
 from replica.sizes_rig import SizesRig, received
 
 ITEMS = [b"%04d" % number for number in range(3_000)]
 
 
-def filled(**options) -> SizesRig:
-    rig = SizesRig(Limits(digest_records=100), long_read_units=500, **options)
+def filled(limits=None, **options) -> SizesRig:
+    rig = SizesRig(
+        limits or Limits(digest_records=100), long_read_units=500, streamed_bytes=100_000, **options
+    )
     rig.do([b"RPUSH", b"list", *ITEMS], [b"MSET", *[word for key in ITEMS for word in (key, b"v")]])
     return rig
+
+
+def begin(rig, jobs=1) -> None:
+    """Run single turns until this many reads have become jobs."""
+    for _ in range(jobs + 5):
+        if len(rig.replica.long_reads.jobs) < jobs:
+            rig.step()
+    assert len(rig.replica.long_reads.jobs) == jobs
+
+
+def pass_time(rig, ms) -> None:
+    """Run one tick, and the few turns in which stopped jobs end."""
+    rig.now_ms += ms
+    rig.replica.tick(rig.now_ms, rig.wall_ms)
+    for _ in range(3):
+        rig.step()
 
 
 @pytest.mark.parametrize(
@@ -30,8 +55,7 @@ def filled(**options) -> SizesRig:
 def test_others_are_served_during_a_long_read_which_sees_one_state(command, streamed):
     rig = filled()
     long = rig.look(command)
-    rig.turn()
-    assert rig.write() == 1
+    rig.step()
     rig.replica.slices.is_over = lambda: True
     write, read = rig.ask("LSET list 2999 changed", "FLUSHALL"), rig.look("PING")
     for _ in range(3):
@@ -47,9 +71,8 @@ def test_others_are_served_during_a_long_read_which_sees_one_state(command, stre
 def test_a_long_read_does_little_work_in_a_turn_even_if_there_is_time():
     rig = filled()
     long = rig.look("KEYS [0-9]*")
-    rig.turn()
-    assert rig.write() == 1
-    for _ in range(len(ITEMS) // SLICE_UNITS):
+    rig.step()
+    for _ in range(len(ITEMS) // SLICE_UNITS - 1):
         rig.step()
     assert long.replies is None
     rig.settle()
@@ -58,7 +81,7 @@ def test_a_long_read_does_little_work_in_a_turn_even_if_there_is_time():
 
 @pytest.mark.patches
 def test_the_long_reads_of_all_pipelines_share_one_limit_on_their_replies(monkeypatch):
-    monkeypatch.setattr(long_reads, "READS_BYTES_MAX", 40_000)
+    monkeypatch.setattr(parked_read, "READS_BYTES_MAX", 40_000)
     monkeypatch.setattr(runner, "_READS_BYTES_MAX", 40_000)
     rig = filled()
     pipelines = [rig.look(*["KEYS [0-9]*"] * 2) for _ in range(4)]
@@ -67,17 +90,16 @@ def test_the_long_reads_of_all_pipelines_share_one_limit_on_their_replies(monkey
     assert [request.replies[1] for request in pipelines].count(TOO_MUCH) == 2
 
 
+@pytest.mark.patches
 def test_a_read_or_digest_whose_view_is_closed_gets_an_error(monkeypatch):
     def closed(*_):
         raise ViewClosed("it was too old")
 
     rig = filled()
     long, digest = rig.look("KEYS [0-9]*"), rig.ask("RAFT.DIGEST")
-    rig.turn()
-    rig.write()
-    for job in rig.replica._runner.long_reads.jobs:
-        for name in "slice", "sorted_items":
-            monkeypatch.setattr(job.view.store.base, name, closed)
+    begin(rig, 2)
+    for name in "slice", "sorted_items":
+        monkeypatch.setattr(type(rig.machine.store.base), name, closed)
     rig.settle()
     assert (long.replies, digest.replies) == ([VIEW_CLOSED], [DIGEST_ABORTED])
 
@@ -95,10 +117,13 @@ def test_a_long_read_sees_writes_that_no_checkpoint_had():
 
 def test_later_commands_of_its_connection_wait_and_do_not_time_out():
     rig, order = filled(request_timeout_ms=100), ConnectionOrder()
-    first = rig.look("LLEN list", "LRANGE list 0 -1", "LLEN list", order=order)
+    first = rig.look("LLEN list", "SORT_RO list", "LLEN list", order=order)
     second, write = rig.look("LLEN list", order=order), rig.ask("RPUSH list own", order=order)
-    rig.tick(30)
-    assert rig.do("RPUSH list other") == [3_001]
+    begin(rig)
+    pass_time(rig, 300)
+    other = rig.ask("RPUSH list other")
+    pass_time(rig, 10)
+    assert other.replies == [3_001]
     assert (first.replies, second.replies, write.replies) == (None, None, None)
     rig.settle()
     assert received(first) == [3_000, ITEMS, 3_001]
@@ -115,11 +140,109 @@ def test_the_view_has_the_selected_database_and_the_live_state_does_not_keep_it(
     assert received(long) == [ITEMS]
 
 
-def test_without_a_free_view_it_runs_on_the_live_state():
-    rig = filled(views_max=1)
-    first, second = rig.look("LRANGE list 0 -1"), rig.look("LRANGE list 0 -1")
+def test_a_read_that_finds_the_queue_full_is_refused_and_short_ones_are_served():
+    rig = filled(long_reads_max=2)
+    reads = [rig.look("SORT_RO list") for _ in range(3)]
+    short = rig.look("LLEN list")
     rig.turn()
-    assert (first.replies, second.replies) == (None, [ITEMS])
+    assert [one.replies for one in [*reads, short]] == [[ITEMS], [ITEMS], [QUEUE_FULL], [3_000]]
+    assert rig.replica.long_reads.counts().refused == 1
+
+
+def test_a_shorter_read_overtakes_longer_ones_and_a_pipeline_has_one_place_in_the_queue():
+    rig = filled()
+    longer = [rig.look(*["SORT_RO list"] * 3) for _ in range(6)]
+    begin(rig, 6)
+    shorter = rig.look("LRANGE list 0 999")
+    rig.finished.clear()
+    rig.turn()
+    assert rig.finished[0] is shorter
+    assert shorter.replies == [ITEMS[:1_000]], "too short to be streamed"
+    assert [one.replies for one in longer] == [[ITEMS] * 3] * 6
+
+
+def test_a_transaction_that_only_reads_is_one_long_read():
+    rig = filled()
+    long = rig.ask("SORT_RO list", "LRANGE list 0 -1", "DBSIZE", kind=RequestKind.READ, answers=1)
+    long.transaction = True
+    begin(rig)
+    write = rig.ask("FLUSHALL")
+    pass_time(rig, 10)
+    assert (write.replies, long.replies) == ([OK], None)
+    rig.settle()
+    assert long.replies == [[ITEMS, ITEMS, 3_001]]
+
+
+@pytest.mark.parametrize("limits", [Limits(), Limits(entry_bytes=1)], ids=["one entry", "several entries"])
+def test_reads_between_writes_see_their_place_and_hold_up_nobody(limits):
+    rig = filled(limits)
+    rig.turn()
+    pipeline = rig.ask("RPOP list", "RPOP list", "DEL list", reads=[(1, "SORT_RO list"), (2, "SORT_RO list")])
+    begin(rig, 2)
+    other = rig.ask("SET a b")
+    pass_time(rig, 10)
+    assert (other.replies, pipeline.replies) == ([OK], None)
+    rig.settle()
+    assert pipeline.replies == [ITEMS[-1], ITEMS[:-1], ITEMS[-2], ITEMS[:-2], 1]
+    assert rig.machine.store.views == []
+
+
+def test_many_reads_of_middling_length_between_writes_do_not_fill_the_queue():
+    rig = filled(long_reads_max=40)
+    pipeline = rig.ask(*["SET a b"] * 60, reads=[(place, "LRANGE list 0 1399") for place in range(60)])
+    rig.turn()
+    assert received(pipeline) == [ITEMS[:1_400], OK] * 60
+
+
+def test_a_node_that_stops_acknowledges_the_writes_beside_a_long_read():
+    rig = filled()
+    pipeline = rig.ask("INCR n", "INCR n", reads=[(1, "SORT_RO list")])
+    begin(rig)
+    rig.replica.stop()
+    assert pipeline.replies == [1, READ_INTERRUPTED, 2]
+
+
+def test_a_blocking_read_that_finds_nothing_on_its_view_misses_no_element():
+    rig = filled()
+    names = [b"s" + item for item in ITEMS]
+    read = rig.look([b"XREAD", b"BLOCK", b"0", b"STREAMS", *names, *[b"0"] * len(names)])
+    read.waits = True
+    begin(rig)
+    rig.do("XADD s0000 1-1 a b")
+    assert [key for key, _ in read.replies[0].pairs] == [b"s0000"]
+
+
+def test_a_read_stops_when_its_connection_is_closed():
+    rig = filled()
+    long = rig.look("SORT_RO list", "SORT_RO list")
+    begin(rig)
+    long.order.is_closed = True
+    pass_time(rig, 10)
+    assert long.replies == [CLIENT_LEFT] * 2
+    assert (rig.replica.long_reads.counts().abandoned, rig.machine.store.views) == (1, [])
+
+
+@pytest.mark.parametrize(("others", "allowed_ms"), [(0, HALF_CLOSED_ALONE_MS), (1, HALF_CLOSED_MS)])
+def test_the_read_of_a_half_closed_connection_goes_on_for_a_bounded_time(others, allowed_ms):
+    rig = filled()
+    long, *_ = [rig.look("SORT_RO list") for _ in range(1 + others)]
+    begin(rig, 1 + others)
+    long.order.left_ms = rig.now_ms
+    pass_time(rig, allowed_ms - 1)
+    assert long.replies is None
+    pass_time(rig, 1)
+    assert long.replies == [CLIENT_LEFT]
+
+
+def test_a_cheap_read_overtakes_the_scans_of_other_clients():
+    rig = filled()
+    scans = [rig.look("SCAN 0 COUNT 500") for _ in range(5)]
+    for scan in scans:
+        scan.costly = True
+    cheap = rig.look("LLEN list")
+    rig.finished.clear()
+    rig.turn()
+    assert rig.finished == [scans[0], cheap, *scans[1:]]
 
 
 def test_a_pipeline_of_costly_reads_takes_turns_with_other_clients():
@@ -134,8 +257,8 @@ def test_a_pipeline_of_costly_reads_takes_turns_with_other_clients():
 
 def test_a_node_that_stops_answers_what_waits_for_a_view():
     rig = filled()
-    long, digest = rig.look("LLEN list", "LRANGE list 0 -1"), rig.ask("RAFT.DIGEST")
-    rig.turn()
+    long, digest = rig.look("LLEN list", "SORT_RO list"), rig.ask("RAFT.DIGEST")
+    begin(rig, 2)
     rig.replica.stop()
     assert (long.replies, digest.replies) == ([3_000, NOT_APPLIED], [DIGEST_ABORTED])
 

@@ -11,7 +11,7 @@ from balsadb.raft.types import Index, NodeId
 from balsadb.replica.applying.prefetch import Prefetch
 from balsadb.replica.applying.touched import Touched
 from balsadb.replica.messages import PeerMessage
-from balsadb.replica.reads.computations import Computation
+from balsadb.replica.reads.job import Computation
 from balsadb.replica.recovery.incidents import Incident
 from balsadb.replica.requests.request import Request
 
@@ -43,7 +43,7 @@ class Effects:
     prefetch: Prefetch | None = None
     """Keys to read from disk; then call `Replica.prefetched`."""
     computation: Computation | None = None
-    """To run in a worker thread; then call its `finish`."""
+    """To run in a worker thread; then set its `is_finished`, and run a turn."""
 
     def __init__(self, finished: list[Request]) -> None:
         """Start with no I/O to do, except to send the replies of the `finished` requests."""

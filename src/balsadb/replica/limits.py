@@ -49,12 +49,20 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     large_bytes_max: int = 512 * 1024 * 1024
     """Limit on the bytes of unanswered requests above `large_bytes`. Such requests don't count towards
     `queued_bytes_max`."""
-    long_read_units: int = 65_536
+    long_read_units: int = 4_096
     """A read that takes more work than this (`WorkMeter`) runs again on a read view (rule R6)."""
+    long_reads_max: int = 1_024
+    """Limit on the long reads that run or wait. Beyond it, they get -TRYAGAIN."""
+    small_read_bytes: int = 2 * 1024 * 1024
+    later_reads_bytes_max: int = 128 * 1024 * 1024
+    """The memory of the long reads behind the oldest, not counting the small ones, above which they wait
+    (rule R9)."""
+    streamed_bytes: int = 4 * 1024 * 1024
+    """A long read streams a range that would take more memory than this."""
     offloaded_units: int = 512
     """Arithmetic that takes at least this much work runs in a worker thread (rule R8)."""
-    views_max: int = 64
-    """Limit on the open read views. At the limit, long reads run on the live state."""
+    views_max: int = 256
+    """With this many open read views, a reply is built in memory instead of keeping its view open."""
     collect_commands_min: int = 64
     """A batch with fewer commands than this may wait for more."""
     collect_ms_max: int = 10

@@ -29,6 +29,7 @@ from balsadb.replica.effects import Effects
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.messages import ApplyReport, KeyUses, PeerMessage, SubscriberReport
 from balsadb.replica.reads.long_reads import LongReads
+from balsadb.replica.reads.read_job import ReadContext
 from balsadb.replica.reads.runner import ReadRunner
 from balsadb.replica.recovery.checksums import Checksums
 from balsadb.replica.recovery.gate import ApplyGate
@@ -118,7 +119,9 @@ class Replica:
         self._turn = turn = Turn(machine, status, self._deadlines)
         self.slices = turn.slices
         self._prefetcher = prefetcher = Prefetcher(machine, queues.proposals, options)
-        long_reads = LongReads(machine, checkpoints, requests, options)
+        self.long_reads = long_reads = LongReads(
+            ReadContext(machine, status, turn, checkpoints, options), requests
+        )
         self._responder = responder = Responder(node.id, boot, machine, turn, queues, long_reads, gate)
         self._executor = Executor(
             node,
@@ -197,7 +200,7 @@ class Replica:
     @property
     def has_suspended(self) -> bool:
         """Tell whether any command is suspended, on the state or on a read view."""
-        return self._status.is_busy or self._runner.long_reads.has_work
+        return self._status.is_busy or self.long_reads.queue.has_work
 
     @property
     def running(self) -> Index:
@@ -321,7 +324,7 @@ class Replica:
         `tail_first` is the first entry of the part of the log that is kept for slow followers.
         """
         self._checkpoints.written(checkpoint, tail_first)
-        self._runner.long_reads.open_views()
+        self.long_reads.digests.checkpoint_written()
 
     def sending(self, follower: NodeId, index: Index, size: int) -> None:
         """Record the start of a transfer to `follower` of a snapshot at `index`, of `size` bytes."""
@@ -446,7 +449,7 @@ class Replica:
             if (rounds := rounds + 1) > READY_ROUNDS_MAX:
                 effects.again = True
                 break
-        if self._runner.long_reads.jobs:
+        if self.long_reads.jobs:
             self._runner.advance_long_reads()
             may_freeze = self._checkpoints.wanted and machine.applied_index <= self.node.durable_index
             if may_freeze and not self._executor.handed:

@@ -36,7 +36,9 @@ def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) ->
         large_bytes_max=part_bytes * (options.large_bytes_max // options.part_bytes),
         long_read_units=rng.choice((0, 8, 40)),
         offloaded_units=0,
-        views_max=rng.choice((1, 64)),
+        streamed_bytes=1,
+        small_read_bytes=100,
+        later_reads_bytes_max=rng.choice((200, 20_000)),
     )
 
 

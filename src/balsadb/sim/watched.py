@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from balsadb.kv.apply.machine import Outcome, StateMachine
+from balsadb.kv.apply.read_view import ReadView
 from balsadb.kv.protocol.batch_types import Batch
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import Publication, Reply
@@ -138,7 +139,7 @@ class WatchedMachine(StateMachine):
         """The commands that the last entry has run."""
         self.on_read: Callable[[], None] | None = None
         """Called before each read on the live state."""
-        self.on_view: Callable[[StateMachine], None] | None = None
+        self.on_view: Callable[[ReadView], None] | None = None
         """Called with each new read view."""
 
     def read(self, argv: list[bytes]) -> Reply:
@@ -147,9 +148,9 @@ class WatchedMachine(StateMachine):
             self.on_read()
         return super().read(argv)
 
-    def open_view(self, with_sessions: bool) -> StateMachine:
+    def open_view(self) -> ReadView:
         """Open a read view, and call `on_view`."""
-        view = super().open_view(with_sessions)
+        view = super().open_view()
         if self.on_view is not None:
             self.on_view(view)
         return view
@@ -168,8 +169,8 @@ class WatchedMachine(StateMachine):
         self._ran = self._joined or batch.commands
         if outcome.stop:
             self._ran = self._ran[: outcome.stop]
-        position = self._bugs.raising(self._ran, self._execution.skips)
-        if position is not None and ALL_COMMANDS not in self._execution.skips:
+        position = self._bugs.raising(self._ran, self.execution.skips)
+        if position is not None and ALL_COMMANDS not in self.execution.skips:
             space.position = position
             raise PlantedError
         if self.features.checksums and self._bugs.drifts(self._ran):
@@ -184,7 +185,7 @@ class WatchedMachine(StateMachine):
 
     def _end(self, ran: bool) -> None:
         super()._end(ran)
-        self._reference.verdicts.completed(self.applied_index, self._execution.skips)
+        self._reference.verdicts.completed(self.applied_index, self.execution.skips)
 
     @property
     def has_drifted(self) -> bool:

@@ -2,6 +2,8 @@
 
 from mutants.catalogue.mutant import LONG_READS, mutant, scripted
 
+VIEWS = "kv/apply/test_read_view.py::test_a_view_answers_as_the_state_did_when_it_was_opened"
+
 MACHINE = (
     mutant(
         "a revision counts the local reads of its payload",
@@ -35,39 +37,36 @@ MACHINE = (
         "a long read takes the last checkpoint, however old",
         "R6",
         10,
+        ("kv.store.store_view:StoreView.__init__", "self.buffer.changes.update(layer.changes)", "pass"),
+        focus=LONG_READS,
+    ),
+    scripted(
+        "a write changes a cell that a read view shares",
+        "R6",
+        VIEWS,
+        ("kv.store.cached_store:CachedStore._preserve", "changes[key] = copy", "pass"),
+    ),
+    scripted(
+        "a read view takes a newer record from the node's cache",
+        "R6",
+        VIEWS,
         (
-            "replica.reads.long_reads:LongReads.open_views",
-            " and job.index <= self._checkpoints.durable_index",
+            "kv.store.store_view:StoreView._may_ask_node",
+            "self._live.buffer.changes is self._live_changes and ",
             "",
         ),
-        focus=LONG_READS,
     ),
-    mutant(
-        "a read view lacks the last applied entry",
-        "R6",
-        10,
-        ("replica.reads.long_reads:LongReads.add_read", ".applied_index,", ".applied_index - 1,"),
-        focus=LONG_READS,
-    ),
-    mutant(
-        "a long read reuses the view of an earlier one",
-        "R6",
-        10,
-        (
-            "replica.reads.long_reads:LongReads.open_views",
-            "job.view = self._machine.open_view(job.request is None)",
-            "job.view = vars(self).pop('spare', None) or vars(self).setdefault(\n"
-            "                'spare', self._machine.open_view(True)\n"
-            "            )",
-        ),
-        focus=LONG_READS,
-    ),
-    mutant(
+    scripted(
         "a read view sees later checkpoints",
         "R6",
-        10,
-        ("kv.apply.machine:StateMachine.open_view", "self.store.base.view()", "self.store.base"),
-        focus=LONG_READS,
+        VIEWS,
+        ("kv.store.store_view:StoreView.__init__", "live.base.view()", "live.base"),
+    ),
+    scripted(
+        "all long reads take memory at once",
+        "R9",
+        "replica/test_read_memory.py::test_only_the_oldest_read_grows_large",
+        ("replica.reads.job_memory:JobMemory.allowed_later", "job.size <= most and ", ""),
     ),
     scripted(
         "a digest does not cover the origins",

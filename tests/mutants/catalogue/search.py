@@ -30,7 +30,7 @@ SEARCH_BUGS = (
     scripted(
         "a connection's later reads overtake one that waits for a computation",
         "R8",
-        "replica/test_computations.py::test_others_are_served_during_a_computation_and_the_read_sees_their_writes",
-        ("replica.reads.computations:Computations.add", "request.order.parked = []", "pass"),
+        "replica/test_computations.py::test_others_are_served_during_a_computation_and_the_read_sees_one_state",
+        ("replica.reads.parked_read:ParkedRead.__init__", "request.order.parked = []", "pass"),
     ),
 )

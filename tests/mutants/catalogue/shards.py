@@ -29,9 +29,9 @@ SHARD_BUGS = (
         "D1",
         200,
         (
-            "kv.apply.stored:_Shards.load",
-            "if source.metadata.shards !=",
-            "if not space.on_view and source.metadata.shards !=",
+            "kv.apply.read_view:ReadView.read",
+            "events=0",
+            "events=0, shards=type(space.state).shards",
         ),
         focus=SPLITS | {"long_reads": 1.0, "slow_sync": 0.1},
     ),

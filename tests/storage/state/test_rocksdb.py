@@ -590,7 +590,7 @@ def test_a_view_is_freed_with_its_streamed_reply_and_closed_with_its_store(tmp_p
     machine.written(checkpoint)
     gc.disable()  # a node runs no full collections
     try:
-        replies = [machine.open_view(False).read_long(b"LRANGE l 0 -1".split()) for _ in range(2)]
+        replies = [machine.open_view().read(b"LRANGE l 0 -1".split(), 1) for _ in range(2)]
         assert store.open_views == 2
         replies.pop()
         assert store.open_views == 1

@@ -7,10 +7,11 @@ command propagates to the caller (rule S9).
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.apply.foreign import refuse_foreign
+from balsadb.kv.apply.read_view import ReadIsLong
 from balsadb.kv.apply.reads import read_failed, run_read
 from balsadb.kv.apply.runners import (
     HEADERS,
@@ -62,7 +63,19 @@ _UNIT_BYTES: Final = UNIT_BYTES
 class Execution:
     """Runs one log entry at a time."""
 
-    __slots__ = ("_reader", "_sizes", "_space", "_work_max", "halted", "read_bytes", "skips", "stop")
+    __slots__ = (
+        "_reader",
+        "_sizes",
+        "_space",
+        "_work_max",
+        "halted",
+        "on_long",
+        "read_began",
+        "read_bytes",
+        "reading",
+        "skips",
+        "stop",
+    )
 
     def __init__(self, space: Keyspace, reader: Keyspace) -> None:
         self._space = space
@@ -76,6 +89,11 @@ class Execution:
         """True if the current entry ends with a command that was refused for now (`HALTING`)."""
         self.read_bytes = 0
         """Total size of the replies to the reads between the current entry's commands. Not replicated."""
+        self.reading: list[bytes] | None = None
+        self.read_began: i64 = 0
+        """The interleaved read that is running, and `WorkMeter.units` when it began."""
+        self.on_long: Callable[[list[bytes]], Reply] | None = None
+        """Returns the reply for such a read, if the meter has aborted it (rule R6)."""
         self._work_max = 0
         """Limit on the items, such as collection elements, that the current entry's commands read. Once it is
         exceeded, no further command of the entry runs. 0 without `Features.early_end`."""
@@ -124,10 +142,17 @@ class Execution:
         reader.catch_up(self._space)
         observed = reader.observed
         observed.reading = True
+        self.reading = argv
+        self.read_began = reader.meter.units
         try:
             reply = run_read(reader, argv) if self.read_bytes <= READS_BYTES_MAX else TOO_MUCH
+        except ReadIsLong:
+            assert self.on_long is not None
+            reader.recover()
+            reply = self.on_long(argv)
         except Exception as error:
             reply = read_failed(reader, argv, error)
+        self.reading = None
         added = len(reply) if type(reply) is bytes else reply_bytes(reply, reader.meter.end_interval)
         self.read_bytes += added
         reader.meter.add_command(added)

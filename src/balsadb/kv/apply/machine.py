@@ -18,18 +18,18 @@ from balsadb.kv.apply.blocking import AwaitedKeys
 from balsadb.kv.apply.cold_keys import ColdKeys
 from balsadb.kv.apply.execution import Execution
 from balsadb.kv.apply.expiring_keys import ExpiringKeys
+from balsadb.kv.apply.read_view import ReadView
 from balsadb.kv.apply.reads import read_failed, run_read, run_read_transaction
 from balsadb.kv.apply.runners import READS, name_of, run_inside, takes_long
 from balsadb.kv.apply.statistics import Statistics
 from balsadb.kv.apply.stored import Fields, Safeguards, StoredState, all_parts
-from balsadb.kv.protocol.batch import RUN_AS, SEQUENCE_GAP, decode_batch
+from balsadb.kv.protocol.batch import SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import SESSIONS_MAX, Limits
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.protocol.wrappers import run_as_database
 from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.digests import hash_state
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
@@ -46,6 +46,7 @@ from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, version_of
 from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import VALUE, Record
+from balsadb.kv.store.store_view import CACHE_BYTES
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 
 _READS: Final = READS  # module-level aliases: mypyc looks up an imported name on every use
@@ -54,8 +55,6 @@ _END_OF_ENTRY: Final = 2**32
 """A position in a batch that is greater than that of any command."""
 CACHE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The default size of the record cache. Nodes may use different sizes, because no reply depends on it."""
-VIEW_CACHE_BYTES: Final = 1024 * 1024
-"""The size of a read view's record cache. It needs to hold little more than a B+-tree's inner pages."""
 
 
 @dataclass
@@ -146,7 +145,7 @@ class StateMachine:
         self._history = ChangeFeed()
         self._space = space = Keyspace(self.store, SharedState(self.users, history=self._history), run_inside)
         self._reader = reader = space.make_reader()
-        self._execution = Execution(space, reader)
+        self.execution = Execution(space, reader)
         self._expiring: tuple[active_expiry.Expiring, ...] = (
             space.state.sessions,
             ExpiringKeys(self.store, space),
@@ -351,7 +350,7 @@ class StateMachine:
         else:
             self._space.state.sessions.newest.enter(payload)
         askers: Sequence[Caller] = batch.askers if isinstance(batch, (CallerBatch, SelectedBatch)) else ()
-        execution = self._execution
+        execution = self.execution
         outcome = Outcome(
             batch.node, batch.boot, batch.sequence, True, execution.run(commands, reads, askers, size)
         )
@@ -398,7 +397,7 @@ class StateMachine:
         space = self._space
         try:
             if space.features.checksums:
-                self.safeguards.extend(space, ran, self._execution.skips)
+                self.safeguards.extend(space, ran, self.execution.skips)
             space.checksum_input.clear()
             if space.state.digests.wanted:
                 space.state.digests.fulfil(space.index, self._digest(space.index, space.meter))
@@ -412,7 +411,7 @@ class StateMachine:
     @property
     def spent(self) -> int:
         """Bytes of writes and replies of the last COMMANDS entry, including its interleaved reads."""
-        return self._space.spent + self._execution.read_bytes
+        return self._space.spent + self.execution.read_bytes
 
     def takes_long(self, commands: list[list[bytes]]) -> bool:
         """Tell whether any command runs a script that was slow before or has not yet run on this node."""
@@ -458,7 +457,7 @@ class StateMachine:
                 f"{self.applied_term}"
             )
         space = self._space
-        self._execution.skips = skips
+        self.execution.skips = skips
         expires = len(skips) == 0 or EXPIRY not in skips
         is_new_term = term > self.applied_term
         try:
@@ -538,26 +537,19 @@ class StateMachine:
         """Return the hex digest of all replicated state."""
         return self._digest(self.applied_index, meter or WorkMeter())
 
-    def open_view(self, with_sessions: bool) -> StateMachine:
-        """Return a machine on a read view of the last written checkpoint, for one long read (rule R6)."""
-        base = self.store.base.view()
-        view = StateMachine((), None, None, VIEW_CACHE_BYTES)
-        view.features.newest_limits = self.features.newest_limits
-        view._space.on_view = view._reader.on_view = True
-        view.restore(base, self._written, None if with_sessions else Sessions())
-        view._reader.read_seed = self._reader.read_seed
-        view._reader.change_state(events=0, search_cache=self.state.search_cache)  # `keymiss` was published
-        return view
+    def open_view(self) -> ReadView:
+        """Return a view of the state that a read would see now, for one long read (rule R6)."""
+        return ReadView(self._reader)
+
+    def open_checkpoint(self) -> StateMachine:
+        """Return a machine with the last written checkpoint, for a digest. No other may be in progress."""
+        machine = StateMachine((), self.store.base.view(), self._written, CACHE_BYTES)
+        machine.scale_limits(self.features.newest_limits)
+        return machine
 
     def abort_read(self) -> None:
         """Reset the per-command state after the work meter has interrupted a read."""
         self._reader.recover()
-
-    def read_long(self, argv: list[bytes]) -> Reply:
-        """Answer a read on a read view. Its database stays selected, for the chunks of a streamed reply."""
-        reply = self.read(argv)
-        self._reader.select(run_as_database(argv) if argv[0] == RUN_AS else 0)
-        return reply
 
     def _digest(self, index: int, meter: WorkMeter) -> bytes:
         header: tuple[object, ...] = (

@@ -220,8 +220,7 @@ class _Usage(StatePart):
 
 class _LargeRequests(StatePart):
     def load(self, space: Keyspace, source: StoredState) -> None:
-        is_needed = not space.on_view or source.sessions is None  # on a read view, only for a digest
-        space.change_state(parts=Parts(source.base.parts() if is_needed else ()))
+        space.change_state(parts=Parts(source.base.parts()))
 
     def freeze(self, space: Keyspace, checkpoint: Checkpoint) -> None:
         checkpoint.parts = space.state.parts.freeze()

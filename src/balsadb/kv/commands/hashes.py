@@ -169,7 +169,7 @@ def hexists(space: Keyspace, argv: list[bytes]) -> Reply:
 def _all(found: Hash, argv: list[bytes], show: Show, wrap: Wrap) -> Reply:
     tree = found.tree
     check_range(tree.space, len(tree), argv[0], b"HSCAN")
-    expired = len(tree) - len(found) if tree.space.on_view else 0
+    expired = len(tree) - len(found) if tree.space.streamed_bytes else 0
     return range_reply(tree, 0, len(tree), show, wrap, hidden=expired)
 
 
@@ -186,7 +186,7 @@ def hkeys(space: Keyspace, argv: list[bytes]) -> Reply:
     found = find(space, argv[1])
     if found is None:
         return []
-    if space.on_view or len(found) < len(found.tree):  # some fields have expired but are still stored
+    if space.streamed_bytes or len(found) < len(found.tree):  # some fields have expired but are still stored
         return _all(found, argv, found.show_fields, array)
     check_range(space, len(found), b"HKEYS", b"HSCAN")
     # Read only the field names, so that large values can't make HKEYS exceed the reply size limit.

@@ -123,7 +123,7 @@ def keys(space: Keyspace, argv: list[bytes]) -> Reply:
     glob = Glob(argv[1])
     if space.scripting and not space.features.scans_inside:
         return _legacy_keys(space, glob)
-    if space.on_view:
+    if space.streamed_bytes:
         return _streamed_matches(space, glob)
     if not glob.prefix and not space.in_transaction:
         # Count the work in advance, so that a long read moves to a read view at once (rule R6).
@@ -180,13 +180,16 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
         # the limit after each key instead of each batch, so that all replicas fail at the same key (rule S4).
         together = (
             length <= SLICE_BYTES
-            and (space.on_view or (visited + len(keys) <= VISITED_MAX and count + len(keys) <= limits.items))
+            and (
+                space.streamed_bytes
+                or (visited + len(keys) <= VISITED_MAX and count + len(keys) <= limits.items)
+            )
             and size + length <= limits.reply_bytes
         )
         for some in [keys] if together else [[key] for key in keys]:
             visited += len(some)
             space.look_in_tree(sum(1 + len(key) // MATCHED_BYTES for key in some))
-            if visited > VISITED_MAX and not space.on_view:
+            if visited > VISITED_MAX and not space.streamed_bytes:
                 raise CommandFailed(_too_long(VISITED_MAX))
             found = some if glob.is_prefix else [key for key in some if glob.matches(key)]
             if kind is not None:
@@ -194,7 +197,7 @@ def _matches(space: Keyspace, glob: Glob, kind: bytes | None) -> Iterator[list[A
             count += len(found)
             size += sum(len(key) for key in found)
             space.check_reply(size)
-            if count > limits.items and not space.on_view:
+            if count > limits.items and not space.streamed_bytes:
                 text = b"ERR KEYS would return more than %d keys; use SCAN"
                 raise CommandFailed(ErrorReply(text % limits.items))
             yield found

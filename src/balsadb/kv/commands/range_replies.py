@@ -7,6 +7,9 @@ from typing import Any, TypeAlias
 
 from balsadb.kv.protocol.reply import MapReply, Pairs, Reply, SetReply, Streamed
 from balsadb.kv.store.database_view import RecordSpace
+from balsadb.kv.store.key_encoding import pages_of
+from balsadb.kv.store.pages import ITEM_BYTES
+from balsadb.kv.store.store_view import StoreView
 from balsadb.kv.types.btree import Show, Tree
 
 Wrap: TypeAlias = Callable[[list[Any]], list[Reply] | SetReply | MapReply | Pairs]
@@ -20,7 +23,7 @@ def array(items: list[Reply]) -> list[Reply]:
 
 def check_range(space: RecordSpace, count: int, command: bytes, instead: bytes) -> None:
     """Raise CommandFailed if a reply of `count` items is too long to be built in memory."""
-    if count > space.limits.items and not space.on_view:
+    if count > space.limits.items and not space.streamed_bytes:
         # Charge the work before checking the item limit. A read that is charged this much is restarted on a
         # read view if possible, where the item limit does not apply.
         space.meter.add(count)
@@ -34,12 +37,34 @@ def range_reply(
 
     `hidden` is the number of these items that the converter `show` omits, such as expired hash fields.
     """
-    if tree.space.on_view:
-        return Streamed(wrap([]), count - hidden, _chunks(tree, start, count, show, wrap, backwards))
+    if tree.space.streamed_bytes:
+        short = _read_short(tree, start, count, show, backwards)
+        if short is not None:
+            return wrap(short)
+        store = tree.space.store
+        assert isinstance(store, StoreView)
+        size = store.keep_only(pages_of(tree.space.generation, tree.collection.collection_id))
+        return Streamed(wrap([]), count - hidden, _chunks(tree, start, count, show, wrap, backwards), size)
     items = tree.read(start, count, show)
     if backwards:
         items.reverse()
     return wrap(items)
+
+
+def _read_short(tree: Tree, start: int, count: int, show: Show, backwards: bool) -> list[Any] | None:
+    """Return the items on a read view, or None once they turn out to be worth streaming."""
+    space = tree.space
+    store = space.store
+    assert isinstance(store, StoreView)
+    if count * ITEM_BYTES > space.streamed_bytes:
+        return None
+    items: list[Any] = []
+    for keys, values in tree.slices(start, count, backwards):
+        if store.loaded_bytes > space.streamed_bytes:
+            return None
+        space.meter.add(max(len(keys), len(values)) // 2)
+        items += show(keys, values)
+    return items
 
 
 def _chunks(tree: Tree, start: int, count: int, show: Show, wrap: Wrap, backwards: bool) -> Iterator[Reply]:

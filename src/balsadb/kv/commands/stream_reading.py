@@ -168,6 +168,7 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
     for key, word in zip(asked.keys, asked.ids, strict=True):
         if word == b">":
             return _NOT_IN_XREAD
+        space.meter.add(1)
         stream = find(space, key)
         after = _special_id(stream, word) if word in (b"$", b"+") else take_id(word)
         ids.append(show_id(after))

@@ -120,6 +120,13 @@ class Stopwatch:
         if self.last - before >= self.limit_ns:
             self.note(argv, self.last - before)
 
+    def take(self, other: Stopwatch) -> None:
+        """Add what another stopwatch has timed."""
+        for name, took_ns in other.totals().items():
+            self.add(name, took_ns)
+        for argv, took_ns in other.slow:
+            self.note(argv, took_ns)
+
     def note(self, argv: list[bytes], took_ns: int) -> None:
         """Record a slow command."""
         if len(self.slow) < SLOW_MAX:

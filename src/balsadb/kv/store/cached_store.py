@@ -34,7 +34,7 @@ from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.read_cache import RECORD_MEMORY_BYTES, ReadCache
 from balsadb.kv.store.record_table import MISSING, SHARD_SHIFT, RecordTable
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
-from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.store.work_meter import DISK_UNITS, UNIT_BYTES, WorkMeter
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 if TYPE_CHECKING:
@@ -90,6 +90,10 @@ class CachedStore(Records):
         """Number of times that a command had to wait for the disk."""
         self.catching_up = False
         """True while the node replays its log at startup (`catch_up`)."""
+        self.meter = WorkMeter()
+        """Counts the work of the commands that use this store."""
+        self.views: list[dict[bytes, Cell | None]] = []
+        """For each open `StoreView`, the unwritten changes whose cells it shares."""
         self._open(base, keys)
 
     def restore(self, base: Backend, keys: int) -> None:
@@ -158,8 +162,7 @@ class CachedStore(Records):
         cell = self.cache.header(key)
         if cell is not _MISSING:
             return cell
-        self.base_reads += 1
-        record = self.base.get(key)
+        record = self._read(key)
         if record is not None and len(record[VALUE]) > CACHED_BYTES_MAX:
             return self.cache.headers.add(key, record)
         return self.cache.add(key, record)
@@ -168,8 +171,14 @@ class CachedStore(Records):
         if self.table.complete:
             # All keys are in memory, so this one does not exist, and its absence need not be cached.
             return None
+        return self.cache.add(key, self._read(key))
+
+    def _read(self, key: bytes) -> Record | None:
+        """Read a record from disk. The work is counted, but the command is not interrupted here."""
         self.base_reads += 1
-        return self.cache.add(key, self.base.get(key))
+        record = self.base.get(key)
+        self.meter.left -= DISK_UNITS + (0 if record is None else len(record[VALUE]) // UNIT_BYTES)
+        return record
 
     # ------------------------------------------------------------------- writes
 
@@ -190,6 +199,8 @@ class CachedStore(Records):
             # already includes. Don't count that size twice.
             if isinstance(value, Page):
                 buffer.changed_bytes -= min(value.size, len(former.value))
+            if self.views:
+                self._preserve(key, former)
             former.value, former.index, former.position = value, index, position
             former.deadline_ms = deadline_ms
             return
@@ -232,6 +243,8 @@ class CachedStore(Records):
         page = None if cell is None else cell.value
         if cell is None or not isinstance(page, Page):
             raise InvariantError(f"no page {name!r} to be changed")
+        if self.views:
+            self._preserve(name, cell)
         if cell.epoch == buffer.epoch:
             cell.index, cell.position = index, position
             buffer.changed_bytes += CHANGE_BYTES
@@ -242,6 +255,14 @@ class CachedStore(Records):
         if page.patchable:
             buffer.pin(page.size - page.size // self._patched_share)
         return page
+
+    def _preserve(self, key: bytes, cell: Cell) -> None:
+        """Give a copy of a cell that is about to be modified to the views that share it (rule R6)."""
+        copy: Cell | None = None
+        for changes in self.views:
+            if changes.get(key) is cell:
+                copy = copy or cell.copy()
+                changes[key] = copy
 
     def remove(self, key: bytes) -> None:
         """Delete a key, which must exist."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from balsadb.kv.store.edited_string import EditedString
-from balsadb.kv.store.pages import Value
+from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.records import Record
 from balsadb.util.compiled import mypyc_attr
 
@@ -39,6 +39,13 @@ class Cell:
         holds it or it is already on disk. The one exception: when its page is modified again, the page object
         moves to a new cell, and this cell gets the page's encoded form (`Page.seal`).
         """
+
+    def copy(self) -> Cell:
+        """Return a cell that no later change of this one or its page affects."""
+        value = self.value
+        if isinstance(value, Page) and not isinstance(value, EditedString):
+            value = value.copy()
+        return Cell(value, self.index, self.position, self.deadline_ms, 0)
 
     def joined(self) -> Value:
         """Return the value; an `EditedString` is replaced by the equal `bytes` first."""

@@ -54,9 +54,9 @@ class RecordSpace:
         "looked",
         "meter",
         "now_ms",
-        "on_view",
         "position",
         "records",
+        "streamed_bytes",
         "writable",
     )
 
@@ -88,15 +88,15 @@ class RecordSpace:
         """Position of the running command in its log entry. During a read, it is at least the position of
         every change that the entry has made so far."""
         self.features = Features()
-        self.on_view = False
-        """True on a read view. Its records never change, so a command may produce its reply in chunks
-        (`Streamed`)."""
+        self.streamed_bytes = 0
+        """Not 0 on a read view, for a command that may produce its reply in chunks (`Streamed`): the memory
+        above which a range should be."""
         self.looked = 0
         """Items read, which count towards a script's step limit and an entry's work limit. Unlike `meter`,
         this is equal on all replicas."""
         self.elements: i64 = 0
         """Elements and messages that were written so far, which count towards a script's memory."""
-        self.meter = WorkMeter()
+        self.meter = WorkMeter() if self._store is None else self._store.meter
 
     @property
     def limits(self) -> Limits:

@@ -103,6 +103,18 @@ class Databases:
         self.limited, self.counts_bytes, self.sizes = other.limited, other.counts_bytes, other.sizes
         self.total_size, self.resizes, self.stale = other.total_size, other.resizes, other.stale
 
+    def copy(self) -> Databases:
+        """Return an instance that no later change of this one affects."""
+        copy = Databases()
+        copy.take(self)
+        copy.generations = self.generations.copy()
+        copy.keys = self.keys.copy()
+        copy.pages = self.pages.copy()
+        copy.kinds = self.kinds.copy()
+        copy.volatile = self.volatile.copy()
+        copy.sizes = self.sizes.copy()
+        return copy
+
     def _added(self, row: list[int], database: int, count: int) -> list[int]:
         if self.is_shared:
             row = row.copy()

@@ -12,6 +12,8 @@ INTERVAL: Final = 128
 """Units of work between two calls of `WorkMeter.on_interval`. A unit is about one B+-tree lookup."""
 COMMAND_UNITS: Final = 4
 """The least work that a command counts as."""
+DISK_UNITS: Final = 8
+"""The work of reading a record from disk, besides its bytes."""
 UNIT_BYTES: Final = 4_096
 """Copying this many bytes counts as one unit of work."""
 
@@ -57,8 +59,7 @@ class WorkMeter:
     def offload(self, key: Hashable, units: int, work: Work[_T]) -> _T:
         """Return the result of about `units` of work, which a worker thread may do (rule R8).
 
-        The read then starts again, and its call with the same `key` returns the result of this `work`. So the
-        work must not read the state, and its result must be valid in any state.
+        The work must not read the state.
         """
         if self.on_offload is None:
             return work(self)

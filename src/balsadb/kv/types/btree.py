@@ -120,25 +120,25 @@ def looks_at(size: int) -> int:
 class Tree:
     """One B+-tree of a collection. To modify the tree, the collection must come from `Keyspace.own`."""
 
-    __slots__ = ("_collection", "_which", "leaf_items", "space")
+    __slots__ = ("_which", "collection", "leaf_items", "space")
 
     def __init__(self, space: RecordSpace, collection: Collection, which: int = 0) -> None:
         self.space = space
-        self._collection = collection
+        self.collection = collection
         self._which = which
         self.leaf_items = LEAF_ITEMS
         """An insertion splits a leaf with more items than this."""
 
     def __len__(self) -> int:
         """Return the number of items."""
-        return self._collection.roots[self._which].count
+        return self.collection.roots[self._which].count
 
     # ----------------------------------------------------------------- looking
 
     def get(self, key: bytes) -> Any:
         """Return the value of a key; `ABSENT` if the key is missing. A set's members have the value None."""
         self.space.look_in_tree(looks_at(len(key)))
-        node = self._collection.roots[self._which]
+        node = self.collection.roots[self._which]
         while isinstance(node, Branch):
             node = self._page(self._child(node, bisect_right(node.firsts, key) - 1))
         at = bisect_left(node.keys, key)
@@ -149,7 +149,7 @@ class Tree:
     def rank(self, key: bytes) -> int:
         """Return how many items sort before a key, whether or not the tree has that key."""
         self.space.look_in_tree(looks_at(len(key)))
-        node = self._collection.roots[self._which]
+        node = self.collection.roots[self._which]
         before = 0
         while isinstance(node, Branch):
             place = bisect_right(node.firsts, key) - 1
@@ -295,7 +295,7 @@ class Tree:
         self.space.meter.add(units)
 
     def _find(self, position: int) -> tuple[Leaf, int]:
-        node = self._collection.roots[self._which]
+        node = self.collection.roots[self._which]
         while isinstance(node, Branch):
             place = 0
             for count in node.counts:
@@ -308,7 +308,7 @@ class Tree:
 
     def look_ahead(self, key: bytes) -> Leaf | bytes:
         """Return a key's leaf, or the storage key of the first uncached page on its path, to prefetch."""
-        node = self._collection.roots[self._which]
+        node = self.collection.roots[self._which]
         while isinstance(node, Branch):
             name = self._child(node, bisect_right(node.firsts, key) - 1)
             page = self.space.store.known(name)
@@ -319,7 +319,7 @@ class Tree:
 
     def look_ahead_at(self, position: int) -> tuple[Leaf | bytes, int]:
         """Like `look_ahead`, for the item at a valid position. Also return the item's index in the leaf."""
-        node = self._collection.roots[self._which]
+        node = self.collection.roots[self._which]
         while isinstance(node, Branch):
             place = 0
             while position >= node.counts[place]:
@@ -403,7 +403,7 @@ class Tree:
         is_limited = self.space.databases.limited >> self.space.database & 1  # then its size must stay exact
         by_pages = count > LEAF_ITEMS and self.space.features.bulk_changes
         if by_pages and self._estimate(count) > _MEASURED_BYTES and not is_limited:
-            self._collection.item_bytes = UNKNOWN
+            self.collection.item_bytes = UNKNOWN
         while count > 0:
             path, name, leaf, at = self._path_at(position)
             some = min(count, leaf.count - at)
@@ -412,7 +412,7 @@ class Tree:
                 count -= self._drop_following(path, count)
             self._cut_out(path, name, at, some)
             self.space.meter.add(_LEAF_UNITS)
-        root = self._collection.roots[self._which]
+        root = self.collection.roots[self._which]
         if by_pages and isinstance(root, Branch):
             self._lower(root)
 
@@ -472,7 +472,7 @@ class Tree:
 
     def _estimate(self, count: int) -> int:
         """Estimate the bytes of `count` items from the collection's total size; 0 if the total is unknown."""
-        size = self._collection.item_bytes
+        size = self.collection.item_bytes
         return 0 if size == UNKNOWN else size * count // len(self)
 
     def _drop_following(self, path: _Path, most: int) -> int:
@@ -487,8 +487,8 @@ class Tree:
         while end < len(branch.counts) and count + branch.counts[end] <= most:
             count += branch.counts[end]
             child = self._child(branch, end)
-            if self._collection.item_bytes != UNKNOWN:
-                self._collection.item_bytes -= self._page(child).size - PAGE_BYTES
+            if self.collection.item_bytes != UNKNOWN:
+                self.collection.item_bytes -= self._page(child).size - PAGE_BYTES
             self._drop(child)
             self.space.meter.add(2)
             end += 1
@@ -505,7 +505,7 @@ class Tree:
     def _path_to(self, key: bytes) -> tuple[_Path, bytes, Leaf]:
         self.space.look_in_tree(looks_at(len(key)))
         path: _Path = []
-        name, node = ROOT, self._collection.roots[self._which]
+        name, node = ROOT, self.collection.roots[self._which]
         while isinstance(node, Branch):
             place = bisect_right(node.firsts, key) - 1
             path.append((name, place))
@@ -515,7 +515,7 @@ class Tree:
 
     def _path_at(self, position: int) -> tuple[_Path, bytes, Leaf, int]:
         path: _Path = []
-        name, node = ROOT, self._collection.roots[self._which]
+        name, node = ROOT, self.collection.roots[self._which]
         while isinstance(node, Branch):
             place, last = 0, len(node.counts) - 1
             while place < last and position >= node.counts[place]:
@@ -619,11 +619,11 @@ class Tree:
     # -------------------------------------------------------------------- pages
 
     def _name(self, number: int) -> bytes:
-        return page_name(self.space.generation, self._collection.collection_id, number)
+        return page_name(self.space.generation, self.collection.collection_id, number)
 
     def _child(self, branch: Branch, place: int) -> bytes:
         """Return a child's storage key. The branch caches it, to avoid building and hashing it each time."""
-        generation, collection_id = self.space.generation, self._collection.collection_id
+        generation, collection_id = self.space.generation, self.collection.collection_id
         if not branch.names or branch.generation != generation or branch.collection_id != collection_id:
             branch.names, branch.generation, branch.collection_id = (
                 [b""] * len(branch.numbers),
@@ -641,12 +641,12 @@ class Tree:
         # A tuple of types, because mypyc would rebuild `Leaf | Branch` on each call.
         if isinstance(page, (Leaf, Branch)):
             return page
-        raise InvariantError(f"page {name!r} of collection {self._collection.collection_id} is missing")
+        raise InvariantError(f"page {name!r} of collection {self.collection.collection_id} is missing")
 
     def _own(self, name: bytes) -> Node:
         """Return the node stored under `name`, or the root if `name` is empty, for in-place modification."""
         if not name:
-            return self._collection.roots[self._which]
+            return self.collection.roots[self._which]
         node = self.space.own_page(name)
         assert isinstance(node, (Leaf, Branch))
         return node
@@ -667,26 +667,26 @@ class Tree:
         `size` and `patchable` are `leaf.size` and `leaf.patchable` from before the edit. If the leaf can no
         longer be written as a patch, its whole size is added to the delta's changed bytes.
         """
-        if self._collection.item_bytes != UNKNOWN:
-            self._collection.item_bytes += leaf.size - size
+        if self.collection.item_bytes != UNKNOWN:
+            self.collection.item_bytes += leaf.size - size
         if not name:
-            self._collection.size += leaf.size - size
+            self.collection.size += leaf.size - size
         elif patchable and not leaf.patchable:
             self.space.count_whole(leaf)
 
     def _grow(self, name: bytes, node: Page, size: int) -> None:
         node.size += size
         if not name:
-            self._collection.size += size
+            self.collection.size += size
 
     def _set_root(self, node: Node) -> None:
-        self._collection.size += node.size - self._collection.roots[self._which].size
-        self._collection.roots[self._which] = node
+        self.collection.size += node.size - self.collection.roots[self._which].size
+        self.collection.roots[self._which] = node
         node.patchable = False
 
     def _add(self, node: Node) -> int:
         """Store a node as a new page; return its page number."""
-        collection = self._collection
+        collection = self.collection
         if not collection.collection_id:
             collection.collection_id = self.space.allocate_id()
         if not collection.pages and self.space.features.item_bytes:
@@ -700,9 +700,9 @@ class Tree:
 
     def _drop(self, name: bytes) -> None:
         self.space.remove_page(name)
-        self._collection.pages -= 1
-        if not self._collection.pages:
-            self._collection.item_bytes = UNKNOWN
+        self.collection.pages -= 1
+        if not self.collection.pages:
+            self.collection.item_bytes = UNKNOWN
 
 
 def _halves(node: Node, middle: int) -> tuple[Node, Node, bytes | None]:

@@ -199,6 +199,7 @@ class Executor:
 
     def _fail(self, fault: Fault) -> None:
         self._forget_observed()
+        self._responder.long_reads.interleaved.end_entry([])
         self._status.enter(Phase.BROKEN)
         self._observed.reading = self._turn.effects.again = True
         self._gate.fail(fault)

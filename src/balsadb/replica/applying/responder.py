@@ -42,6 +42,7 @@ class Responder:
         self._levels = queues.levels
         self.blocked = queues.blocked
         self.long_reads = long_reads
+        self._interleaved = long_reads.interleaved
         self.touched: list[Touched] = []
         """The keys changed in this turn, for CLIENT TRACKING; recorded only while a client tracks keys."""
         self.missed = False
@@ -55,7 +56,7 @@ class Responder:
         if self._observed.changes or self._observed.database_replaced:
             self.tell_changes(own)
         if self._machine.state.digests.in_background:
-            self.long_reads.add_digest()
+            self.long_reads.digests.add()
         if self._observed.reads:
             if own is not None:
                 note_reads(self._observed.reads, own)
@@ -79,12 +80,14 @@ class Responder:
                 self.blocked.answer(request, replies, now_ms)
             elif self._shards.ownership.behind and self._shards.holds_replies(request, replies):
                 pass
-            elif self.long_reads.jobs:
-                self.long_reads.finish(request, replies)
+            elif self.long_reads.jobs or self._interleaved.begun:
+                self._interleaved.finish(request, replies)
             else:
                 self._requests.finish(request, replies)
         if outcome.stop:
             self._refuse_halted(own)
+        if self._interleaved.begun:
+            self._interleaved.end_entry(own.requests)
         return True
 
     def _follow_shards(self) -> None:

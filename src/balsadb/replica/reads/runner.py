@@ -1,7 +1,6 @@
 """Runs reads on the state machine, between two entries and once their keys are in memory (rule R5).
 
-A read that turns out to be long is handed to `LongReads` (rule R6), and one with much arithmetic to
-`Computations` (rule R8).
+A read that turns out to be long is handed to `LongReads` (rule R6).
 """
 
 from __future__ import annotations
@@ -10,6 +9,7 @@ from collections.abc import Hashable
 from typing import Any, Final
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.read_view import ReadIsLong, may_be_long
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.commands.raft import DIGEST_PENDING
 from balsadb.kv.protocol.errors import TOO_MUCH
@@ -22,28 +22,20 @@ from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.prefetch import Prefetcher
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.reads.computations import MISSING, RESULTS_MAX, Computations
 from balsadb.replica.reads.long_reads import LongReads
 from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.queues import Queues
 from balsadb.replica.requests.refusals import NOT_CONFIRMED
-from balsadb.replica.requests.request import Command, Request
+from balsadb.replica.requests.request import Command, ConnectionOrder, Request
 from balsadb.replica.writes.own_entries import OwnEntries
-from balsadb.util.compiled import mypyc_attr
 
-_TURN_SHARE: Final = 4
-"""A pipeline of reads yields to other clients after `long_read_units // _TURN_SHARE` units of work."""
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
 _DIGEST_PENDING: Final = DIGEST_PENDING
+_TRANSACTION: Final[Command] = [b"EXEC"]
 _NOT_KEPT: Final = NOT_KEPT
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_BYTES: Final = UNIT_BYTES
-
-
-@mypyc_attr(native_class=False)
-class _ReadIsLong(BaseException):
-    """Aborts a read, to rerun it on a read view or after a computation. No handler catches it."""
 
 
 class ReadRunner(RequestQueue):
@@ -78,35 +70,33 @@ class ReadRunner(RequestQueue):
         self._command: Command | None = None
         self._command_units = 0
         """The command of `_reading` that is running, and `WorkMeter.units` when it began."""
-        self._computations = Computations(self._unpark)
         self._offloaded_units = options.offloaded_units
-        self._wanted: tuple[Hashable, Work[Any]] | None = None
-        """The computation for which the running command is being aborted."""
         machine.meter.on_interval, machine.meter.on_offload = self._on_interval, self._on_offload
 
     def _on_offload(self, key: Hashable, units: int, work: Work[Any]) -> Any:
-        request, command = self._reading, self._command
-        if request is not None and command is not None and not request.waits:
-            results = self._computations.results(request, command)
-            if key not in results and units >= self._offloaded_units and len(results) < RESULTS_MAX:
-                self._command, self._wanted = None, (key, work)
-                raise _ReadIsLong
-            if results.get(key, MISSING) is not MISSING:
-                return results[key]
+        if units >= self._offloaded_units and self._command is not None:
+            self._abort(self._command)
         return work(self._machine.meter)
 
-    def _unpark(self, request: Request) -> None:
-        request.extend(self._turn.deadline_ms)
-        self._requests.unpark(request)
-        self._prefetcher.forget_reads()
-
     def _on_interval(self) -> None:
-        command = self._command
-        if command is not None and self._machine.meter.units - self._command_units > self._long_read_units:
-            self._command = None
-            if self._reading is not None and not self._reading.waits and self.long_reads.takes(command):
-                raise _ReadIsLong
+        units = self._machine.meter.units
+        execution = self._machine.execution
+        if self._command is not None:
+            if self.long_reads.is_long(units - self._command_units, False):
+                self._abort(self._command)
+        elif execution.reading is not None and self.long_reads.is_long(units - execution.read_began, True):
+            self._abort(execution.reading)
         self._turn.offer_yield()
+
+    def _abort(self, command: Command) -> None:
+        """Raise ReadIsLong if the running read can move to a read view."""
+        self._command = None
+        self._machine.execution.reading = None
+        progress = None if self._reading is None else self._reading.progress
+        if progress is not None and progress.needs_newest:
+            progress.needs_newest = False
+        elif command is _TRANSACTION or may_be_long(command):
+            raise ReadIsLong
 
     def answer(self) -> None:
         """Answer the runnable reads in order, stopping at one whose keys are not in memory (rule P6)."""
@@ -137,29 +127,33 @@ class ReadRunner(RequestQueue):
                 is_costly = was_long or request.costly or request.progress is not None
                 if due and (is_costly or self._turn.spent_bytes >= self._apply_bytes_max):
                     self._turn.effects.again = True  # yield to other clients between expensive reads
+                    self._put_costly_last()
                     return
 
     def advance_long_reads(self) -> None:
         """Give a long read its time slice, and ask for another turn if there is more to do."""
-        long_reads, count = self.long_reads, len(self.due)
+        queue = self.long_reads.queue
+        count = len(self.due)
         if not self._status.is_installing and not self._status.is_broken:
-            long_reads.advance(self._turn.slices.is_over, self._turn.deadline_ms)
+            queue.advance()
         if len(self.due) > count:
             self._prefetcher.forget_reads()
-        self._turn.effects.again |= len(self.due) > count or long_reads.has_work
+        self._turn.effects.again |= len(self.due) > count or queue.has_work
 
     def is_idle(self) -> bool:
         """Tell whether no read is ready, running or long."""
-        return not (
-            self.due or self.long_reads.jobs or self._computations.waiting or self._reading is not None
-        )
+        return not (self.due or self.long_reads.jobs or self._reading is not None)
 
     def has_work(self) -> bool:
         """Tell whether a read can run."""
-        return len(self.due) > 0 or (len(self.long_reads.jobs) > 0 and self.long_reads.has_work)
+        return len(self.due) > 0 or self.long_reads.queue.has_work
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
-        """Return the reads that have timed out while the state was unfit for them."""
+        """Stop abandoned reads, and return those that have timed out while the state was unfit for them."""
+        count = len(self.due)
+        self.long_reads.queue.tick(now_ms)
+        if len(self.due) > count:
+            self._prefetcher.forget_reads()
         if self._status.is_usable or self._status.is_busy:
             return []
         told = self._repair.refusal
@@ -176,7 +170,6 @@ class ReadRunner(RequestQueue):
         if not ending.is_final:
             return []
         self.long_reads.give_back(True)
-        self._computations.give_back()
         reads = [*self.due] if self._reading is None else [self._reading, *self.due]
         self.due.clear()
         self._prefetcher.forget_reads()
@@ -185,15 +178,8 @@ class ReadRunner(RequestQueue):
     def _run(self, request: Request) -> None:
         machine = self._machine
         machine.tell_time(request.clock_ms)
-        if request.progress is None or len(request.progress.replies) < request.answers:
-            request.seen_index = machine.applied_index
-        if request.transaction:
-            reply = machine.read_transaction(request.commands)
-            self._turn.answered_bytes += reply_bytes(reply, machine.meter.end_interval)
-            if request.replies is None:
-                self._requests.finish(request, [reply])
-            return
-        replies = self._read_all(request)
+        request.seen_index = machine.applied_index
+        replies = self._read_transaction(request) if request.transaction else self._read_all(request)
         if self._observed.reads:
             request.seen_keys = [*request.seen_keys, *[key for _, key in self._observed.reads]]
             self._observed.reads = []
@@ -206,6 +192,26 @@ class ReadRunner(RequestQueue):
         else:
             self._requests.finish(request, replies)
 
+    def _read_transaction(self, request: Request) -> list[Reply] | None:
+        machine = self._machine
+        observed = self._observed
+        hits = observed.hits
+        misses = observed.misses
+        published = len(observed.messages)
+        self._command = _TRANSACTION
+        self._command_units = machine.meter.units
+        try:
+            reply = machine.read_transaction(request.commands)
+        except ReadIsLong:
+            observed.hits = hits
+            observed.misses = misses
+            del observed.messages[published:]
+            self._postpone(request, None, [], 0)
+            return None
+        self._command = None
+        self._turn.answered_bytes += reply_bytes(reply, machine.meter.end_interval)
+        return [reply]
+
     def _read_all(self, request: Request) -> list[Reply] | None:
         """Run a request's remaining reads; return their replies, or None if the request continues later.
 
@@ -216,7 +222,7 @@ class ReadRunner(RequestQueue):
         replies: list[Reply] = []
         size = before = 0 if progress is None else progress.reply_bytes
         meter = machine.meter
-        units_max = meter.units + self._long_read_units // _TURN_SHARE
+        units_max = meter.units + self._long_read_units
         for command in commands:
             if meter.units > units_max and replies:
                 self._interrupt(request, replies, size)
@@ -225,7 +231,7 @@ class ReadRunner(RequestQueue):
             self._command, self._command_units = command, meter.units
             try:
                 reply = machine.read(command) if size <= _READS_BYTES_MAX else TOO_MUCH
-            except _ReadIsLong:
+            except ReadIsLong:
                 self._postpone(request, command, replies, size)
                 return None
             self._command = None
@@ -233,7 +239,7 @@ class ReadRunner(RequestQueue):
                 added = len(reply)
             elif reply is _DIGEST_PENDING:
                 if self._interrupt(request, replies, size):
-                    self.long_reads.await_digest(request)
+                    self.long_reads.digests.wait(request)
                 return None
             else:
                 added = 0 if reply is None else reply_bytes(reply, meter.end_interval)
@@ -252,16 +258,11 @@ class ReadRunner(RequestQueue):
         self._turn.answered_bytes += size - before
         return replies
 
-    def _postpone(self, request: Request, command: Command, replies: list[Reply], size: int) -> None:
-        """Hand an aborted read to a read view, or park it until its computation is done."""
+    def _postpone(self, request: Request, command: Command | None, replies: list[Reply], size: int) -> None:
+        """Queue an aborted command or transaction as a long read."""
         self._machine.abort_read()
-        wanted, self._wanted = self._wanted, None
-        if not self._interrupt(request, replies, size):
-            return
-        if wanted is None:
+        if self._interrupt(request, replies, size):
             self.long_reads.add_read(request, command)
-        elif (first := self._computations.add(request, command, wanted[0], wanted[1])) is not None:
-            self._turn.effects.computation = first
 
     def _interrupt(self, request: Request, replies: list[Reply], size: int) -> bool:
         """Save a partly run read request's replies; return False if it got an error while suspended."""
@@ -276,7 +277,17 @@ class ReadRunner(RequestQueue):
 
     def _take_turns(self, request: Request) -> None:
         """Queue the rest of a costly pipeline, and its connection's later reads, behind all other reads."""
-        waiting = sorted([request, *self.due], key=lambda one: one.order is request.order)
-        self.due.clear()
-        self.due.extend(waiting)
+        self.due.appendleft(request)
         self._prefetcher.forget_reads()
+        self._put_last({request.order})
+
+    def _put_costly_last(self) -> None:
+        """Let cheap reads overtake the scans and the costly pipelines of other connections."""
+        self._put_last({one.order for one in self.due if one.costly or one.progress is not None})
+
+    def _put_last(self, orders: set[ConnectionOrder]) -> None:
+        waiting = sorted(self.due, key=lambda one: one.order in orders)
+        if waiting != list(self.due):
+            self.due.clear()
+            self.due.extend(waiting)
+            self._prefetcher.forget_reads()

@@ -84,9 +84,9 @@ class OpenRequests:
             self.ready_backlogs.append(order)
 
     def unpark(self, request: Request) -> None:
-        """Requeue a read that waited for a background job, ahead of its connection's later reads."""
+        """Requeue a read that waited for a job, unless it is answered, and its connection's later reads."""
         later, request.order.parked = request.order.parked or [], None
-        self.due.extendleft(reversed([request, *later]))
+        self.due.extendleft(reversed([request, *later] if request.replies is None else later))
 
     def refuse(self, request: Request, refusal: ErrorReply) -> None:
         """Answer all remaining commands of a request with the same error."""

@@ -23,6 +23,14 @@ BUSY: Final = ErrorReply(b"TRYAGAIN this node holds too many requests; nothing w
 VIEW_CLOSED: Final = ErrorReply(
     b"TRYAGAIN the long read held too much disk space or took too long; nothing was done", by_node=True
 )
+QUEUE_FULL: Final = ErrorReply(b"TRYAGAIN this node has too many long reads; nothing was done", by_node=True)
+CLIENT_LEFT: Final = ErrorReply(
+    b"TRYAGAIN the client has closed its sending side, so its long read was stopped",
+    by_node=True,
+)
+READ_INTERRUPTED: Final = ErrorReply(
+    b"TRYAGAIN the long read was interrupted; nothing was done", by_node=True
+)
 BLOCKING_TOO_LARGE: Final = too_large(b"a blocking command", ENTRY_REQUEST_BYTES_MAX, b"bytes")
 TOO_OLD: Final = ErrorReply(
     b"CLUSTERDOWN this node's data may be too old for READONLY reads: no leader confirms it", by_node=True

@@ -9,7 +9,7 @@ are answered. So `SET a 1` followed by `GET a` never returns the old value.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, TypeAlias
 
@@ -42,7 +42,7 @@ class RequestKind(IntEnum):
 class Progress:
     """The progress of a request that runs over several log entries or turns (rules S5, P8, R6)."""
 
-    __slots__ = ("commands", "computed_for", "parts", "reads", "replies", "reply_bytes", "results")
+    __slots__ = ("commands", "needs_newest", "parts", "reads", "replies", "reply_bytes")
 
     def __init__(self) -> None:
         self.replies: list[Reply] = []
@@ -54,9 +54,8 @@ class Progress:
         """For a WRITE, how many of its `commands` and of its `reads` have run."""
         self.parts = 0
         """For a large WRITE, the number of its parts in the log."""
-        self.computed_for: Command | None = None
-        self.results: dict[Hashable, Any] = {}
-        """For a READ, one of its commands, and what a worker thread has computed for it (rule R8)."""
+        self.needs_newest = False
+        """True for a blocking read that has found nothing on a read view."""
 
 
 class Request:

@@ -24,7 +24,7 @@ from balsadb.raft.types import Configuration, Entry, Index, NodeId
 from balsadb.replica.applying.prefetch import Prefetch
 from balsadb.replica.applying.touched import Touched
 from balsadb.replica.messages import PeerMessage, SubscriberReport
-from balsadb.replica.reads.computations import Computation
+from balsadb.replica.reads.job import Computation
 from balsadb.replica.recovery.incidents import Incident
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
@@ -460,14 +460,13 @@ class Driver:
             _stop(error)
         self.wake()
 
-    def _compute(self, computation: Computation | None) -> None:
-        if computation is not None:
-            future = self._loop.run_in_executor(None, computation.run)
-            future.add_done_callback(partial(self._computed, computation))
+    def _compute(self, computation: Computation) -> None:
+        future = self._loop.run_in_executor(None, computation.run)
+        future.add_done_callback(partial(self._computed, computation))
 
     def _computed(self, computation: Computation, done: asyncio.Future[None]) -> None:
+        computation.is_finished = True
         if not self._stopped:
-            self._compute(computation.finish())
             self.wake()
 
     def _fetch(self, fetch: Fetch) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.read_view import ReadView
 from balsadb.replica.replica import Replica
 from balsadb.sim.watched import WatchedMachine
 
@@ -32,6 +32,6 @@ class SlowReads:
             self._meter.units += self._units
             self._offer_yield()
 
-    def _slow_down(self, view: StateMachine) -> None:
+    def _slow_down(self, view: ReadView) -> None:
         if self._chance():
-            view.meter.interval = 0  # suspend the read at every step, so that checkpoints overtake it
+            view.space.meter.interval = 0  # suspend the read at every step, so that checkpoints overtake it

@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import EXEC, RUN_AS
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.scaling import collected
@@ -22,6 +22,7 @@ from balsadb.sim.workloads.visitor import Visitor
 
 READERS: Final = 2
 DATABASE: Final = 7
+SIGN: Final = (RUN_AS, DEFAULT, b"0", b"%d" % DATABASE)
 KEYS: Final = (b"a", b"b", b"c", b"d")
 READS: Final = ([b"MGET", *KEYS], [b"LRANGE", b"list", b"0", b"-1"], [b"HGETALL", b"hash"])
 ITEM_BYTES: Final = 300
@@ -45,9 +46,9 @@ class LongReadClient(Visitor):
         self._world.scheduler.after(self._rng.randrange(1, PAUSE_US_MAX), self._go)
 
     def draw(self) -> Request:
-        """Return a read, or a transaction that changes everything that the reads return."""
+        """Return a read, or a transaction that changes everything that the reads return, with a read."""
         if self._rng.random() < 0.5:
-            read = [RUN_AS, DEFAULT, b"0", b"%d" % DATABASE, *self._rng.choice(READS)]
+            read = [*SIGN, *self._rng.choice(READS)]
             return Request(ConnectionOrder(self), RequestKind.READ, [read], (), 1, 0)
         self._serial += 1
         value = b"%d.%d" % (self.number, self._serial)
@@ -59,7 +60,8 @@ class LongReadClient(Visitor):
             [b"LTRIM", b"list", b"-%d" % ITEMS_MAX, b"-1"],
         ]
         commands.insert(0, [EXEC, b"%d" % len(commands)])
-        request = Request(ConnectionOrder(self), RequestKind.WRITE, commands, (), 1, 0)
+        reads = [(len(commands), [*SIGN, *READS[0]])]
+        request = Request(ConnectionOrder(self), RequestKind.WRITE, commands, reads, 2, 0)
         request.asker = DEFAULT, 0, DATABASE
         return request
 
@@ -95,6 +97,7 @@ class LongReadClient(Visitor):
     def judge(self, request: Request) -> None:
         """Check that a read returns a state that existed while it was in flight."""
         if request.kind is not RequestKind.READ:
+            self._judge_interleaved(request)
             return
         [reply] = map(collected, request.replies or [None])
         if reply in self._allowed or (isinstance(reply, ErrorReply) and reply.text.startswith(DEFINITE)):
@@ -103,6 +106,14 @@ class LongReadClient(Visitor):
         what = f"server {self.server} answers {command} with {reply!r}, and the log says {self._allowed!r}"
         unpadded = " ".join(what.split())
         raise SafetyViolation("read views", unpadded, servers=(self.server,))
+
+    def _judge_interleaved(self, request: Request) -> None:
+        """Check that the read behind a transaction sees no later write."""
+        wrote, read = request.replies or [None, None]
+        has_run = isinstance(wrote, list) and wrote[0] == OK and isinstance(read, list)
+        if has_run and read != request.commands[1][2::2]:
+            what = f"server {self.server} answers the MGET behind {request.commands[1]!r} with {read!r}"
+            raise SafetyViolation("read views", what, servers=(self.server,))
 
 
 def make_long_readers(world: WorldView, seed: int, first: int) -> list[LongReadClient]:

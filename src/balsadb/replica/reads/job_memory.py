@@ -1,0 +1,99 @@
+"""Decides which jobs may take more memory (rule R9).
+
+All jobs share one CPU, so nothing is gained if several large ones grow at once. Only the oldest may, and it
+never waits for a later one. Estimates decide who waits, but only measured memory makes a read fail.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Final
+
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.reads.job import Job
+
+RELIEF_MS: Final = 100
+"""The least time between two attempts to free memory, each of which takes milliseconds."""
+UNREAD_BYTES: Final = 16 * 1024 * 1024
+UNREAD_MS: Final = 5_000
+"""Before it takes the room of writes, a job waits this long for clients to read more than `UNREAD_BYTES`."""
+
+
+class Verdict(Enum):
+    """What the oldest job does next."""
+
+    RUN = "run"
+    WAIT = "wait"
+    FAIL = "fail"
+
+
+class JobMemory:
+    """The rules. In each method, `jobs` are in the order of their arrival."""
+
+    def __init__(self, machine: StateMachine, options: ReplicaOptions) -> None:
+        self._machine = machine
+        self.budget = machine.state.budget
+        self._small_bytes = options.small_read_bytes
+        self._later_bytes_max = options.later_reads_bytes_max
+        self._relieved_ms = -RELIEF_MS
+        self._short_ms: int | None = None
+        """Since when the oldest jobs have found no room."""
+
+    def allowed_later(self, jobs: list[Job]) -> list[Job]:
+        """Return the jobs behind the oldest that may go on."""
+        room = self.budget.room() - jobs[0].wanted_bytes
+        most = self._small_bytes if self._is_crowded(jobs) else self._later_bytes_max
+        return [
+            job for job in jobs[1:] if job.size <= most and job.wanted_bytes <= room and not job.is_deferred
+        ]
+
+    def _is_crowded(self, jobs: list[Job]) -> bool:
+        return sum(job.size for job in jobs[1:] if job.size > self._small_bytes) > self._later_bytes_max
+
+    def grown(self, jobs: list[Job], job: Job, before: int) -> None:
+        """Note that a job has had a slice. One that has just loaded a large value must not wait with it."""
+        if job is not jobs[0] and job.size - before > self._small_bytes and self._is_crowded(jobs):
+            _defer(job)
+
+    def judge_oldest(self, jobs: list[Job], now_ms: int) -> Verdict:
+        """Decide about the oldest job, and free memory for it if necessary."""
+        budget = self.budget
+        wanted = jobs[0].wanted_bytes
+        if jobs[0].size <= self._small_bytes:
+            return Verdict.RUN
+        if wanted <= budget.room():
+            self._short_ms = None
+            return Verdict.RUN
+        if self._short_ms is None:
+            self._short_ms = now_ms
+        self.relieve(jobs, now_ms)
+        if budget.unread_bytes() > UNREAD_BYTES and now_ms - self._short_ms < UNREAD_MS:
+            return Verdict.WAIT
+        if wanted > budget.last_room():
+            self._free(jobs)
+        return Verdict.RUN if wanted <= budget.last_room() else Verdict.FAIL
+
+    def relieve(self, jobs: list[Job], now_ms: int) -> None:
+        """Make room for writes and for the oldest job, unless the last attempt was too recent."""
+        if now_ms - self._relieved_ms >= RELIEF_MS:
+            self._relieved_ms = now_ms
+            self._free(jobs)
+
+    def _free(self, jobs: list[Job]) -> None:
+        budget = self.budget
+        wanted = jobs[0].wanted_bytes if jobs else 0
+        if budget.room() < wanted:
+            budget.give_back()
+        if budget.room() < wanted and self._machine.state.search_cache.shrink(wanted - budget.room()):
+            budget.give_back()
+        started = [job for job in jobs[1:] if job.size and job.refusal is None]
+        if started and budget.room() < wanted:
+            for job in started:
+                _defer(job)
+            budget.give_back()
+
+
+def _defer(job: Job) -> None:
+    job.is_deferred = True
+    job.reset()
