@@ -43,7 +43,8 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 .PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
 	test-without-linux test-same-results test-levels test-last-release test-ecosystem outages \
-	check tidy coverage docs site sim sim-kinds mutants programs suites fuzz soak dist native bench instructions clean
+	check tidy coverage docs site sim sim-kinds mutants programs suites fuzz soak dist native bench fairness \
+	instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -263,6 +264,13 @@ bench: $(NATIVE_READY) $(VENV)/.with-bench
 	$(NATIVE)/bin/python benchmarks/spreading.py
 	$(NATIVE)/bin/python benchmarks/documents.py
 	$(NATIVE)/bin/python benchmarks/vectors.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
+
+# Mixes of heavy readers for MINUTES (default 20), which must neither stall a node nor exhaust its memory. SEED=n repeats
+# a run, BUILD=native uses the compiled package, ONLY="JSON. KEYS" selects reads, and DIRECTORY keeps the loaded data.
+fairness: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(READY))
+	$(if $(filter native,$(BUILD)),$(NATIVE)/bin,$(BIN))/python benchmarks/fairness.py \
+		$(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) \
+		$(if $(DIRECTORY),--directory $(DIRECTORY))
 
 # Fails if a command takes over 5 % more instructions than in the last release, or than it did since; needs valgrind.
 # UPDATE=1 records a gain. ONLY="Clerk proxy" counts the loads whose names contain one of these words.

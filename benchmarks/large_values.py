@@ -46,18 +46,22 @@ class Cap:
         self._cluster, self._mib = cluster, mib
         self._lock = threading.Lock()
         self._peaks = dict.fromkeys(cluster.nodes, 0)
+        self._closed = threading.Event()
         threading.Thread(target=self._watch, daemon=True).start()
 
+    def close(self) -> None:
+        """Stop watching the nodes."""
+        self._closed.set()
+
     def _watch(self) -> None:
-        while True:
+        while not self._closed.wait(POLL_SECONDS):
             self.look()
-            time.sleep(POLL_SECONDS)
 
     def look(self, *, anew: bool = False) -> list[int]:
         """Return each node's peak in MiB. With `anew`, also reset the peaks."""
         with self._lock:
             for node in self._cluster.nodes.values():
-                if (pid := node.pid) is not None:
+                if node.running and (pid := node.pid) is not None:
                     with contextlib.suppress(OSError):  # the process has exited
                         self._look_at(node.id, pid, anew)
             peaks = list(self._peaks.values())

@@ -4,6 +4,7 @@ import pytest
 
 from balsadb.kv.commands.table import COMMANDS, Kind
 from heavy_data import DataSet
+from heavy_mixes import draw
 from heavy_reads import BOUNDED, CURSOR, catalogue
 from kv.conftest import Fed, plain
 
@@ -20,6 +21,15 @@ def test_every_read_command_is_either_heavy_or_bounded():
 
 def test_names_are_unique():
     assert len({read.name for read in READS}) == len(READS)
+
+
+@pytest.mark.parametrize("count", [2, 10, 60])
+def test_a_seed_decides_the_mixes_and_they_have_every_read(count):
+    mixes, same, other = (list(draw(READS, count, 100, 20, seed)) for seed in (1, 1, 2))
+    assert mixes == same != other
+    assert {read.name for mix in mixes for read in mix.reads} == {read.name for read in READS}
+    assert all(len(mix.reads) <= mix.readers <= 100 for mix in mixes)
+    assert any(mix.builds and mix.restarts for mix in mixes)
 
 
 @pytest.mark.slow
