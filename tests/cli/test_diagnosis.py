@@ -215,12 +215,30 @@ def test_settings_that_need_more_memory_than_the_cgroup_allows(limit, found):
 
 
 @pytest.mark.parametrize(
-    ("limit", "vectors", "found"), [(0, GIB, 0), (GIB, 0, 0), (GIB, GIB, 1), (2 * GIB, GIB, 0)]
+    ("budget", "cgroup", "vectors", "problem"),
+    [
+        (2, 2, 1, ""),
+        (2, 0, 0, ""),
+        (4, 2, 0, "the memory budget of node 1 is 4.0 GiB, but the cgroup allows only 2.0 GiB"),
+        (0.5, 0, 0, "the settings of node 1 need 1.0 GiB of memory, and the budget is 512 MiB"),
+        (0.5, 0.5, 0, "the settings of node 1 need 1.0 GiB of memory, and the cgroup allows 512 MiB"),
+        (1, 1, 0, "script-max-memory is 512 MiB, and the memory budget of node 1 leaves 256 MiB for writes"),
+        (2, 2, 2, "vector-cache-bytes does not fit into the memory budget of node 1"),
+    ],
 )
-def test_vectors_that_do_not_fit_beside_the_rest(limit, vectors, found):
-    node = well(1, memory_limit_bytes=limit, memory_needed_bytes=GIB, memory_vectors_bytes=vectors)
-    problem = "searches by vectors could take node 1 to 2.0 GiB of memory, and the cgroup allows 1.0 GiB"
-    assert [finding.problem for finding in diagnose([node, well(2), well(3)])] == [problem] * found
+def test_settings_are_compared_with_the_budget_beside_nodes_that_have_none(budget, cgroup, vectors, problem):
+    sizes = {"budget": budget, "for_writes": budget / 4, "limit": cgroup, "vectors": vectors}
+    facts = {f"memory_{name}_bytes": int(size * GIB) for name, size in sizes.items()}
+    node = well(1, memory_needed_bytes=GIB, memory_script_bytes=GIB // 2, **facts)
+    assert "".join(finding.problem for finding in diagnose([node, well(2), well(3)])) == problem
+
+
+def test_long_reads_that_have_failed():
+    findings = diagnose([well(1, long_reads_out_of_memory=2), well(2, long_reads_refused=7), well(3)])
+    assert [finding.problem for finding in findings] == [
+        "node 1 had too little memory for 2 of its long reads",
+        "node 2 had no room in its queue for 7 of its long reads",
+    ]
 
 
 def test_checksums_in_pure_python():

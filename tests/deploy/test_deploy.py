@@ -144,6 +144,23 @@ def test_prometheus_looks_at_the_age_of_the_newest_backup(ages, limits, uptime, 
     check_alerts(series, alerts, tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("used", "outcome", "alerts"),
+    [
+        (75, "abandoned", set()),
+        (95, "finished", {"BalsadbMemoryNearlyFull"}),
+        (75, "out_of_memory", {"BalsadbLongReadsFail"}),
+    ],
+)
+def test_prometheus_looks_at_the_memory_budget_and_at_long_reads(used, outcome, alerts, tmp_path):
+    series = [
+        {"series": "balsadb_memory_budget_bytes", "values": "100+0x10"},
+        {"series": "balsadb_memory_used_bytes", "values": f"{used}+0x10"},
+        {"series": f'balsadb_long_reads_ended_total{{outcome="{outcome}"}}', "values": "0+1x10"},
+    ]
+    check_alerts(series, alerts, tmp_path)
+
+
 def test_nodes_of_one_name_in_two_clusters_are_not_mixed_up(tmp_path):
     figures = {
         'balsadb_member_silence_seconds{job="balsadb/a/db", instance="db-1", member="2"}': 60,

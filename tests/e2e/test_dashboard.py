@@ -252,3 +252,14 @@ def test_without_a_leader_the_page_says_so(opened):
         )
         expect(page.locator("#headline")).to_contain_text("nodes 2, 3 do not answer", timeout=SOON_MS)
         expect(page.locator("#headline")).to_contain_text("can't serve now")
+
+
+def test_the_memory_budget_and_the_long_reads_are_shown(shared_cluster, opened):
+    node = shared_cluster.nodes[1]
+    facts = {"memory_budget_bytes": 2 << 30, "memory_used_bytes": 1950 << 20, "long_reads_waiting": 7}
+    page = opened(node, events=events_of(status_of(node) | facts))
+    for part in ("#memory", "#node-1"):
+        expect(page.locator(part)).to_contain_text("1.9 GiB (95%)")
+        expect(page.locator(part)).to_contain_text("0 running, 7 waiting")
+    expect(page.locator("#memory")).to_contain_text("Record cache")
+    expect(page.locator("#headline")).to_contain_text("Node 1 has nearly used up its memory budget.")

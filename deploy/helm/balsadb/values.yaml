@@ -38,7 +38,8 @@ storage:
   size: 20Gi
   className: ""
 
-# As in docs/sizing.md. Raise the memory together with `cache-bytes`, and for large commands.
+# As in docs/sizing.md. The memory limit is the node's budget; without a limit, set `memory-bytes` in `settings`.
+# Raise it together with `cache-bytes`, and for large commands.
 resources:
   requests: {cpu: 2, memory: 1Gi}
   limits: {memory: 2Gi}

@@ -540,14 +540,59 @@ def _memory(cluster: Cluster) -> Iterator[Finding]:
                 "Raise that limit, or lower --cache-bytes or script-max-memory (CONFIG SET). "
                 "Every node runs every script, so the kernel could kill them all at one log entry.",
             )
-    alike = _alike(cluster, "memory_limit_bytes", "memory_needed_bytes", "memory_vectors_bytes")
-    for (limit, needed, vectors), nodes in alike.items():
-        if vectors and needed <= limit < needed + vectors:  # nodes before 0.6.0 report no vectors
+    for (budget, limit), nodes in _alike(cluster, "memory_budget_bytes", "memory_limit_bytes").items():
+        if budget > limit > 0:
             yield Finding(
                 Severity.WARNING,
-                f"searches by vectors could take {_nodes(nodes)} to {_bytes(needed + vectors)} of memory, "
-                f"and the cgroup allows {_bytes(limit)}",
-                "Raise that limit, or lower --vector-cache-bytes, which only indexes with vectors use.",
+                f"the memory budget of {_nodes(nodes)} is {_bytes(budget)}, but the cgroup allows only "
+                f"{_bytes(limit)}",
+                "Lower --memory-bytes or leave it out. Otherwise long reads can get a node killed.",
+            )
+
+
+def _memory_budget(cluster: Cluster) -> Iterator[Finding]:
+    """Compare the settings with the budget. Nodes before 0.6.0 have none."""
+    names = ("budget", "limit", "needed", "script", "for_writes", "vectors")
+    alike = _alike(cluster, *(f"memory_{name}_bytes" for name in names))
+    for (budget, limit, needed, script, for_writes, vectors), nodes in alike.items():
+        if needed > limit > 0:  # `_memory` reports that
+            continue
+        if needed > budget:
+            yield Finding(
+                Severity.WARNING,
+                f"the settings of {_nodes(nodes)} need {_bytes(needed)} of memory, and the budget is "
+                f"{_bytes(budget)}",
+                "Give the node more (--memory-bytes), or lower --cache-bytes or script-max-memory.",
+            )
+        elif script > for_writes:
+            yield Finding(
+                Severity.WARNING,
+                f"script-max-memory is {_bytes(script)}, and the memory budget of {_nodes(nodes)} leaves "
+                f"{_bytes(for_writes)} for writes",
+                "A large script beside long reads could exceed the budget. Give the node more "
+                f"(--memory-bytes), or run CONFIG SET script-max-memory {for_writes >> 20}mb.",
+            )
+        elif needed - script + vectors > budget - for_writes and vectors:
+            yield Finding(
+                Severity.NOTE,
+                f"vector-cache-bytes does not fit into the memory budget of {_nodes(nodes)}",
+                "Searches read the vectors that don't fit from disk. If they are slow, raise --memory-bytes.",
+            )
+
+
+def _long_reads(cluster: Cluster) -> Iterator[Finding]:
+    for node, facts in _facts(cluster):
+        if failed := facts.get("long_reads_out_of_memory"):
+            yield Finding(
+                Severity.NOTE,
+                f"node {node} had too little memory for {failed} of its long reads",
+                "Read less with one command, or give the node more (--memory-bytes).",
+            )
+        if refused := facts.get("long_reads_refused"):
+            yield Finding(
+                Severity.NOTE,
+                f"node {node} had no room in its queue for {refused} of its long reads",
+                "Send fewer at once, or spread them over the nodes.",
             )
 
 
@@ -710,6 +755,8 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     _backups,
     _disks,
     _memory,
+    _memory_budget,
+    _long_reads,
     _slow_checksums,
     _turns,
     _lags,

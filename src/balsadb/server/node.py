@@ -52,7 +52,8 @@ from balsadb.server.runtime.driver import TICK_SECONDS, Driver
 from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
 from balsadb.server.runtime.process_memory import ProcessMemory
 from balsadb.server.sharding import Sharding
-from balsadb.server.status.introspection import Introspection, Parts
+from balsadb.server.status.introspection import Introspection
+from balsadb.server.status.parts import Parts
 from balsadb.server.status.readiness import why_unready
 from balsadb.server.status.report import make_report
 from balsadb.server.telemetry.event_log import event_log

@@ -248,6 +248,21 @@ groups:
           summary: "The state on disk of {{ $labels.instance }} does not keep up"
           description: "Writes wait for compaction. The disk is too slow for this load."
 
+      - alert: BalsadbMemoryNearlyFull
+        expr: balsadb_memory_used_bytes / balsadb_memory_budget_bytes > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget"
+          description: "Little is left for writes and long reads. balsadb_memory_by_use_bytes shows what uses it. Give the node more memory, or lower --cache-bytes."
+
+      - alert: BalsadbLongReadsFail
+        expr: increase(balsadb_long_reads_ended_total{outcome=~"refused|out_of_memory"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Long reads fail on {{ $labels.instance }}: {{ $labels.outcome }}"
+          description: "If they are refused, their queue is full: send fewer at once. If they are out of memory, read less with one command, or raise --memory-bytes."
+
       - alert: BalsadbLogTooLong
         expr: balsadb_log_bytes > 1e+09
         for: 15m

@@ -7,39 +7,27 @@ everything else is read from the components on demand.
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.types import Configuration, Millis, NodeId
-from balsadb.replica.replica import Replica
-from balsadb.server.auth.credentials import Credentials
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
 from balsadb.server.clients.commands.info import peak_bytes, resident_bytes, swapped_bytes
-from balsadb.server.clients.commands.view import NodeStatus, NodeView
-from balsadb.server.clients.net.listener import Listener
-from balsadb.server.clients.net.registry import ClientRegistry
+from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.clients.services.subscriptions import Kind
-from balsadb.server.peers.connections import Peers
 from balsadb.server.peers.reach import Reach
-from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
-from balsadb.server.runtime.checkpoints import CheckpointWriter
-from balsadb.server.runtime.clock import Clock
-from balsadb.server.runtime.disk_guard import DiskGuard
-from balsadb.server.runtime.driver import TICK_SECONDS, Driver
-from balsadb.server.runtime.memory import BASE_BYTES
+from balsadb.server.runtime.driver import TICK_SECONDS
 from balsadb.server.runtime.periodic import Periodic
-from balsadb.server.runtime.process_memory import ProcessMemory
 from balsadb.server.status.fault_facts import fault_facts
 from balsadb.server.status.history import History
+from balsadb.server.status.memory_facts import budget_facts, long_read_facts, memory_uses
+from balsadb.server.status.parts import Parts
 from balsadb.server.status.shard_facts import ShardFacts, list_shards
 from balsadb.server.telemetry.change_reporter import ChangeReporter, LevelReporter
 from balsadb.server.telemetry.counters import Stages
-from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.telemetry.latency import SYNC
 from balsadb.server.telemetry.leadership import Leadership
 from balsadb.shards.parting import are_parting
-from balsadb.storage.wal.log import Wal
 from balsadb.util import crc32c
 from balsadb.version import __version__, is_compiled
 
@@ -48,38 +36,9 @@ if TYPE_CHECKING:
 
 RECENT_CHANGES_MS: Final = 600_000
 """The period that the status field `recent_leader_changes` covers."""
-ROCKSDB_MEMORY: Final = {
-    "cur-size-all-mem-tables": "rocksdb.memtables",
-    "block-cache-usage": "rocksdb.block-cache",
-    "estimate-table-readers-mem": "rocksdb.table-readers",
-}
-"""Maps RocksDB's memory properties to their field names in MEMORY STATS."""
 SAMPLE_SECONDS: Final = 1.0
 """Interval between the samples for the dashboard's charts."""
 _COMPILED: Final = int(is_compiled())
-
-
-class Parts(NamedTuple):
-    """The components of a node that metrics are read from."""
-
-    view: NodeView
-    driver: Driver
-    replica: Replica
-    wal: Wal
-    checkpoints: CheckpointWriter
-    listener: Listener
-    registry: ClientRegistry
-    peers: Peers
-    sender: SnapshotSender
-    receiver: SnapshotReceiver
-    clock: Clock
-    addresses: Mapping[NodeId, tuple[str, int]]
-    """The peer addresses of the other members."""
-    incidents: Incidents
-    disk: DiskGuard
-    cache_bytes: int
-    credentials: Credentials
-    memory: ProcessMemory
 
 
 class Introspection:
@@ -191,10 +150,9 @@ class Introspection:
             "sessions": len(parts.replica.machine.state.sessions),
             "log_bytes": parts.wal.bytes,
             "state_bytes": parts.checkpoints.store.properties([size]).get(size, 0),
-            "memory_bytes": resident_bytes(),
-            "memory_needed_bytes": BASE_BYTES + parts.cache_bytes + settings.script_memory,
-            "memory_vectors_bytes": _vectors_bytes(parts.replica),
-            "memory_limit_bytes": parts.memory.cgroup_bytes,
+            "memory_bytes": resident_bytes() or parts.memory.measure(),
+            **budget_facts(parts),
+            **long_read_facts(parts),
             "disk_bytes": volume.f_frsize * volume.f_blocks,
             "disk_free_bytes": volume.f_frsize * volume.f_bavail,
             "disk_spare_bytes": parts.disk.budget.spare,
@@ -230,17 +188,14 @@ class Introspection:
     def memory(self) -> dict[str, int]:
         """Return memory usage by MEMORY STATS field, with Redis' field names where they exist."""
         parts = self.parts
-        properties = parts.checkpoints.store.properties([*ROCKSDB_MEMORY])
-        resident, store = resident_bytes(), parts.replica.store
+        resident = resident_bytes() or parts.memory.measure()
         return {
             "peak.allocated": max(peak_bytes(), resident),
             "total.allocated": resident,
             "swapped": swapped_bytes(),
-            "clients.normal": parts.registry.buffers.total_bytes,
-            "requests": parts.replica.requests.held_bytes,
-            "records.changed": parts.replica.view.changed_bytes,
-            "records.cached": store.cache.cached_bytes,
-            **{shown: properties.get(name, 0) for name, shown in ROCKSDB_MEMORY.items()},
+            "budget": parts.replica.machine.state.budget.limit,
+            "budget.used": parts.memory.measure(),
+            **{use.field: size for use, size in memory_uses(parts).items()},
             "keys.count": parts.replica.view.statistics.keys_about,
         }
 
@@ -250,7 +205,7 @@ class Introspection:
         subscriptions, observed = parts.registry.subscriptions, parts.replica.machine.observed
         return {
             "maxclients": parts.registry.clients_max,
-            "mem_clients_normal": parts.registry.buffers.total_bytes,
+            **long_read_facts(parts),
             "aof_current_size": parts.wal.bytes,
             "instantaneous_ops_per_sec": round(samples[-1].commands_per_second) if samples else 0,
             "rejected_connections": parts.registry.connections_refused,
@@ -283,6 +238,10 @@ class Introspection:
             **node_facts(status),
             **self._open_figures(),
             "keys_by_type": status.keys_by_type,
+            "memory_uses": [
+                {"name": use.name, "title": use.title, "bytes": size}
+                for use, size in memory_uses(parts).items()
+            ],
             "members": self._members(status),
             "change": change_facts(status.configuration),
             "leader_changes": [change._asdict() for change in self.leadership.changes],
@@ -324,9 +283,3 @@ def change_facts(configuration: Configuration) -> dict[str, Any] | None:
         "removing": sorted(removing),
         "step": "the voters are being changed" if joint else "the new nodes are catching up",
     }
-
-
-def _vectors_bytes(replica: Replica) -> int:
-    """Return the memory that searches by vectors may take. Only the disk knows which indexes have vectors."""
-    machine = replica.machine
-    return machine.state.search_cache.bytes_max if machine.statistics.has_search_index else 0

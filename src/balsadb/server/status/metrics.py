@@ -25,8 +25,10 @@ from prometheus_client.registry import Collector
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.roles import Role
 from balsadb.server.clients.commands.info import raft_role
+from balsadb.server.clients.commands.statistics import LONG_READ_OUTCOMES, LONG_READ_STATES
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.status.introspection import Introspection
+from balsadb.server.status.memory_facts import memory_uses
 from balsadb.server.status.shard_facts import shard_metrics, with_shard_label
 from balsadb.server.telemetry.counters import SECONDS, Histogram
 from balsadb.version import __version__
@@ -93,6 +95,8 @@ class NodeCollector(Collector):
         yield from self._faults()
         yield from self._stages()
         yield from self._sizes(status)
+        yield from self._memory()
+        yield from self._long_reads()
         yield from self._disk()
         yield from self._transfers()
         yield from self._backups()
@@ -269,6 +273,26 @@ class NodeCollector(Collector):
         properties = checkpoints.store.properties(list(ROCKSDB))
         for name, value in properties.items():
             yield _gauge(ROCKSDB[name][0], ROCKSDB[name][1], value)
+
+    def _memory(self) -> Iterator[Metric]:
+        parts = self._introspection.parts
+        budget = parts.replica.machine.state.budget
+        yield _gauge("memory_budget_bytes", "The setting memory-bytes, or its default.", budget.limit)
+        yield _gauge("memory_used_bytes", "Memory that counts towards the budget.", budget.measure())
+        uses = _family("memory_by_use_bytes", "What the memory is used for, roughly.", "use")
+        for use, size in memory_uses(parts).items():
+            uses.add_metric([use.name], size)
+        yield uses
+
+    def _long_reads(self) -> Iterator[Metric]:
+        counts = self._introspection.parts.replica.long_reads.counts()
+        current = _family("long_reads", "Long reads that are running or waiting.", "state")
+        for state in LONG_READ_STATES:
+            current.add_metric([state], getattr(counts, state))
+        ended = CounterMetricFamily("balsadb_long_reads_ended", "Long reads by outcome.", labels=["outcome"])
+        for outcome in LONG_READ_OUTCOMES:
+            ended.add_metric([outcome], getattr(counts, outcome))
+        yield from (current, ended)
 
     def _disk(self) -> Iterator[Metric]:
         parts = self._introspection.parts

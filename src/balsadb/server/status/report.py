@@ -29,6 +29,10 @@ class Figures(msgspec.Struct, frozen=True):
     commands: int
     connections: int = 0
     memory_bytes: int = 0
+    memory_budget_bytes: int = 0
+    memory_used_bytes: int = 0
+    long_reads_running: int = 0
+    long_reads_waiting: int = 0
     commit_p50_us: int = 0
     commit_p99_us: int = 0
     sync_p99_us: int = 0

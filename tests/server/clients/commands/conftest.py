@@ -137,7 +137,12 @@ class FakeNode:
         return {"version": "1.2.3", "sync_p99_us": 1_500}
 
     def memory(self) -> dict[str, int]:
-        return {"total.allocated": 100 * 2**20, "clients.normal": 80 * 2**20}
+        return {
+            "total.allocated": 100 * 2**20,
+            "clients.normal": 80 * 2**20,
+            "budget": 2**30,
+            "budget.used": 90 * 2**20,
+        }
 
     def tallies(self) -> dict[str, int]:
         return {
@@ -146,7 +151,8 @@ class FakeNode:
                 3,
             ),
             "maxclients": 50,
-            "mem_clients_normal": 5,
+            "long_reads_running": 2,
+            "long_reads_waiting": 5,
             "aof_current_size": 9,
         }
 

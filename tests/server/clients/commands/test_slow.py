@@ -119,8 +119,12 @@ def test_latency_tells_when_something_took_long(ask, log):
 def test_memory_says_what_it_is_used_for(ask, node):
     assert ask("MEMORY", "STATS")[b"total.allocated"] == 100 * 2**20
     assert ask("MEMORY", "DOCTOR").startswith(b"80 MiB are held for clients")
-    node.memory = lambda: {"total.allocated": 100 * 2**20}
-    assert ask("MEMORY", "DOCTOR") == b"Nothing takes more memory than it should; the process has 100 MiB.\n"
+    node.memory = lambda: {"budget": 2**30, "budget.used": 100 * 2**20}
+    assert ask("MEMORY", "DOCTOR") == (
+        b"Nothing takes more memory than it should; the process has 100 MiB of its budget of 1024 MiB.\n"
+    )
+    node.memory = lambda: {"budget": 2**30, "budget.used": 1000 * 2**20}
+    assert ask("MEMORY", "DOCTOR").startswith(b"The process has 1000 MiB of its budget of 1024 MiB, which")
 
 
 def test_clients_are_closed_by_what_they_are(ask, node, client):

@@ -16,6 +16,7 @@ from balsadb.kv.state.memory_limits import POLICY
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands import sentinel, statistics
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
+from balsadb.server.clients.commands.memory import memory_fields
 from balsadb.server.clients.commands.modules import MODULES
 from balsadb.server.clients.commands.statistics import Fields
 from balsadb.server.clients.commands.topology import Site, head, sees_sentinel, sites, split_address
@@ -118,6 +119,7 @@ def _clients(status: NodeStatus, view: NodeView) -> Fields:
         ("pubsub_clients", sum(any(client.subscribed.values()) for client in view.registry.clients())),
         ("total_blocking_keys", waited),
         ("total_blocking_keys_on_nokey", needed),
+        *_tallied(view, *(f"long_reads_{state}" for state in statistics.LONG_READ_STATES)),
     ]
 
 
@@ -137,7 +139,7 @@ def _memory(status: NodeStatus, view: NodeView) -> Fields:
         ("used_memory_peak_human", _human(peak)),
         ("total_system_memory", _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES")),
         ("active_defrag_running", 0),
-        ("mem_clients_normal", view.tallies()["mem_clients_normal"]),
+        *memory_fields(view),
         *_memory_limits(status, view),
         ("number_of_cached_scripts", scripts),
         ("number_of_functions", functions),

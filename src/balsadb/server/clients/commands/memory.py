@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import MapReply, Reply, Verbatim
+from balsadb.server.clients.commands.statistics import Fields
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -25,6 +26,21 @@ _FINDINGS: Final = {
     ),
 }
 """For fields of MEMORY STATS: the size at which MEMORY DOCTOR warns, and the text of the warning."""
+_NEARLY_FULL: Final = 0.9
+"""The share of the budget above which MEMORY DOCTOR warns."""
+_ELSEWHERE_IN_INFO: Final = ("peak.allocated", "total.allocated", "keys.count")
+"""The fields of MEMORY STATS for which Redis' INFO has other names."""
+
+
+def plain_name(field: str) -> str:
+    """Return a field of MEMORY STATS as it is spelled in INFO, /status and /metrics."""
+    return field.replace(".", "_").replace("-", "_")
+
+
+def memory_fields(view: NodeView) -> Fields:
+    """Return the fields of INFO about the memory budget and its uses."""
+    figures = view.memory().items()
+    return [(f"mem_{plain_name(name)}", size) for name, size in figures if name not in _ELSEWHERE_IN_INFO]
 
 
 def _stats(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -38,8 +54,13 @@ def _doctor(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         for name, (limit, sentence) in _FINDINGS.items()
         if figures.get(name, 0) >= limit
     ]
-    process = figures["total.allocated"] // MIB
-    sound = f"Nothing takes more memory than it should; the process has {process} MiB.\n"
+    used = f"{figures['budget.used'] // MIB} MiB of its budget of {figures['budget'] // MIB} MiB"
+    if figures["budget.used"] > _NEARLY_FULL * figures["budget"]:
+        lines.append(
+            f"The process has {used}, which leaves little for writes and long reads; "
+            "MEMORY STATS shows what uses it. Raise memory-bytes, or lower cache-bytes.\n"
+        )
+    sound = f"Nothing takes more memory than it should; the process has {used}.\n"
     return Verbatim("".join(lines or [sound]).encode())
 
 

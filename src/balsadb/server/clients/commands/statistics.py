@@ -16,6 +16,8 @@ from balsadb.server.telemetry.counters import ASKED_AS, UNKNOWN_COMMAND
 Fields: TypeAlias = list[tuple[str, str | int]]
 """The (name, value) lines of one INFO section, in output order."""
 
+LONG_READ_STATES: Final = ("running", "waiting")
+LONG_READ_OUTCOMES: Final = ("finished", "refused", "abandoned", "out_of_memory")
 COUNTED_TALLIES: Final = (
     "rejected_connections",
     "expired_keys",
@@ -29,6 +31,7 @@ COUNTED_TALLIES: Final = (
     "sync_full",
     "eventloop_cycles",
     "eventloop_duration_sum",
+    *(f"long_reads_{outcome}" for outcome in LONG_READ_OUTCOMES),
 )
 """The values of `NodeView.tallies` that only rise."""
 _DENIALS: Final = {b"auth": "auth", b"command": "cmd", b"key": "key", b"channel": "channel"}

@@ -2,6 +2,7 @@
 
 import {charts, colourOf, millis, rateOf, record} from "./charts.js";
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
+import {longReadsOf, memoryNotices, memoryOf, showMemory} from "./memory.js";
 import {notices, showShards} from "./shards.js";
 
 const SILENT_MS = 2000, STALE_MS = 3000, FRESH_MS = 3000, RECONNECT_MS = 10000, WINDOW_MIN = 100, RECENT_MS = 600000;
@@ -117,6 +118,7 @@ function others(status) {
     const figures = id === status.id ? null : figuresOf(status, id), found = [];
     if (figures?.unready && status.leader && !status.newcomers.includes(id)) found.push(["warn", `Node ${id} can't serve now: ${figures.unready}.`]);
     if (figures && figures.disk_state !== "ok") found.push(["warn", `The disk of node ${id} is ${figures.disk_state === "full" ? "full" : "filling up"}.`]);
+    if (figures) found.push(...memoryNotices(figures));
     return found;
   });
 }
@@ -127,7 +129,7 @@ function headline(status) {
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = [...faults(status), ...disks(status), ...certificates(status), ...others(status), ...backups(status), ...upgrade(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...disks(status), ...memoryNotices(status), ...certificates(status), ...others(status), ...backups(status), ...upgrade(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
   if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   // The members don't talk to a node outside the cluster, so their silence says nothing about them.
@@ -164,12 +166,12 @@ function nodes(status) {
     if (figures) {
       const rate = rateOf(status, member.id), behind = (index) => end - index - (self ? 0 : growth);
       const lag = self || member.lag === null ? behind(figures.durable_index) : member.lag;
-      lines.push(make("p", "load", make("b", "", rate === null ? "–" : count(Math.round(rate))), ` commands/s · ${count(figures.connections)} ${figures.connections === 1 ? "client" : "clients"} · ${bytes(figures.memory_bytes)}`),
+      lines.push(make("p", "load", make("b", "", rate === null ? "–" : count(Math.round(rate))), ` commands/s · ${count(figures.connections)} ${figures.connections === 1 ? "client" : "clients"} · ${memoryOf(figures)}`),
         ...[["on disk", "", figures.durable_index], ["committed", "commit", figures.commit_index], ["applied", "applied", figures.applied_index]]
           .map(([label, style, index]) => bar(label, style, index, behind(index), size)),
         make("p", "note", (lag > size / 10 ? `${count(lag)} entries behind. ` : "")
           + (figures.role === "leader" ? `Commit p50 ${millis(figures.commit_p50_us)} ms, p99 ${millis(figures.commit_p99_us)} ms.` : `Disk sync p99 ${millis(figures.sync_p99_us)} ms.`)
-          + (figures.version === status.version ? "" : ` Version ${figures.version}.`)));
+          + longReadsOf(figures) + (figures.version === status.version ? "" : ` Version ${figures.version}.`)));
     } else {
       if (member.matched_index !== null) {
         lines.push(bar("on disk", "", member.matched_index, member.lag, size),
@@ -219,7 +221,7 @@ function figures(status) {
     ["Waiting requests and entries", count(waiting)], ["Log on disk", bytes(status.log_bytes)],
     ["State on disk", bytes(status.state_bytes)], ["Free on disk", bytes(status.disk_free_bytes)],
     ["Left for data", bytes(status.disk_spare_bytes)],
-    ["Memory", bytes(status.memory_bytes)], ["Up for", span(status.uptime_ms)],
+    ["Up for", span(status.uptime_ms)],
   ];
   byId("figures-title").textContent = `This node (${status.id})`;
   byId("figures").replaceChildren(...rows.map(([name, value]) => make("tr", "", make("th", "", name), make("td", "number", value))));
@@ -236,7 +238,7 @@ function changes(status) {
 function show(status) {
   byId("about").textContent = `node ${status.id}` + (status.shards > 1 ? ` · shard ${status.shard}` : "") + (status.cluster_id ? ` · cluster ${status.cluster_id.slice(0, 8)}` : "") + ` · version ${status.version}`;
   document.title = `BalsaDB · node ${status.id} · ${status.role}`;
-  for (const part of [showShards, headline, nodes, doing, figures, changes]) part(status);
+  for (const part of [showShards, headline, nodes, doing, showMemory, figures, changes]) part(status);
   charts(status, status.members.filter((member) => reach(status, member).state !== "silent").map(({id}) => figuresOf(status, id)).filter(Boolean));
 }
 /** Say that the node of this page is silent, and where else to look. All that the page shows is old by now. */
