@@ -9,6 +9,7 @@ import pytest
 from balsadb.kv.apply import active_expiry, cold_keys, machine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.limits import Limits
+from balsadb.kv.state.steps import EXPIRY_WORK
 from balsadb.kv.store import expiry_index
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.entry import encode_entry
@@ -192,6 +193,7 @@ def expiring(rig: Rig, count: int, ttl_ms: int = 50) -> None:
 @pytest.mark.usefixtures("few_hints")
 def test_what_is_due_is_read_from_the_disk_before_the_entry_that_removes_it_runs(rig, monkeypatch):
     """Rule R5: hints and keys both; applying itself looks at the disk for nothing."""
+    rig.machine.scale_limits(Limits(step_work=3 * EXPIRY_WORK))
     expiring(rig, 9)
     rig.pass_time(1_000)
     rig.prompt_reads = False
@@ -205,6 +207,14 @@ def test_what_is_due_is_read_from_the_disk_before_the_entry_that_removes_it_runs
     assert looks == []
     assert rig.machine.next_deadline_ms is None
     assert rig.machine.read([b"DBSIZE"]) == 3
+
+
+def test_the_keys_of_a_large_step_of_expiry_are_read_before_it_runs(rig):
+    rig.machine.scale_limits(Limits(step_work=EXPIRY_WORK))
+    expiring(rig, 9)
+    rig.machine.apply_empty(rig.machine.applied_index + 1, rig.node.term, rig.machine.log_time_ms + 1_000)
+    wanted = rig.machine.cold.of_reads([[b"RAFT.STEP", b"EXPIRE", b"8"]])
+    assert wanted == [b"k%d" % number for number in range(1, 9)]
 
 
 def test_an_idle_leader_appends_one_clock_entry_when_a_key_is_due_and_no_more(rig):

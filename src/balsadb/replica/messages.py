@@ -52,6 +52,8 @@ class ApplyReport(Addressed, frozen=True, tag=17, kw_only=True):
     """How many bytes one request may add to the sender's disk; 0 if that is unknown."""
     disk_behind: bool = False
     """True if the sender's unapplied entries take so much of its disk that new writes should wait."""
+    is_idle: bool = False
+    """True if the sender has answered no client lately (`replica/writes/pacer.py`). 0.5.0 never says so."""
 
 
 ChannelCount: TypeAlias = tuple[

@@ -99,6 +99,9 @@ class Replica:
         self._checkpoints = checkpoints = Checkpoints(node, machine, options, log_bytes)
         self._disk = DiskPace(options)
         self._applying = ApplyBatching()
+        self.gate = gate = ApplyGate(node, machine, boot)
+        checksums = Checksums(machine.applied_index, machine.checksum)
+        reports = Reports(node, machine, boot, gate, checksums, queues.levels.by_node)
         self._own_entries = OwnEntries(
             node,
             machine,
@@ -106,13 +109,11 @@ class Replica:
             queues.proposals,
             membership,
             queues.levels,
+            reports,
             fresh_cluster_id,
             options.cluster_settings,
         )
         self._evictor = Evictor(node, machine, self._own_entries, queues.proposals, self._deadlines, options)
-        self.gate = gate = ApplyGate(node, machine, boot)
-        checksums = Checksums(machine.applied_index, machine.checksum)
-        reports = Reports(node, machine, boot, gate, checksums, queues.levels.by_node)
         self.repair = repair = Repair(node, machine, options, gate, checksums, checkpoints, reports)
         self._room = room = Room(node, machine, reports)
         self._status = status = MachineStatus(machine, gate, node.commit_index)

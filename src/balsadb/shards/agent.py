@@ -63,4 +63,4 @@ class Agent:
             self._parent.lead(shards.map, now_ms)
             self._gossip.lead(shards.map, now_ms)
         is_busy = shards.holds_others or self.is_prepared or not replica.queues.shards.is_idle()
-        return BUSY_SECONDS if is_busy or shards.map.sweeps else IDLE_SECONDS
+        return BUSY_SECONDS if is_busy else IDLE_SECONDS

@@ -1,4 +1,4 @@
-"""A leader's part: it keeps the newcomers as learners, aborts a split that takes too long, and sweeps."""
+"""A leader's part: it keeps the newcomers as learners, and aborts a split that takes too long."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from balsadb.kv.protocol.shard_map import Newcomer, ShardMap, Sweep, is_address
+from balsadb.kv.protocol.shard_map import Newcomer, ShardMap, is_address
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.types import Configuration, EntryKind, Member
 from balsadb.replica.replica import Replica
@@ -16,8 +16,6 @@ FENCE_MS_MAX: Final = 2_500
 """How long a leader waits for the newcomers. It is half of a request's default timeout."""
 FAREWELL_SHARE: Final = 0.4
 """Former newcomers stay learners for this part of that, so that they learn of the decision from the log."""
-SWEEP_PAUSE_MS: Final = 10
-"""The pause between two batches of a sweep, which leaves clients most of the time."""
 
 
 class Parent:
@@ -28,9 +26,6 @@ class Parent:
         self._replica = replica
         self._surroundings = surroundings
         self._proposer = Proposer(replica, surroundings)
-        self._sweeper = Proposer(replica, surroundings)
-        self._sweeps: tuple[tuple[Sweep, ...], int] = (), 0
-        """The state of the sweeps, and since when."""
         self._fence = 0, 0
         """The index of the latest fence, and when this leader first saw it."""
         self._leaving: tuple[set[int], int] = set(), 0
@@ -48,7 +43,6 @@ class Parent:
         voters.sort(key=lambda member: is_routed and member.id != self._replica.view.id)
         servers = tuple([one.client_address for one in voters if is_address(one.client_address)])
         has_new_master = is_routed and servers[:1] != shards.itself.servers[:1]
-        self._sweep(shards.sweeps, now_ms)
         if fence is not None and now_ms >= self._fence[1] + self._fence_ms:
             self._proposer.propose(b"ABORT", b"%d" % fence.index)
         elif unfit := [one for one in shards.newcomers if _is_unfit(one, configuration)]:
@@ -57,12 +51,6 @@ class Parent:
             self._proposer.propose(b"SERVERS", *[server.encode() for server in servers])
         elif configuration == self._replica.view.latest_configuration and not configuration.outgoing:
             self._adjust_learners(shards, configuration, now_ms)
-
-    def _sweep(self, sweeps: tuple[Sweep, ...], now_ms: int) -> None:
-        if sweeps != self._sweeps[0]:
-            self._sweeps = sweeps, now_ms
-        if sweeps and now_ms >= self._sweeps[1] + SWEEP_PAUSE_MS:
-            self._sweeper.propose(b"SWEEP")
 
     def _adjust_learners(self, shards: ShardMap, old: Configuration, now_ms: int) -> None:
         coming = [one for one in shards.newcomers if one.id not in old.learners]

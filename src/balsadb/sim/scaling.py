@@ -12,11 +12,13 @@ from balsadb.replica.limits import ReplicaOptions
 
 
 def draw_limits(rng: random.Random) -> Limits:
-    """Return tiny limits on an entry's bytes and work (rule S5).
+    """Return tiny limits on an entry's bytes and work, and on a step of background work (rule S5).
 
     Entries then often end early, and their origin must propose the remaining commands again.
     """
-    return Limits(entry_bytes=rng.choice((15, 60, 400)), entry_work=rng.choice((1, 1_000)), measured_keys=2)
+    entry_bytes = rng.choice((15, 60, 400))
+    work = rng.choice((1, 1_000))
+    return Limits(entry_bytes=entry_bytes, entry_work=work, measured_keys=2, step_work=work)
 
 
 def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) -> ReplicaOptions:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from balsadb.kv.apply import active_expiry, cold_keys
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
 from kv.conftest import Fed, at_level, plain, words
@@ -33,6 +33,13 @@ class Timed(Fed):
         """Apply a CLOCK entry."""
         self.time_ms += later_ms
         self.machine.apply_empty(self.machine.applied_index + 1, 1, self.time_ms)
+
+    def expire_more(self) -> None:
+        """Apply what a leader proposes while expired keys are left."""
+        if self.machine.features.work_steps:
+            self.do("RAFT.STEP EXPIRE 1")
+        else:
+            self.clock()
 
     def restart(self, cache_bytes: int = 1_000_000) -> None:
         """Go on from what is on the disk, everything being there."""
@@ -239,7 +246,9 @@ def few_per_entry(monkeypatch):
 
 
 @pytest.mark.usefixtures("few_per_entry")
-def test_more_than_an_entry_removes_reads_as_absent_at_once_and_goes_with_the_next_ones(timed):
+@pytest.mark.parametrize("level", [TRANSPARENT, NEWEST])
+def test_more_than_an_entry_removes_reads_as_absent_at_once_and_goes_with_the_next_ones(level):
+    timed = Timed(level)
     timed.batch(*[f"SET k{number} v PX 10" for number in range(8)])
     timed.do("SET stays v PX 11")
     timed.clock(10)
@@ -251,8 +260,8 @@ def test_more_than_an_entry_removes_reads_as_absent_at_once_and_goes_with_the_ne
     assert timed.read("DBSIZE") == 6
     assert timed.machine.next_deadline_ms <= timed.time_ms
     assert timed.batch("SET k7 new NX", "EXEC 2", "GET k6", "APPEND k6 x") == ["+OK", [None, 1]]
-    timed.clock()
-    timed.clock()
+    timed.expire_more()
+    timed.expire_more()
     assert timed.read("DBSIZE") == 3
     assert timed.machine.next_deadline_ms == timed.time_ms + 1
     assert timed.read("MGET k6 k7 stays") == [b"x", b"new", b"v"]
@@ -265,7 +274,7 @@ def test_a_restart_keeps_what_is_due_when(timed, cache_bytes):
     timed.clock(14)
     timed.restart(cache_bytes)
     assert [timed.read(f"EXISTS k{number}") for number in range(8)] == [0] * 5 + [1] * 3
-    timed.clock()
+    timed.expire_more()
     assert timed.read("DBSIZE") == 3
     assert timed.machine.next_deadline_ms == timed.time_ms + 1
     timed.clock(100)

@@ -143,7 +143,7 @@ def test_expiry_that_raises_can_be_skipped_and_due_keys_stay_absent(monkeypatch)
     assert log.run("GET lock", skips=(EXPIRY,)) == [None]
     for _ in range(EXPIRY_PAUSE_MS // 1_000 - 1):
         assert log.run("GET lock") == [None]
-    assert log.fail("GET lock").position == EXPIRY
+    assert log.fail("GET lock", "RAFT.STEP EXPIRE 1").position == 1  # the key is now part of a backlog
 
 
 def test_a_read_that_raises_is_an_error_reply_on_its_node_alone():

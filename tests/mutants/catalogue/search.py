@@ -10,8 +10,8 @@ SEARCH_BUGS = (
         "X1",
         _TESTS + "test_an_index_follows_every_kind_of_change",
         (
-            "kv.apply.expiring_keys:ExpiringKeys.expire",
-            "update_indexes(self._space)",
+            "kv.apply.expiring_keys:ExpiringKeys.advance",
+            "step.work += update_indexes(self._space)",
             "self._space.databases.take_stale()",
         ),
     ),

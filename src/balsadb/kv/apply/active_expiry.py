@@ -4,7 +4,8 @@ No replica removes anything because of its own clock. Every entry carries log ti
 after an expiry time removes what has expired before its own commands run. So every replica, even one that
 started from a checkpoint or a snapshot, removes the same things at the same entry. One entry removes at most
 `EXPIRED_PER_ENTRY_MAX` items and leaves the rest to later entries. While no client writes, the leader appends
-CLOCK entries, which only advance log time, until nothing expired remains.
+CLOCK entries, which only advance log time, until nothing expired remains. From feature level 6 on, the keys
+that exceed one step of work are left to a background job instead (`kv.apply.background`).
 
 Because removal can lag, each part of the state with expiry times (keys, sessions) must treat an expired item
 as absent even before its removal, and must remove items in an order that depends only on the replicated

@@ -16,6 +16,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
+from balsadb.kv.apply.background import EXPIRING, STEP
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.commands.key_scans import place
 from balsadb.kv.commands.needs import Need
@@ -26,8 +27,10 @@ from balsadb.kv.protocol.batch_types import Batch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.steps import EXPIRY_WORK
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.expiry_index import split_expiry_entry
@@ -143,8 +146,20 @@ class ColdKeys:
         next_ms = store.deadlines.next_ms
         if next_ms is None or next_ms > time_ms:
             return []
-        due = store.deadlines.known_due(time_ms, entries * EXPIRED_PER_ENTRY_MAX)
-        return [name for entry in due for name in split_expiry_entry(entry)[1] if not store.has_header(name)]
+        most = EXPIRED_PER_ENTRY_MAX
+        if self._space.features.work_steps:
+            most = min(most, _keys_per_step(self._space))
+        return _cold_due_names(self._space, time_ms, entries * most)
+
+
+def _keys_per_step(space: Keyspace) -> int:
+    return space.limits.step_work // EXPIRY_WORK + 1
+
+
+def _cold_due_names(space: Keyspace, time_ms: int, count: int) -> list[bytes]:
+    store = space.store
+    due = store.deadlines.known_due(time_ms, count)
+    return [name for entry in due for name in split_expiry_entry(entry)[1] if not store.has_header(name)]
 
 
 def cold_names(
@@ -186,6 +201,9 @@ def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[l
         if is_plain or store.has_header(name := space.name(argv[1])):
             return [], _HEADER
         return [name], _HEADER
+    if len(argv) == 3 and argv[0] == STEP and argv[1] == EXPIRING.name:
+        steps = 2 * max(1, integer(argv[2]) or 0)  # another step may run before this one
+        return _cold_due_names(space, space.log_time_ms, steps * _keys_per_step(space)), _HEADER
     names = [space.name(key) for key in islice(_keys(argv, is_plain), EXAMINED_MAX)]
     need = _need(argv) if names else _HEADER
     if need is _VALUE:

@@ -15,29 +15,32 @@ from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.search.upkeep import measure_indexes, update_indexes
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.observations import GONE
+from balsadb.kv.state.steps import Step
 from balsadb.kv.store.key_encoding import generation_of, is_key, keys_of
 
 MEASURE: Final = b"RAFT.MEASURE"
 EVICT: Final = b"RAFT.EVICT"
 MEASURED_BYTES_MAX: Final = 4 * 1024 * 1024
-"""One RAFT.MEASURE ends after keys of this total size, since their values may have to be read from disk."""
+"""Below feature level 6, one RAFT.MEASURE ends after keys of this total size."""
+_EVICTION_WORK: Final = 2
+"""Evicting a key, without its indexes. It is set low, because writers wait for each step's round trip."""
 
 
-def measure(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run RAFT.MEASURE, which adds the next uncounted keys to their databases' counts (`kv.store.usage`)."""
+def measure(space: Keyspace, step: Step) -> None:
+    """Add the next uncounted keys to their databases' counts (`kv.store.usage`)."""
     unmeasured = space.databases.unmeasured
     if space.features.key_sizes and unmeasured is not None:
-        space.databases.unmeasured = _count_from(space, unmeasured)
+        space.databases.unmeasured = _count_from(space, unmeasured, step)
         if space.databases.unmeasured is None and space.databases.counts_bytes:
             measure_indexes(space)
         space.select(space.database)  # whether SET must read the old record may have changed
         space.check_memory()
-    return OK
 
 
-def _count_from(space: Keyspace, unmeasured: bytes) -> bytes | None:
+def _count_from(space: Keyspace, unmeasured: bytes, step: Step) -> bytes | None:
     """Count some keys from a storage key on; return the first that is left, if any."""
-    databases, keys, room = space.databases, space.limits.measured_keys, MEASURED_BYTES_MAX
+    databases = space.databases
+    keys = space.limits.measured_keys
     for generation in sorted(databases.generations):
         number = databases.generations.index(generation)
         first, end = keys_of(generation)
@@ -48,19 +51,20 @@ def _count_from(space: Keyspace, unmeasured: bytes) -> bytes | None:
             for name, deadline_ms in found:
                 if name >= end:
                     break
-                if not keys or room <= 0:
+                if step.ends_scan(keys, MEASURED_BYTES_MAX):
                     return name
                 size = space.bytes_of(name) if databases.counts_bytes else 0
                 databases.count_bytes(number, size)
                 databases.count_volatile(number, int(deadline_ms > 0))
-                keys, room = keys - 1, room - size
+                step.visit(size)
     return None
 
 
 def raise_level_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run RAFT.LEVEL, and begin to count the keys that have a TTL. A small state is done at once."""
     raise_level(space, argv)
-    return measure(space, argv)
+    measure(space, Step(space.features))
+    return OK
 
 
 def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -72,13 +76,13 @@ def configure_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
         space.settle_ttls()
     space.databases.set_limited(limited)
     space.select(space.database)
-    measure(space, argv)
+    measure(space, Step(space.features))
     space.check_memory()
     return reply
 
 
 def evict(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run `RAFT.EVICT index name [name ...]`: evict these storage keys in turn, as far as necessary.
+    """Run `RAFT.EVICT index name [name ...]`: evict these storage keys in turn, as needed, for one step.
 
     A key that has changed after the log index at which the leader chose it is spared, unless all have.
     """
@@ -89,7 +93,10 @@ def evict(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
     memory, databases, count = space.state.settings.memory, space.databases, 0
+    step = Step(space.features)
     for name in names:
+        if step.is_over:
+            break
         if not is_key(name):
             continue
         number = databases.find(generation_of(name))
@@ -108,7 +115,8 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
                 space.select(number)
             space.remove(name, cell.stored())
             if databases.stale is not None:
-                update_indexes(space)
+                step.work += update_indexes(space)
+            step.work += _EVICTION_WORK
             count += 1
             if space.state.events and not space.state.shards.hides(number, space.key(name)):
                 space.notify(EVICTED, b"evicted", space.key(name))
@@ -117,4 +125,6 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
             space.observed.wrote(name, GONE if cell is None else cell.deadline_ms)
     space.select(0)
     space.observed.evicted += count
+    if count:
+        space.state.step_costs.eviction = step.work // count
     return count

@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
+import sys
+
 from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
 from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.search.upkeep import update_indexes
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.steps import EXPIRY_WORK, FIELD_WORK, Step
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record, deadline_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
+
+
+def expire_backlog(space: Keyspace, step: Step) -> None:
+    """Remove expired keys and fields that earlier entries have left."""
+    if not space.state.shards.holds_others:
+        selected = space.database
+        ExpiringKeys(space.store, space).advance(step, space.log_time_ms, sys.maxsize)
+        space.select(selected)
+        space.check_memory()
 
 
 class ExpiringKeys:
@@ -30,21 +42,43 @@ class ExpiringKeys:
 
         The limit counts index entries and not removed keys, because an index entry costs a lookup even if its
         key turns out not to have expired.
+
+        From feature level 6 on this is one step. What it leaves is a backlog, which the leader works off at
+        its own pace (`expire_backlog`), so that the clients' entries don't each wait for a step.
         """
         store = self._store
         next_ms = store.deadlines.next_ms
         if next_ms is None or next_ms > now_ms or self._space.state.shards.holds_others:
             return 0
+        step = Step(self._space.features)
+        if self._space.features.work_steps:
+            has_backlog = store.deadlines.due(self._space.log_time_ms, 1)  # the time of the previous entry
+            return 0 if has_backlog else self.advance(step, now_ms, limit)
         due = store.deadlines.due(now_ms, limit)
         for entry in due:
-            deadline, names = split_expiry_entry(entry)
-            for name in names:
-                self._look(name, deadline, now_ms)
-            store.set_expiry_entry(entry, False)
+            self._process(entry, now_ms, step)
         update_indexes(self._space)
         return len(due)
 
-    def _look(self, name: bytes, deadline_ms: int, now_ms: int) -> None:
+    def advance(self, step: Step, now_ms: int, limit: int) -> int:
+        """Process up to `limit` due entries of the expiry index within a step, and return how many."""
+        count = 0
+        while count < limit and not step.is_over and (due := self._store.deadlines.due(now_ms, 1)):
+            self._process(due[0], now_ms, step)
+            if self._space.databases.stale is not None:
+                step.work += update_indexes(self._space)
+            count += 1
+        return count
+
+    def _process(self, entry: bytes, now_ms: int, step: Step) -> None:
+        self._store.set_expiry_entry(entry, False)  # first, since a hash may need the same entry again
+        self._space.meter.add(1)
+        step.work += EXPIRY_WORK
+        deadline, names = split_expiry_entry(entry)
+        for name in names:
+            self._look(name, deadline, now_ms, step)
+
+    def _look(self, name: bytes, deadline_ms: int, now_ms: int, step: Step) -> None:
         """Expire the key or hash fields that a due expiry index entry names, in any database."""
         space, cell = self._space, self._store.peek(name)
         database = None if cell is None else space.databases.find(generation_of(name))
@@ -56,7 +90,7 @@ class ExpiringKeys:
             elif not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(
                 header[VALUE], Collection
             ):
-                self._look_at_fields(name, now_ms)
+                self._look_at_fields(name, now_ms, step)
             space.select(0)
 
     def _expire_key(self, name: bytes, record: Record, deadline_ms: int, now_ms: int) -> bool:
@@ -72,20 +106,21 @@ class ExpiringKeys:
             self._store.set_expiry_entry(make_expiry_entry(own_ms, name), True)
         return False
 
-    def _look_at_fields(self, name: bytes, now_ms: int) -> None:
+    def _look_at_fields(self, name: bytes, now_ms: int, step: Step) -> None:
         value = self._store.value(name)
         if isinstance(value, Collection) and has_deadlines(value):
             next_ms = Hash(self._space, value).next_deadline
             if next_ms > now_ms:
                 self._store.set_expiry_entry(make_expiry_entry(next_ms, name), True)
             elif next_ms:
-                self._expire_fields(name, now_ms)
+                self._expire_fields(name, now_ms, step)
 
-    def _expire_fields(self, name: bytes, now_ms: int) -> None:
+    def _expire_fields(self, name: bytes, now_ms: int, step: Step) -> None:
         space = self._space
         collection = space.own_stored(name)
         fields = collection.count
         then = Hash(space, collection).take_due(now_ms, FIELDS_EXPIRED_MAX)
+        step.work += FIELD_WORK * (fields - collection.count)
         if collection.count < fields:
             space.notify(HASH, b"hexpired", space.key(name))
         record = self._store.get(name)
@@ -93,4 +128,5 @@ class ExpiringKeys:
             space.remove(name, record)
             space.notify(GENERIC, b"del", space.key(name))
         elif then:
-            self._store.set_expiry_entry(make_expiry_entry(max(then, now_ms + 1), name), True)
+            next_ms = then if space.features.work_steps else max(then, now_ms + 1)
+            self._store.set_expiry_entry(make_expiry_entry(next_ms, name), True)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final, TypeAlias
 
 from balsadb.kv.apply import eviction, splitting
+from balsadb.kv.apply.background import INDEXING, MEASURING, STEP, run_step
 from balsadb.kv.commands import acl, scripting
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.databases import select
@@ -38,7 +39,7 @@ from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
-from balsadb.kv.search.upkeep import BACKFILL, run_backfill
+from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.parts import ABANDON, PART
 
@@ -112,8 +113,9 @@ LOGGED[PART] = _of_nodes(add_part), 1, 3
 LOGGED[ABANDON] = _of_nodes(abandon_parts), 3, 3
 LOGGED[SAY_AHEAD] = _of_nodes(say_ahead), 2, 2
 LOGGED[SAY_FULL] = _of_nodes(say_full), 2, 2
-LOGGED[eviction.MEASURE] = _of_nodes(eviction.measure), 1, 1
-LOGGED[BACKFILL] = _of_nodes(run_backfill), 1, 1
+LOGGED[eviction.MEASURE] = _of_nodes(lambda space, argv: MEASURING.run_legacy(space)), 1, 1
+LOGGED[BACKFILL] = _of_nodes(lambda space, argv: INDEXING.run_legacy(space)), 1, 1
+LOGGED[STEP] = _of_nodes(run_step), 3, 3
 LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
 READS[BARRIER] = _of_nodes(lambda space, argv: OK), 1, 1
 LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT

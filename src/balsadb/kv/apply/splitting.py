@@ -26,7 +26,7 @@ import msgspec
 from msgspec.structs import replace
 
 from balsadb.kv.apply.acl import decode_users
-from balsadb.kv.apply.sweeping import sweep
+from balsadb.kv.apply.background import SWEEPING
 from balsadb.kv.commands import acl
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.crossing import changes_catalog, end_catalog_change, set_map
@@ -321,7 +321,7 @@ _ACTIONS: Final[dict[bytes, tuple[Callable[[Keyspace, ShardMap, list[bytes]], Re
     b"FENCE": (_fence, 2, 1 + DATABASES),
     b"SPREAD": (_spread, 3, 3),
     b"REFER": (_refer, 2, 2),
-    b"SWEEP": (sweep, 0, 0),
+    b"SWEEP": (lambda space, shards, words: SWEEPING.run_legacy(space), 0, 0),
     b"DIVIDE": (_divide, 0, 0),
     b"PREPARED": (_prepared, 2, 2),
     b"ABORT": (_abort, 1, 1),

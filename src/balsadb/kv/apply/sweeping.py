@@ -6,38 +6,38 @@ from msgspec.structs import replace
 
 from balsadb.kv.apply.eviction import MEASURED_BYTES_MAX
 from balsadb.kv.commands.crossing import set_map
-from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.protocol.shard_map import ShardMap, Sweep
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.memory_limits import LIMIT, of_database
+from balsadb.kv.state.steps import REMOVAL_WORK, Step
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import keys_of
 
 SWEPT_PER_MEASURED = 4
-"""One batch visits this many times the keys of a RAFT.MEASURE."""
+"""One step visits at most this many times the keys of a RAFT.MEASURE."""
 
 
-def sweep(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
-    """Run `RAFT.SHARD SWEEP`: visit the next keys of a database, and delete those of other shards."""
+def sweep(space: Keyspace, step: Step) -> None:
+    """Visit the next keys of a database, and delete those of other shards."""
+    shards = space.state.shards.map
     if not shards.sweeps:
-        return OK
+        return
     current, selected = shards.sweeps[0], space.database
     space.select(current.database)
-    then = _delete_from(space, space.name(current.start))
+    then = _delete_from(space, space.name(current.start), step)
     rest = () if then is None else (replace(current, start=space.key(then)),)
     space.check_memory()
     if then is None:
         _share_limit(space, shards, current)
     space.select(selected)
     set_map(space, replace(shards, sweeps=rest + shards.sweeps[1:]))
-    return OK
 
 
-def _delete_from(space: Keyspace, first: bytes) -> bytes | None:
+def _delete_from(space: Keyspace, first: bytes, step: Step) -> bytes | None:
     """Delete some hidden keys from a storage key on; return the first that was not visited, if any."""
     shards, end = space.state.shards, keys_of(space.generation)[1]
-    keys, room = SWEPT_PER_MEASURED * space.limits.measured_keys, MEASURED_BYTES_MAX
+    keys = space.limits.measured_keys
     start: bytes | None = first
     while start is not None and start < end:
         # Where a slice ends differs between replicas, so only the keys themselves may decide anything.
@@ -45,12 +45,14 @@ def _delete_from(space: Keyspace, first: bytes) -> bytes | None:
         for name, _ in found:
             if name >= end:
                 return None
-            if not keys or room <= 0:
+            if step.ends_scan(SWEPT_PER_MEASURED * keys, MEASURED_BYTES_MAX):
                 return name
-            keys -= 1
+            size = 0
             if shards.hides(space.database, space.key(name)) and (cell := space.records.peek(name)):
-                room -= space.bytes_of(name)
+                size = space.bytes_of(name)
                 space.remove(name, cell.stored())
+                step.work += REMOVAL_WORK
+            step.visit(size)
     return None
 
 

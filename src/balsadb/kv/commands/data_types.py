@@ -133,7 +133,7 @@ class _Hash(DataType):
         for field, value in content.pairs:
             date_ms = content.deadlines.get(field)
             found.put(field, value, 0 if date_ms is None else max(1, date_ms + space.state.ahead_ms))
-        space.schedule_field_expiry(key, found.next_deadline)
+        space.schedule_field_expiry(key, found.next_deadline, len(content.deadlines))
 
     def release(self, meter: WorkMeter, content: Content) -> None:
         assert isinstance(content, Fields)

@@ -159,7 +159,7 @@ def hgetex(space: Keyspace, argv: list[bytes]) -> Reply:
     for at, value in enumerate(values):
         if value is not None:
             found.put(fields[at], value, deadline)
-    space.schedule_field_expiry(argv[1], deadline)
+    space.schedule_field_expiry(argv[1], deadline, len(fields))
     space.notify(events.HASH, b"hexpire" if deadline else b"hpersist", argv[1])
     return replies
 
@@ -197,7 +197,7 @@ def hsetex(space: Keyspace, argv: list[bytes]) -> Reply:
         space.notify(events.HASH, b"hdel", argv[1])
         space.settle(argv[1], collection)
     elif deadline:
-        space.schedule_field_expiry(argv[1], deadline)
+        space.schedule_field_expiry(argv[1], deadline, len(words) // 2)
         space.notify(events.HASH, b"hexpire", argv[1])
     return 1
 

@@ -26,6 +26,7 @@ from balsadb.kv.search.results import Search
 from balsadb.kv.search.schema import parse_schema, with_fields
 from balsadb.kv.search.upkeep import backfill, keys_from, stored_document, update_indexes
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.steps import Step
 
 _search = Family("search", level=TRANSPARENT)
 
@@ -33,6 +34,8 @@ _EXISTS: Final = ErrorReply(b"ERR Index already exists")
 _ALIAS_EXISTS: Final = ErrorReply(b"ERR Alias already exists")
 _NO_ALIAS: Final = ErrorReply(b"ERR Alias does not exist")
 _IS_SPREAD: Final = ErrorReply(b"ERR a database that is spread over shards can't have a search index")
+_FIRST_STEP_SIZE: Final = 4
+"""So that an index of a few dozen short documents is finished when its command returns."""
 _FIELDS: Final = "field [AS name] TEXT | TAG | NUMERIC | GEO | VECTOR"
 
 
@@ -66,7 +69,7 @@ def _change(space: Keyspace, old: Definition | None, new: Definition | None) -> 
             space.state.search_cache.forget_index(old.id)
         if new is not None:
             indexes[at] = replace(new, id=create_index(space, new.schema))
-            backfill(space, indexes[at])
+            backfill(space, indexes[at], Step(space.features, _FIRST_STEP_SIZE))
     catalog.store(space, indexes)
 
 

@@ -150,6 +150,8 @@ class Features:
         """Scripts and ACL DRYRUN know that RAFT FINISH needs a permission. Nodes check it at every level."""
         self.cbor_documents = level >= LENIENT
         """RESTORE accepts the JSON documents of Redis 8.8 and later, which are in CBOR."""
+        self.work_steps = level >= LENIENT
+        """A step of background work ends by its work (`kv.state.steps`). Before, by a count of keys."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

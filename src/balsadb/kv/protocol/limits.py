@@ -34,6 +34,8 @@ LOOKED_BYTES: Final = 512
 EXPIRED_PER_ENTRY_MAX: Final = 1_000
 """The most expired keys and sessions that one log entry deletes. Later entries delete the rest (rule S5)."""
 
+STEP_WORK: Final = 2_560
+"""The work after which a step of background work ends (`kv.state.steps`)."""
 FIELDS_EXPIRED_MAX: Final = 32
 """The most expired fields of one hash that active expiry deletes at a time."""
 
@@ -102,7 +104,8 @@ class Limits:
     digest_records: int = 16_384
     """RAFT DIGEST of a state with more records than this is computed in the background (rule S8)."""
     measured_keys: int = 256
-    """The keys that one RAFT.MEASURE counts (`kv.apply.eviction`)."""
+    """The most keys that a scan visits in one step of background work (`kv.state.steps`)."""
+    step_work: int = STEP_WORK
 
 
 CURRENT: Final = Limits()

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.search.catalog import Definition, definitions
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import Schema
 from balsadb.kv.search.terms import row_of
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.steps import ELEMENT_WORK, Step
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import generation_of, keys_of
@@ -18,8 +18,12 @@ from balsadb.kv.store.pages import UNFINISHED_INDEX, Collection
 
 BACKFILL: Final = b"RAFT.INDEX"
 _BACKFILL_BYTES_MAX: Final = 1024 * 1024
-"""One step of a backfill ends after documents of this total size."""
+"""Below feature level 6, one step of a backfill ends after documents of this total size."""
+_FIRST_SLICE_KEYS: Final = 16
 _SLICE_KEYS: Final = 256
+"""Slices grow up to this size, since a step may need only a few keys."""
+_PARSED_BYTES: Final = 32
+"""Parsing this many bytes of a document is one unit of a step's work."""
 
 
 def stored_document(space: RecordSpace, key: bytes, schema: Schema) -> Collection | None:
@@ -33,8 +37,12 @@ def stored_document(space: RecordSpace, key: bytes, schema: Schema) -> Collectio
     return value
 
 
-def update_indexes(space: Keyspace) -> None:
-    """Index the keys that have changed. This can't fail, so its writes are charged without a check."""
+def update_indexes(space: Keyspace) -> int:
+    """Index the keys that have changed, and return the work (`kv.state.steps`).
+
+    This can't fail, so its writes are charged without a check.
+    """
+    total = 0
     selected = space.database
     for name in space.databases.take_stale():
         database = space.databases.find(generation_of(name))
@@ -47,12 +55,17 @@ def update_indexes(space: Keyspace) -> None:
             if key.startswith(definition.schema.prefixes):
                 index = Index(space, definition)
                 if index.unindexed is None or key < index.unindexed:
-                    _index_key(space, index, definition.schema, key)
+                    size, work = _index_key(space, index, definition.schema, key)
+                    total += work
+                    if size:  # removing a document can take more than adding it
+                        space.state.step_costs.written += work + work // 4
     space.select(selected)
+    return total
 
 
-def _index_key(space: Keyspace, index: Index, schema: Schema, key: bytes) -> int:
-    """Bring a key's row up to date, and return the size of the document."""
+def _index_key(space: Keyspace, index: Index, schema: Schema, key: bytes) -> tuple[int, int]:
+    """Bring a key's row up to date, and return the size of the document and the work."""
+    before = _work_so_far(space)
     space.meter.add(8)
     value = stored_document(space, key, schema)
     was_document, old = index.lookup(key)
@@ -61,12 +74,18 @@ def _index_key(space: Keyspace, index: Index, schema: Schema, key: bytes) -> int
         vectors = sum(len(data) for data in row.vectors.values() if isinstance(data, bytes))
         space.spent += 2 * (len(key) + sum(map(len, row.terms)) + len(row.words)) + vectors
     index.update(key, (was_document, old), row, value is not None)
-    return 0 if value is None else len(value)
+    size = 0 if value is None else len(value)
+    return size, _work_so_far(space) - before + size // _PARSED_BYTES
+
+
+def _work_so_far(space: Keyspace) -> int:
+    return space.looked + ELEMENT_WORK * space.elements
 
 
 def keys_from(space: RecordSpace, schema: Schema, first: bytes) -> Iterator[bytes]:
     """Yield the stored keys with any of an index's prefixes in order, from `first` on."""
     end, last = keys_of(space.generation)[1], None
+    count = _FIRST_SLICE_KEYS
     for prefix in sorted(schema.prefixes):
         if last is not None and prefix.startswith(last):
             continue
@@ -74,7 +93,8 @@ def keys_from(space: RecordSpace, schema: Schema, first: bytes) -> Iterator[byte
         start: bytes | None = space.name(max(first, prefix))
         while start is not None:
             # Where a slice ends differs between replicas, so only the keys themselves may decide anything.
-            found, start = space.records.slice(start, _SLICE_KEYS)
+            found, start = space.records.slice(start, count)
+            count = min(2 * count, _SLICE_KEYS)
             space.meter.add(1)
             for name, _ in found:
                 if name >= end or not (key := space.key(name)).startswith(prefix):
@@ -84,30 +104,31 @@ def keys_from(space: RecordSpace, schema: Schema, first: bytes) -> Iterator[byte
                 yield key
 
 
-def backfill(space: Keyspace, definition: Definition) -> None:
+def backfill(space: Keyspace, definition: Definition, step: Step) -> None:
     """Index the next keys that an index has not seen."""
-    index, keys, room = Index(space, definition), space.limits.measured_keys, _BACKFILL_BYTES_MAX
+    index = Index(space, definition)
     looked_max = space.looked + space.limits.entry_work
     for key in keys_from(space, definition.schema, index.unindexed or b""):
-        if not keys or room <= 0 or space.looked > looked_max:
+        is_over = step.ends_scan(space.limits.measured_keys, _BACKFILL_BYTES_MAX)
+        if is_over or space.looked > looked_max:
             index.advance(key)
             return
-        keys, room = keys - 1, room - _index_key(space, index, definition.schema, key)
+        size, work = _index_key(space, index, definition.schema, key)
+        step.visit(size)
+        step.work += work
     index.advance(None)
 
 
-def run_backfill(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run RAFT.INDEX, which the leader proposes while any index is unfinished."""
+def backfill_next(space: Keyspace, step: Step) -> None:
+    """Go on with the first index that is unfinished."""
     selected = space.database
     for database in range(DATABASES):
         if space.databases.count_of(database, UNFINISHED_INDEX):
             space.select(database)
-            backfill(
-                space, next(one for one in definitions(space) if Index(space, one).unindexed is not None)
-            )
+            unfinished = next(one for one in definitions(space) if Index(space, one).unindexed is not None)
+            backfill(space, unfinished, step)
             break
     space.select(selected)
-    return OK
 
 
 def measure_indexes(space: Keyspace) -> None:

@@ -30,6 +30,7 @@ from balsadb.kv.state.observations import Observations
 from balsadb.kv.state.rng import Rng
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.size_ledger import SizeLedger
+from balsadb.kv.state.steps import EXPIRY_WORK, FIELD_WORK
 from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
@@ -432,12 +433,15 @@ class Keyspace(RecordSpace):
             self.schedule_field_expiry(key, Hash(self, value).next_deadline)
         return None
 
-    def schedule_field_expiry(self, key: bytes, deadline_ms: int) -> None:
-        """Add a hash to the expiry index, so that its fields are checked for expiry at `deadline_ms`."""
+    def schedule_field_expiry(self, key: bytes, deadline_ms: int, fields: int = 1) -> None:
+        """Add a hash to the expiry index, so that up to `fields` more fields expire from `deadline_ms` on."""
         if deadline_ms:
+            self.state.step_costs.written += EXPIRY_WORK + FIELD_WORK * fields
             self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
 
     def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
+        if deadline_ms and deadline_ms != former_ms:
+            self.state.step_costs.written += EXPIRY_WORK
         if 0 < former_ms < deadline_ms and self.features.lazy_expiry_index:
             # Extending a TTL is common, so save a write: the old expiry index entry stays, and is moved to
             # the new expiry time when it comes due.

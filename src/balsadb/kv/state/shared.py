@@ -15,6 +15,7 @@ from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.state.search_cache import SearchCache
 from balsadb.kv.state.sessions import Sessions
+from balsadb.kv.state.steps import StepCosts
 from balsadb.kv.state.user import UsersView
 
 
@@ -50,6 +51,7 @@ class SharedState:
     """The change feed. Not replicated."""
     cursors: Cursors = field(default_factory=Cursors)
     """The SCAN cursors that this node has issued. Not replicated."""
+    step_costs: StepCosts = field(default_factory=StepCosts)
     search_cache: SearchCache = field(default_factory=SearchCache)
     budget: MemoryBudget = field(default_factory=MemoryBudget)
     """Not replicated, so only reads outside the log may consult it."""

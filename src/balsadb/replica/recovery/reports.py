@@ -20,6 +20,8 @@ SILENT_TICKS: Final = 100
 
 Counting ticks instead of time keeps a pause of this process from making its peers look silent (rule B3).
 """
+LAGGING_ENTRIES: Final = 8
+"""A node with more unapplied entries than this is not idle, so that background work lets it catch up."""
 
 
 class Reports:
@@ -54,6 +56,8 @@ class Reports:
         """The tick at which each peer's newest report arrived."""
         self.disk_full, self.disk_room, self.disk_behind = False, 0, False
         """What this node reports about its disk."""
+        self.is_idle = True
+        """True if this node has answered no client lately."""
 
     def take(self, report: ApplyReport) -> bool:
         """Store a peer's `ApplyReport`; return True if it has news that must be acted on at once."""
@@ -101,6 +105,15 @@ class Reports:
                 return True
         return self.disk_behind
 
+    @property
+    def are_all_idle(self) -> bool:
+        """Tell whether this node is idle, and so is each peer that is not silent."""
+        for node, report in self._newest.items():
+            is_busy = not report.is_idle or report.commit - report.applied > LAGGING_ENTRIES
+            if is_busy and not self.is_silent(node):
+                return False
+        return self.is_idle
+
     def disks(self) -> dict[NodeId, tuple[bool, int]]:
         """Return `disk_full` and `disk_room` of this node and of the peers that are not silent."""
         found = {self._node.id: (self.disk_full, self.disk_room or UNLIMITED_BYTES)}
@@ -138,6 +151,7 @@ class Reports:
             disk_full=self.disk_full,
             disk_room=self.disk_room,
             disk_behind=self.disk_behind,
+            is_idle=self.is_idle,
         )
 
     def send(self, donor: NodeId) -> list[PeerMessage]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import Final
 
 from balsadb.errors import InvariantError
@@ -39,6 +40,9 @@ class OpenRequests:
         """True if a connection with `gapless` order had a refusal, and its later requests may be queued."""
         self.own_order = ConnectionOrder()
         """The pseudo-connection of the requests that the node makes itself."""
+        self.on_own_answered: Callable[[Request], None] | None = None
+        self.last_answered: Request | None = None
+        """The latest answered request of a client. `Pacer` takes it at each tick."""
 
     def hold(self, request: Request) -> bool:
         """Count a new request's bytes; tell whether it fits the memory limit or is the only one (rule B1)."""
@@ -80,6 +84,9 @@ class OpenRequests:
             self.held_bytes -= request.size
         if order is not self.own_order:
             self.finished.append(request)
+            self.last_answered = request
+        elif self.on_own_answered is not None:
+            self.on_own_answered(request)
         if order.backlog and not order.in_flight:
             self.ready_backlogs.append(order)
 

@@ -11,6 +11,7 @@ from typing import Final
 
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.state.memory_limits import NO_EVICTION, MemoryLimits, Pool
 from balsadb.kv.state.observations import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key
@@ -201,6 +202,8 @@ class Evictor:
         size, number = max([(memory.evictable_bytes(one, databases), one) for one in worst.numbers])
         keys = databases.size(number, self._machine.store.key_count.estimate)
         count = (worst.used(databases) - worst.target) * keys // size + EVICTED_MIN
+        # Name no more keys than a step is likely to evict. Below feature level 6, only this bounds its work.
+        count = min(count, STEP_WORK // self._machine.state.step_costs.eviction + 1)
         queue = self._by_generation[databases.generations[number]]
         if names := _fitting(queue.choose(min(count, EVICTED_MAX), self._machine.store, now_ms)):
             self._own_entries.write([EVICT, b"%d" % self._machine.applied_index, *names], first=True)

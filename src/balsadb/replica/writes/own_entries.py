@@ -5,12 +5,10 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
-from balsadb.kv.apply.eviction import MEASURE
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.kv.state.cluster_settings import FLAGS_APPLIED, SETTING_LEVELS
 from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record
@@ -19,9 +17,11 @@ from balsadb.raft.node import Node, Role
 from balsadb.raft.types import EntryKind
 from balsadb.replica.cluster.identity import bind_members
 from balsadb.replica.cluster.membership import Membership
+from balsadb.replica.recovery.reports import Reports
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Command, Request
 from balsadb.replica.writes.levels import FeatureLevels
+from balsadb.replica.writes.pacer import Pacer
 from balsadb.replica.writes.proposals import Proposals
 
 ABANDONED_TICKS: Final = 6_000
@@ -39,6 +39,7 @@ class OwnEntries:
         proposals: Proposals,
         membership: Membership,
         levels: FeatureLevels,
+        reports: Reports,
         fresh_cluster_id: bytes,
         settings: tuple[tuple[bytes, bytes], ...],
     ) -> None:
@@ -54,11 +55,12 @@ class OwnEntries:
         self._parts_since: dict[tuple[int, int, int], int] = {}
         """The tick at which this leader first saw each (origin, number of parts, its last batch)."""
         self._settings = settings
+        self._pacer = Pacer(node, machine, requests, proposals, reports)
 
     @property
     def idle(self) -> bool:
-        """Tell whether no internal command is in flight."""
-        return not self._requests.own_order.in_flight
+        """Tell whether no internal command is in flight, apart from steps of background work."""
+        return self._requests.own_order.in_flight == len(self._pacer.in_flight)
 
     def write(self, command: Command, first: bool = False) -> None:
         """Propose an internal command; with `first`, ahead of the clients' commands."""
@@ -86,6 +88,7 @@ class OwnEntries:
             self._move_clock()
         else:
             self._parts_since.clear()
+        self._pacer.tick()
 
     def _bind_members(self) -> None:
         """Propose a configuration with the store ids and client addresses from peers' `Hello`s (rule W5)."""
@@ -103,7 +106,7 @@ class OwnEntries:
             self.write([RAISE_LEVEL, b"%d" % level])
 
     def _configure(self) -> None:
-        """Apply the cluster-wide settings in this node's flags, and go on measuring or indexing keys.
+        """Apply the cluster-wide settings in this node's flags.
 
         Flags that were applied before are not applied again, so a later CONFIG SET survives a restart. A
         flag waits for the feature level of its setting.
@@ -115,10 +118,6 @@ class OwnEntries:
         checksum = b"%d" % (1 + crc32(b" ".join(words)))
         if words and machine.state.settings.shown[FLAGS_APPLIED] != checksum:
             self.write([CONFIG_SET, FLAGS_APPLIED, checksum, *words])
-        elif machine.databases.unmeasured is not None:
-            self.write([MEASURE])
-        elif machine.databases.has_unfinished_index:
-            self.write([BACKFILL])
 
     def _abandon_parts(self) -> None:
         """Delete the parts of a large request whose origin has died or is cut off (rule P8)."""

@@ -1,0 +1,77 @@
+"""The jobs that run in the background, in steps that the leader proposes (`replica.writes.pacer`).
+
+A job keeps its position in the replicated state, so any leader can continue it. To add one, such as the
+conversion of a format, write a function that works until its `Step` is over, and list it in `JOBS`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from balsadb.kv.apply.eviction import MEASURE, measure
+from balsadb.kv.apply.expiring_keys import expire_backlog
+from balsadb.kv.apply.sweeping import sweep
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
+from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.kv.search.upkeep import BACKFILL, backfill_next
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shared import SharedState
+from balsadb.kv.state.steps import Step
+from balsadb.kv.store.databases import Databases
+
+STEP: Final = b"RAFT.STEP"
+STEP_SIZE_MAX: Final = 1_024
+
+
+@dataclass(frozen=True)
+class Progress:
+    """The parts of the state that tell whether a job has work."""
+
+    databases: Databases
+    state: SharedState
+    has_expired: bool
+
+
+@dataclass(frozen=True)
+class Job:
+    """One kind of background work."""
+
+    name: bytes
+    is_due: Callable[[Progress], bool]
+    advance: Callable[[Keyspace, Step], None]
+    legacy_command: tuple[bytes, ...] = ()
+    """What runs a step below feature level 6. Without it, the job needs that level."""
+
+    def run_legacy(self, space: Keyspace) -> Reply:
+        """Run `legacy_command`."""
+        step = Step(space.features)
+        self.advance(space, step)
+        space.state.step_costs.legacy_step = step.work
+        return OK
+
+
+EXPIRING: Final = Job(
+    b"EXPIRE", lambda now: now.has_expired and not now.state.shards.holds_others, expire_backlog
+)
+MEASURING: Final = Job(b"MEASURE", lambda now: now.databases.unmeasured is not None, measure, (MEASURE,))
+INDEXING: Final = Job(b"INDEX", lambda now: now.databases.has_unfinished_index, backfill_next, (BACKFILL,))
+SWEEPING: Final = Job(
+    b"SWEEP", lambda now: bool(now.state.shards.map.sweeps), sweep, (b"RAFT.SHARD", b"SWEEP")
+)
+JOBS: Final = (EXPIRING, MEASURING, INDEXING, SWEEPING)
+
+
+def run_step(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `RAFT.STEP job size`, and reply with the work that it took."""
+    if not space.features.work_steps:
+        return unknown_command(argv)
+    size = integer(argv[2]) or 0
+    for job in JOBS:
+        if job.name == argv[1] and 0 < size <= STEP_SIZE_MAX:
+            step = Step(space.features, size)
+            job.advance(space, step)
+            return step.work
+    return SYNTAX_ERROR

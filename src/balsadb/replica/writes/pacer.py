@@ -1,0 +1,151 @@
+"""Decides when the leader proposes the next step of background work (`kv.apply.background`).
+
+While any node has clients, each tick pays for one step's work, which is about a quarter of the tick. A step
+that took more, because one key did, is paid off before the next. Without clients, steps follow each other
+without a pause. Expiry also gets the work that writers cause, so that they can't outrun it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.kv.apply.background import EXPIRING, JOBS, STEP, STEP_SIZE_MAX, Job, Progress
+from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.errors import skipped, undone
+from balsadb.kv.protocol.limits import STEP_WORK
+from balsadb.kv.protocol.reply import OK
+from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
+from balsadb.raft.node import Node, Role
+from balsadb.replica.recovery.reports import Reports
+from balsadb.replica.requests.open_requests import OpenRequests
+from balsadb.replica.requests.request import Request
+from balsadb.replica.writes.proposals import Proposals
+
+BUSY_TICKS: Final = 25
+"""A node is busy for this long after it has answered a client."""
+IDLE_STEP_SIZE: Final = 3
+IDLE_STEPS: Final = 2
+"""The steps in flight in an idle cluster: one is replicated while the other is applied."""
+
+
+def _is_waiting_for_index(request: Request) -> bool:
+    """Tell whether a request is an FT.INFO. To poll for the end of a build must not slow the build."""
+    commands = request.commands
+    return len(commands) == 1 and len(commands[0]) > 1 and commands[0][-2][:8].upper() == b"FT.INFO"
+
+
+class Pacer:
+    """Tells the other nodes whether this one is busy and, as leader, proposes the steps."""
+
+    def __init__(
+        self,
+        node: Node,
+        machine: StateMachine,
+        requests: OpenRequests,
+        proposals: Proposals,
+        reports: Reports,
+    ) -> None:
+        self._node = node
+        self._machine = machine
+        self._requests = requests
+        self._proposals = proposals
+        self._reports = reports
+        self.in_flight: dict[Request, Job] = {}
+        """The steps that were proposed and have not run."""
+        self._for_writers: Request | None = None
+        """The one of them that makes up for recent writes. It does not count towards the share."""
+        self._jobs = list(JOBS)
+        """In the order of their next turns."""
+        self._paused_ms: dict[bytes, int] = {}
+        """The log time until which each job rests whose step has failed (rule S9)."""
+        self._busy_ticks = 0
+        self._unpaid_work = 0
+        requests.on_own_answered = self._end_step
+
+    def tick(self) -> None:
+        """Propose a step if it is time. Ticks during a suspended command are left out, and pay nothing."""
+        self._busy_ticks = max(0, self._busy_ticks - 1)
+        self._unpaid_work = max(0, self._unpaid_work - STEP_WORK)
+        self._go_on(self._unpaid_work < STEP_WORK)
+
+    def _end_step(self, request: Request) -> None:
+        if request not in self.in_flight:
+            return
+        job = self.in_flight.pop(request)
+        is_for_writers = request is self._for_writers
+        if is_for_writers:
+            self._for_writers = None
+        machine = self._machine
+        work = request.replies[0] if request.replies else None
+        if work is OK:
+            work = machine.state.step_costs.legacy_step
+        if type(work) is not int:
+            if work in (undone(machine.applied_index), skipped(machine.applied_index)):
+                self._paused_ms[job.name] = self._node.stamp_ms + EXPIRY_PAUSE_MS
+            return
+        if not is_for_writers:
+            self._unpaid_work += work
+        if work and machine.features.work_steps:
+            self._go_on(False)
+
+    def _go_on(self, is_paid: bool) -> None:
+        machine = self._machine
+        due = self._find_due()
+        self._note_clients(len(due) > 0)
+        leads = self._node.role is Role.LEADER and machine.applied_term == self._node.term
+        if not (leads and EXPIRING in due):
+            machine.state.step_costs.written = 0
+        if not (leads and due):
+            return
+        if self._for_writers is None:
+            self._keep_up_with_writers()
+        steps = len(self.in_flight) - int(self._for_writers is not None)
+        if self._reports.are_all_idle:
+            self._unpaid_work = 0
+            if steps < (IDLE_STEPS if machine.features.work_steps else 1):
+                self._propose(due[0], IDLE_STEP_SIZE)
+        elif is_paid and not steps:
+            self._propose(due[0], 1)
+
+    def _keep_up_with_writers(self) -> None:
+        costs = self._machine.state.step_costs
+        if size := min(costs.written // STEP_WORK, STEP_SIZE_MAX):
+            costs.written -= size * STEP_WORK
+            self._for_writers = self._write(EXPIRING, size)
+
+    def _find_due(self) -> list[Job]:
+        machine = self._machine
+        features = machine.features
+        deadline_ms = machine.store.deadlines.next_ms
+        paused_ms = machine.safeguards.expiry_paused_ms
+        has_expired = deadline_ms is not None and max(deadline_ms, paused_ms) <= machine.log_time_ms
+        progress = Progress(machine.databases, machine.state, has_expired)
+        return [
+            job
+            for job in self._jobs
+            if job.is_due(progress)
+            and (features.work_steps or (features.key_sizes and len(job.legacy_command) > 0))
+            and self._paused_ms.get(job.name, 0) <= self._node.stamp_ms
+        ]
+
+    def _note_clients(self, is_urgent: bool) -> None:
+        answered = self._requests.last_answered
+        self._requests.last_answered = None
+        if answered is not None and not _is_waiting_for_index(answered):
+            self._busy_ticks = BUSY_TICKS
+        is_idle = self._busy_ticks == 0
+        self._reports.wanted |= is_urgent and is_idle != self._reports.is_idle
+        self._reports.is_idle = is_idle
+
+    def _write(self, job: Job, size: int) -> Request:
+        has_size = self._machine.features.work_steps
+        request = self._requests.own([STEP, job.name, b"%d" % size] if has_size else list(job.legacy_command))
+        self.in_flight[request] = job
+        self._proposals.add(request)
+        return request
+
+    def _propose(self, job: Job, size: int) -> None:
+        """Give a job its turn."""
+        self._write(job, size)
+        self._jobs.remove(job)
+        self._jobs.append(job)

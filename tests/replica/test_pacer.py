@@ -1,0 +1,114 @@
+"""Background work takes a share of a busy cluster, and all of an idle one."""
+
+import pytest
+
+from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
+from balsadb.replica.messages import ApplyReport
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from balsadb.replica.writes.pacer import BUSY_TICKS
+from kv.conftest import plain
+from replica.rig import Rig
+from replica.test_eviction import Leader
+
+
+def building(count=60, words=150, level=NEWEST):
+    """Return a leader that has begun an index. A document of 150 words is the work of two steps."""
+    rig = Leader(level=level)
+    text = ",".join(f"w{number}" for number in range(words))
+    rig.do(*[f"HSET k{number} text {text}" for number in range(count)])
+    rig.do("FT.CREATE i SCHEMA text TEXT")
+    return rig
+
+
+def indexed(rig):
+    return plain(rig.machine.read([b"FT.INFO", b"i"]))["+num_docs"]
+
+
+def serve(rig, ticks):
+    for _ in range(ticks):
+        rig.get("other")
+        rig.tick()
+
+
+def test_a_reader_leaves_a_build_the_work_of_one_step_a_tick():
+    rig = building()
+    serve(rig, 40)
+    assert 18 <= indexed(rig) <= 22
+
+
+def test_a_build_does_not_pause_for_a_client_that_only_waits_for_it():
+    rig = building()
+    for _ in range(BUSY_TICKS + 1):
+        rig.tick()
+        rig.do("FT.INFO i")
+    assert indexed(rig) == 60
+
+
+@pytest.mark.parametrize("fields", [{}, {"is_idle": True, "commit": 100}])
+def test_a_follower_that_is_busy_or_behind_slows_a_build(fields):
+    rig = building()
+    rig.replica.step(ApplyReport(2, 1, 0, boot=1, sequence=1, **fields))
+    rig.tick(40)
+    assert 18 <= indexed(rig) <= 22
+    rig.replica.step(ApplyReport(2, 1, 0, boot=1, sequence=2, is_idle=True))
+    rig.tick()
+    assert indexed(rig) == 60
+
+
+def test_a_follower_reports_its_clients():
+    rig = Rig(2, (1, 2, 3))
+    rig.replica.levels[1] = NEWEST
+    rig.replica.submit(Request(ConnectionOrder(), RequestKind.STALE_READ, [[b"GET", b"k"]], [], 1, 1))
+    for _ in range(3 * BUSY_TICKS):
+        rig.follow()
+        rig.tick()
+    said = [one.is_idle for one in rig.sent if isinstance(one, ApplyReport)]
+    assert False in said
+    assert said[-1]
+
+
+def test_a_long_step_of_level_5_is_followed_by_a_long_pause():
+    rig = building(800, 1, TRANSPARENT)
+    serve(rig, 10)
+    assert indexed(rig) == 512
+    serve(rig, 10)
+    assert indexed(rig) == 768
+
+
+def test_a_job_rests_after_a_verdict_has_skipped_its_step():
+    rig = building(10)
+    before = indexed(rig)
+    rig.replica.gate.skips[rig.node.last_index + 1] = (0,)
+    rig.tick(10)
+    assert indexed(rig) == before
+    rig.pass_time(EXPIRY_PAUSE_MS)
+    rig.tick(BUSY_TICKS)
+    assert indexed(rig) == 10
+
+
+def test_jobs_take_turns():
+    rig = building()
+    rig.do(*[f"SET e{number} v PX 1" for number in range(3_000)])
+    rig.tick()
+    before = indexed(rig)
+    serve(rig, 10)
+    assert indexed(rig) > before
+    assert 400 < rig.machine.observed.expired < 1_500
+
+
+@pytest.mark.parametrize(
+    ("count", "lines"),
+    [
+        (600, ["SET {} v PX 5"]),
+        (15, ["HSETEX {} PX 5 FIELDS 10 " + " ".join(f"f{number} v" for number in range(10))]),
+        (12, ["HSET d{} text " + ",".join(f"w{number}" for number in range(30)), "PEXPIRE d{} 5"]),
+    ],
+)
+def test_expiry_keeps_up_with_a_writer(count, lines):
+    rig = Leader()
+    rig.do("FT.CREATE i PREFIX 1 d SCHEMA text TEXT")
+    for tick in range(15):
+        rig.do(*[line.format(f"{tick}:{number}") for number in range(count) for line in lines])
+        rig.tick()
+        assert len(rig.machine) <= 3 * count
