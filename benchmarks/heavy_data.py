@@ -15,7 +15,7 @@ Argv: TypeAlias = list[bytes]
 LONG_DIMENSIONS = 3072
 SHORT_DIMENSIONS = 128
 ELEMENTS_PER_COMMAND = 2000
-PASSAGE_WORDS = 60
+PASSAGE_WORDS = 40
 SYLLABLES = [consonant + vowel for consonant in "bdgklmnprt" for vowel in "ao"]
 WORDS = ["".join(parts) for parts in itertools.product(SYLLABLES, repeat=3)]
 """The vocabulary of the passages, with the most frequent word first."""
@@ -46,7 +46,8 @@ def create_passage_index(name: str) -> Argv:
 
 
 def _place(number: int) -> Argv:
-    return [b"%.3f" % (13 + number % 601 / 1000), b"%.3f" % (52 + number % 499 / 1000)]
+    """Return a point on a diagonal. Ascending geohashes keep a GEOADD within a few pages of its tree."""
+    return [b"%.6f" % (13 + number / 250_000), b"%.6f" % (52 + number / 250_000)]
 
 
 class DataSet:
@@ -56,7 +57,7 @@ class DataSet:
         def scaled(count: int) -> int:
             return max(4, round(count * scale))
 
-        self.elements = scaled(300_000)
+        self.elements = scaled(240_000)
         self.stream_entries = scaled(120_000)
         self.consumers = scaled(2000)
         self.keys = scaled(100_000)

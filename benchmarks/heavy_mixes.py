@@ -15,10 +15,12 @@ from harness import BenchError, answers, pack_command, raft_fact, resp_call, res
 from heavy_clients import Manner, Outcomes, Request
 from heavy_data import DataSet, create_passage_index
 from heavy_reads import HeavyRead
-from large_values import MIB, Cap
+from large_values import Cap
 from light_clients import LightClients, Seen
 
 PATIENCE_SECONDS = 120
+PIPELINE_BYTES = 64 << 10
+"""The data is loaded in pipelines of about this size, so that no log entry takes long to apply."""
 RESTART_EVERY = 6
 """A follower restarts in one of this many mixes."""
 MANNERS = (Manner.PROMPT, Manner.SLOW, Manner.HANGS_UP, Manner.PROMPT, Manner.PROMPT)
@@ -84,7 +86,7 @@ def _pipelines(data: DataSet) -> Iterator[list[bytes]]:
     for argv in data.commands():
         pipeline.append(pack_command(*argv))
         size += len(pipeline[-1])
-        if size >= MIB or len(pipeline) >= 500:
+        if size >= PIPELINE_BYTES:
             yield pipeline
             pipeline = []
             size = 0
