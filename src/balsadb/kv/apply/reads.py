@@ -6,6 +6,7 @@ An exception in such a command becomes an error reply.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from balsadb.errors import LocalFault
@@ -114,6 +115,10 @@ READS[RUN_AS] = _read_as, HEADER_ARGUMENTS + 1, ANY_COUNT
 def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:
     """Run a transaction that changes nothing."""
     space.streamed_bytes = 0  # a streamed reply can't be nested
+    return space.state.search_cache.run_repeatably(space, partial(_run_commands, space, commands))
+
+
+def _run_commands(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:
     if space.state.shards.guarded and commands:
         space.select(run_as_database(commands[0]) if commands[0][0] == RUN_AS else 0)
         denied = refuse_foreign(space, [EXEC, b""], [unwrap_run_as(argv) for argv in commands])

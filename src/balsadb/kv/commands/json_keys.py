@@ -90,7 +90,11 @@ def read_each(
     """Return a result for each match, or nil unless it is of `kinds`; for a legacy path only the first."""
     nodes = document.find(path)
     if not path.is_legacy:
-        return [read(node) if type(node.value) in kinds else None for node in nodes]
+        replies: list[Reply] = []
+        for node in nodes:
+            document.tick()
+            replies.append(read(node) if type(node.value) in kinds else None)
+        return replies
     if not nodes or type(nodes[0].value) not in kinds:
         raise _misfit(path, nodes, kinds)
     return read(nodes[0])

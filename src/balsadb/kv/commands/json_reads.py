@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import chain
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
@@ -12,8 +13,10 @@ from balsadb.kv.commands.json_keys import NO_KEY, ROOT, json_family, load, no_ma
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.documents.document import Document, text_of, type_name
+from balsadb.kv.documents.joining import enclose
 from balsadb.kv.documents.paths import Path, parse_path
-from balsadb.kv.documents.selection import STEPS_MIN, Node
+from balsadb.kv.documents.scratch import truncate
+from balsadb.kv.documents.selection import STEPS_MIN
 from balsadb.kv.documents.text import encode
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import TRANSPARENT
@@ -44,15 +47,24 @@ class _Writer:
         self._space.check_reply(self._size)
         self._space.look(1 + size // 4_096)
 
+    def hold(self, size: int) -> None:
+        """Count an element of the reply that is about to be made."""
+        self.count(size)
+        self._space.meter.reserve(size)
+
     def matches(self, document: Document, path: Path, as_array: bool, depth: int = 0) -> bytes | None:
         """Return the text of all matches, or of the first; None if that is missing."""
         if self._is_compact and not path.segments:
             self.count(len(document.text))
-            return b"[%b]" % document.text if as_array else document.text
+            return enclose(self._space.meter, b"[", [document.text], b"", b"]") if as_array else document.text
         nodes = document.find(path)
+        text = None
         if as_array:
-            return self.join(b"[]", [self._value(document, node.value, depth + 1) for node in nodes], depth)
-        return self._value(document, nodes[0].value, depth) if nodes else None
+            text = self.join(b"[]", [self._value(document, node.value, depth + 1) for node in nodes], depth)
+        elif nodes:
+            text = self._value(document, nodes[0].value, depth)
+        truncate(self._space.meter, nodes)
+        return text
 
     def _value(self, document: Document, value: Any, depth: int) -> bytes:
         if self._is_compact or type(value) not in (list, dict):
@@ -66,15 +78,15 @@ class _Writer:
 
     def member(self, name: str, text: bytes) -> bytes:
         self.count(len(name) + len(self._gap))
-        return b"%b:%b%b" % (encode(name), self._gap, text)
+        return enclose(self._space.meter, encode(name) + b":", [self._gap, text], b"", b"")
 
     def join(self, brackets: bytes, items: list[bytes], depth: int) -> bytes:
         if not items:
             return brackets
-        self.count((len(items) + 1) * (len(self._newline) + len(self._indent) * (depth + 1)))
+        self.hold((len(items) + 1) * (len(self._newline) + len(self._indent) * (depth + 1)))
         outer = self._newline + self._indent * depth
         inner = outer + self._indent
-        return b"".join([brackets[:1], inner, (b"," + inner).join(items), outer, brackets[1:]])
+        return enclose(self._space.meter, brackets[:1] + inner, items, b"," + inner, outer + brackets[1:])
 
 
 @_json.command(
@@ -103,11 +115,12 @@ def get(space: Keyspace, argv: list[bytes]) -> Reply:
     if document is None:
         return None
     as_arrays, members = not all(path.is_legacy for path in paths.values()), []
-    for path in paths.values() or [parse_path(ROOT)]:
-        text = writer.matches(document, path, as_arrays, len(paths) > 1)
-        if text is None or len(paths) < 2:
-            return no_match(path) if text is None else text
-        members.append(writer.member(path.text.decode(), text))
+    with document.scratch:
+        for path in paths.values() or [parse_path(ROOT)]:
+            text = writer.matches(document, path, as_arrays, len(paths) > 1)
+            if text is None or len(paths) < 2:
+                return no_match(path) if text is None else text
+            members.append(writer.member(path.text.decode(), text))
     return writer.join(b"{}", members, 0)
 
 
@@ -120,7 +133,8 @@ def mget(space: Keyspace, argv: list[bytes]) -> Reply:
         value = None if (record := space.get(key)) is None else record[VALUE]
         if isinstance(value, Collection) and value.kind == JSON:
             document = Document(space, text_of(value), STEPS_MIN * 3 // len(argv))
-            replies.append(writer.matches(document, path, not path.is_legacy))
+            with document.scratch:
+                replies.append(writer.matches(document, path, not path.is_legacy))
         else:
             replies.append(None)
     return replies
@@ -132,14 +146,10 @@ def _each(
     document = load(space, key)
     if document is None:
         return None if path.is_legacy or kinds is _ANY else NO_KEY
-    if path.is_legacy and dict in kinds and not document.find(path):
-        return None
-
-    def read_node(node: Node) -> Reply:
-        document.tick()
-        return read(document, node.value)
-
-    return read_each(document, path, kinds, read_node)
+    with document.scratch:
+        if path.is_legacy and dict in kinds and not document.find(path):
+            return None
+        return read_each(document, path, kinds, lambda node: read(document, node.value))
 
 
 @_json.command("JSON.TYPE", -2, "1.0.0", "readonly", _KEY, "key [path]")
@@ -198,11 +208,13 @@ def arrindex(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _resp(writer: _Writer, value: Any) -> Reply:
     kind = type(value)
-    writer.count(16 + len(value) if kind is str else 16)
-    if kind is dict:
-        return [Status(b"{"), *[_resp(writer, one) for pair in value.items() for one in pair]]
-    if kind is list:
-        return [Status(b"["), *[_resp(writer, one) for one in value]]
+    writer.hold(16 + len(value) if kind is str else 16)
+    if kind in (dict, list):
+        items: list[Reply] = [Status(b"{" if kind is dict else b"[")]
+        items += (
+            _resp(writer, one) for one in (chain.from_iterable(value.items()) if kind is dict else value)
+        )
+        return items
     reply: Reply = (
         value.encode() if kind is str else Status(encode(value)) if kind is bool else as_number(value)
     )

@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Any, Final
 
 from balsadb.kv.documents.paths import Path
+from balsadb.kv.documents.scratch import Scratch
 from balsadb.kv.documents.selection import STEPS_MIN, Node, Selection
 from balsadb.kv.documents.text import WINDOW_BYTES, Codec, too_long
 from balsadb.kv.protocol.errors import CommandFailed
@@ -54,6 +55,8 @@ class Document:
         self._steps_min = steps_min
         self.text = text
         """The text before any change."""
+        self.scratch = Scratch(space.meter, space.is_reader and len(text) > WINDOW_BYTES)
+        """With this a read frees the values and matches of a long document."""
         self.codec = Codec(space.meter)
         self.is_changed = False
         self._space = space
@@ -63,12 +66,12 @@ class Document:
     def root(self) -> Node:
         """The whole document."""
         self._space.count_items(len(self.text) // _LOOKED_BYTES)
-        return Node(self.codec.decode(self.text), None, None)
+        return Node(self.codec.decode(self.text, self.scratch), None, None)
 
     @cached_property
     def selection(self) -> Selection:
         """Counts the work of all paths."""
-        return Selection(self._space, self.root, len(self.text), self._steps_min)
+        return Selection(self._space, self.root, len(self.text), self._steps_min, self.scratch)
 
     def find(self, path: Path) -> list[Node]:
         """Return the matches of a path."""

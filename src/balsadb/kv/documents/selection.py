@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from balsadb.kv.documents.paths import Condition, Path, Selector, Wildcard
+from balsadb.kv.documents.scratch import Scratch, truncate
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.database_view import RecordSpace
@@ -15,6 +16,9 @@ STEPS_A_BYTE: Final = 16
 """The paths of one command may take `STEPS_MIN` steps, and this many more for each byte of the document."""
 _MATCHES_MIN: Final = 65_536
 _STEPS_A_LOOK: Final = 8
+_STEP_BYTES: Final = 96
+"""The memory of a match, which any step may add."""
+_FEW_MATCHES: Final = 1_024
 _COMPARED_BYTES: Final = 1_024
 _TOO_MUCH_WORK: Final = ErrorReply(
     b"ERR the JSON path has too many matches or takes too many steps for this document; narrow it"
@@ -51,7 +55,8 @@ class Node:
 class Selection:
     """Evaluates paths on one document."""
 
-    def __init__(self, space: RecordSpace, root: Node, size: int, steps_min: int) -> None:
+    def __init__(self, space: RecordSpace, root: Node, size: int, steps_min: int, scratch: Scratch) -> None:
+        self._scratch = scratch
         self._space = space
         self._root = root
         self._left = min(steps_min + STEPS_A_BYTE * size, space.limits.lookups)
@@ -64,17 +69,22 @@ class Selection:
             raise CommandFailed(_TOO_MUCH_WORK)
         if looks := before // _STEPS_A_LOOK - self._left // _STEPS_A_LOOK:
             self._space.look(looks)
+            self._space.meter.reserve(_STEPS_A_LOOK * _STEP_BYTES)
 
     def find(self, path: Path, current: Node | None = None) -> list[Node]:
         """Return the matches of a path, in the order of RFC 9535. `current` is a filter's `@`."""
         nodes = [current if current is not None and path.start == "@" else self._root]
         for selectors, descends in path.segments:
             found: list[Node] = []
+            if current is None:
+                self._scratch.track(found)
             for node in self._descend(nodes) if descends else nodes:
                 for selector in selectors:
                     self._select(node, selector, found)
                     if len(found) > self._matches_max:
                         raise CommandFailed(_TOO_MUCH_WORK)
+            if len(nodes) > _FEW_MATCHES:
+                truncate(self._space.meter, nodes)
             nodes = found
             if not nodes:
                 break
@@ -89,6 +99,8 @@ class Selection:
                     yield node
                     levels.append(self._children(node))
                     break
+                if len(levels) == 1:
+                    self._space.meter.add(1)
             else:
                 levels.pop()
 
@@ -109,7 +121,7 @@ class Selection:
         elif isinstance(selector, Wildcard):
             found += self._children(node)
         elif isinstance(selector, Condition):
-            found += [child for child in self._children(node) if self._holds(selector, child)]
+            found += (child for child in self._children(node) if self._holds(selector, child))
         elif type(value) is not list:
             return
         elif isinstance(selector, slice):

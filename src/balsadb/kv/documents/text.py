@@ -12,6 +12,8 @@ from typing import Any, Final
 
 import msgspec
 
+from balsadb.kv.documents.joining import enclose
+from balsadb.kv.documents.scratch import Scratch
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.work_meter import WorkMeter
@@ -19,6 +21,8 @@ from balsadb.kv.store.work_meter import WorkMeter
 DEPTH_MAX: Final = 128
 """How deep arrays and objects may be nested."""
 WINDOW_BYTES: Final = 128 * 1024
+"""A longer text is decoded in pieces."""
+_PIECE_BYTES: Final = 16 * 1024
 """About how much of a long text is scanned or decoded at a time."""
 _SLICE_ITEMS: Final = 64
 _UNIT_BYTES: Final = 256
@@ -32,6 +36,9 @@ _BOMS: Final = b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"
 
 _BRACKET: Final = re.compile(rb"[][{}]")
 _OTHERS: Final = bytes(set(range(256)) - set(b"[]{}"))
+_MARK_BYTES: Final = {b",": 40, b":": 32, b'"': 12, b"[": 128, b"{": 192}
+"""About how much memory Python takes for each of these characters."""
+_UNMARKED: Final = bytes(set(range(256)) - set(b"".join(_MARK_BYTES)))
 _STEPS: Final = bytes.maketrans(b"[]{}", b"\x01\xff\x01\xff")
 _decode: Final = msgspec.json.Decoder().decode
 _validate: Final = msgspec.json.Decoder(msgspec.Raw).decode
@@ -76,28 +83,34 @@ class Codec:
     def _windows(self, text: bytes) -> Iterator[tuple[int, bytes]]:
         """Yield the parts of a text with their offsets, and with zeros for the content of its strings."""
         at = inside = 0
+        step = min(WINDOW_BYTES, _PIECE_BYTES)
         while at < len(text):
-            self.meter.add(min(len(text) - at, WINDOW_BYTES) // _UNIT_BYTES)
-            window = text[at : at + WINDOW_BYTES].replace(b"\\\\", b"__")
+            self.meter.add(2 * min(len(text) - at, step) // _UNIT_BYTES)
+            window = text[at : at + step].replace(b"\\\\", b"__")
             if window.endswith(b"\\"):
-                window += text[at + WINDOW_BYTES : at + WINDOW_BYTES + 1]
+                window += text[at + step : at + step + 1]
             parts = window.replace(b'\\"', b"__").split(b'"')
             parts[1 - inside :: 2] = map(bytes, map(len, parts[1 - inside :: 2]))
             inside ^= (len(parts) - 1) & 1
             yield at, b'"'.join(parts)
             at += len(window)
 
-    def decode(self, text: bytes) -> Any:
-        """Decode a text whose structure is known to be valid."""
+    def decode(self, text: bytes, scratch: Scratch | None = None) -> Any:
+        """Decode a text whose structure is known to be valid. `scratch` can free it in the same pieces."""
         if len(text) <= WINDOW_BYTES:
             self.meter.add(len(text) // _UNIT_BYTES)
             return _decode(text)
+        self.meter.add(len(text) // _UNIT_BYTES)  # in advance, so that a long read moves to a view at once
+        self.meter.reserve(len(text))  # for its strings
         top: list[Any] = []
         opened: list[Any] = [top]
         start = 0
         for cut in self._cuts(text):
             run, mark, start = text[start:cut].strip(b" \t\r\n,"), text[cut : cut + 1], cut + 1
             self.meter.add(len(run) // _UNIT_BYTES)
+            self.meter.reserve(_overhead(run))
+            if scratch is not None:
+                scratch.track(opened[-1])
             child: Any = [] if mark == b"[" else {} if mark == b"{" else None
             _extend(opened[-1], run, child)
             if child is not None:
@@ -135,6 +148,7 @@ class Codec:
             text = encode(small)
             size += max(0, len(text) - 2)
             self.meter.add(len(text) // _UNIT_BYTES)
+            self.meter.reserve(len(text))
             check(size)
             return text
 
@@ -145,17 +159,31 @@ class Codec:
             return encode_small(value)
         is_array, parts = type(value) is list, []
         items = iter(value if is_array else value.items())
-        while some := list(islice(items, _SLICE_ITEMS)):
-            self.meter.add(1)
+        count = 1
+        while some := list(islice(items, count)):
+            self.meter.add(1 + len(some) // 4)
             if self.large.isdisjoint(map(id, some if is_array else [pair[1] for pair in some])):
                 parts.append(encode_small(some if is_array else dict(some))[1:-1])
+                count = min(_SLICE_ITEMS, 1 + count * _PIECE_BYTES // len(parts[-1]))
             elif is_array:
                 parts += [self._encode(child, encode_small) for child in some]
             else:
                 parts += [
-                    b"%b:%b" % (encode_small(name), self._encode(child, encode_small)) for name, child in some
+                    enclose(
+                        self.meter, b"", [encode_small(name), self._encode(child, encode_small)], b":", b""
+                    )
+                    for name, child in some
                 ]
-        return (b"[%b]" if is_array else b"{%b}") % b",".join(parts)
+        brackets = b"[]" if is_array else b"{}"
+        return enclose(self.meter, brackets[:1], parts, b",", brackets[1:])
+
+
+def _overhead(run: bytes) -> int:
+    """Estimate how much more memory the values of a text take than the text."""
+    marks = run[: 2 * _PIECE_BYTES].translate(None, _UNMARKED)  # any more is within one string
+    wide = 0 if run.isascii() else min(3 * len(run), WINDOW_BYTES)
+    copies = 2 * len(run) if len(run) > WINDOW_BYTES else 0
+    return wide + copies + sum([size * marks.count(mark) for mark, size in _MARK_BYTES.items()])
 
 
 def _extend(container: Any, run: bytes, child: Any) -> None:

@@ -37,6 +37,7 @@ def content_of(
 
     `sources` has the hash field or path for each name. With `is_whole`, all the rest follows.
     """
+    space.meter.add(2)
     value = space.collection(key, schema.kind)
     assert value is not None
     if value.kind == HASH:
@@ -55,6 +56,7 @@ def content_of(
             yield name, document.text, False
         elif (nodes := document.find(parse_path(path))) and nodes[0].value is not None:
             yield name, _shown(document, nodes[0].value), type(nodes[0].value) in NUMBERS
+    document.scratch.free()
 
 
 def _shown(document: Document, value: Any) -> bytes:

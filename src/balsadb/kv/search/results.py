@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import cache
 from itertools import islice
-from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from balsadb.kv.documents.scratch import Scratch, truncate
 from balsadb.kv.protocol.reply import ByProtocol, MapReply, Reply, Status
 from balsadb.kv.search.arguments import Arguments, search_error
 from balsadb.kv.search.conditions import EVERYTHING, AllOf, Condition, Terms
@@ -15,6 +16,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.matching import Matcher
 from balsadb.kv.search.options import QueryOptions
 from balsadb.kv.search.query import parse_query
+from balsadb.kv.search.ranking import sort_by_rank
 from balsadb.kv.search.schema import TEXT, UNNORMALIZED
 from balsadb.kv.search.terms import Row, values_of
 from balsadb.kv.search.text import lowered
@@ -22,10 +24,14 @@ from balsadb.kv.search.value_query import circle, number_range
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.pages import HASH
-from balsadb.kv.types.long_lists import sort
+from balsadb.kv.types.long_lists import skip
 
 RESULTS_MAX: Final = 1_000_000
 """The limit on LIMIT's offset plus its count."""
+RESULT_BYTES: Final = 640
+PAIR_BYTES: Final = 160
+"""The memory of one result in a reply, and of each of its fields, without their texts."""
+_HIT_BYTES: Final = 640
 _SPARE_RESULTS: Final = 1_024
 _SORTED_BYTES: Final = 256
 """Only this much of a text decides its order."""
@@ -47,6 +53,7 @@ class Search:
         """`arguments` begin with the query. Raises CommandFailed."""
         self._space = space
         self._index = index
+        self._scratch = Scratch(space.meter)
         self._schema = index.schema
         self._options = QueryOptions(index.schema)
         self._offset, self._length = 0, 10
@@ -107,21 +114,34 @@ class Search:
         if space.has_overdue:
             total, hits = self._rank(matcher, value_of)
         else:
-            rows = islice(self._index.rows(self._offset), self._length)
-            total, hits = self._index.counts[0], [self._hit(row, value_of) for row in rows]
+            total = self._index.counts[0]
+            hits = []
+            self._scratch.track(hits)
+            for row in islice(self._index.rows(self._offset), self._length):
+                space.meter.reserve(_HIT_BYTES + len(row.key))
+                hits.append(self._hit(row, value_of))
         space.looked = looked + len(hits)
         return total, hits
 
     def _rank(self, matcher: Matcher, value_of: Callable[[Row, float], Any]) -> tuple[int, list[_Hit]]:
         end, meter, total = self._offset + self._length, self._space.meter, 0
         best: list[_Hit] = []
+        self._scratch.track(best)
+        most = 2 * end + _SPARE_RESULTS
         for row in matcher.matches(self._query):
             total += 1
             if self._length:
+                if total <= most:
+                    meter.reserve(_HIT_BYTES + len(row.key))
+                meter.add(2)
                 best.append(self._hit(row, value_of))
-            if len(best) > 2 * end + _SPARE_RESULTS:
-                best = sort(meter, best, itemgetter(0))[:end]
-        return total, sort(meter, best, itemgetter(0))[self._offset : end]
+            if len(best) > most:
+                sort_by_rank(meter, best)
+                truncate(meter, best, end)
+        sort_by_rank(meter, best)
+        truncate(meter, best, end)
+        skip(meter, best, self._offset)
+        return total, best
 
     def _hit(self, row: Row, value_of: Callable[[Row, float], Any]) -> _Hit:
         query = self._query
@@ -152,7 +172,8 @@ class Search:
 
     def _sorted_text(self, key: bytes, number: int) -> bytes | None:
         field = self._schema.fields[number]
-        for _, text, _ in content_of(self._space, self._schema, key, {field.name: field.identifier}, False):
+        sources = {field.name: field.identifier}
+        for _, text, _ in list(content_of(self._space, self._schema, key, sources, False)):
             start = text[:_SORTED_BYTES].replace(b"\0", b"\1")
             return (start if UNNORMALIZED in field.flags else lowered(start)) + b"\0"
         return None
@@ -161,18 +182,37 @@ class Search:
 
     def run(self) -> Reply:
         """Return the reply."""
-        space, sources = self._space, self._sources()
-        total, hits = self._find()
-        flat: list[Reply] = [total]
+        sources = self._sources()
+        flat: list[Reply] = []
         results: list[Reply] = []
+        with Scratch(self._space.meter) as reply:
+            reply.track(flat)
+            reply.track(results)
+            with self._scratch:
+                total, hits = self._find()
+                flat.append(total)
+                self._show(hits, sources, flat, results)
+            reply.keep_all()
+        return ByProtocol(flat, resp3_reply(total, results))
+
+    def _show(
+        self, hits: list[_Hit], sources: dict[bytes, bytes], flat: list[Reply], results: list[Reply]
+    ) -> None:
+        """Append the results to the replies for RESP2 and RESP3."""
+        space = self._space
         size = 0
         for hit in hits:
             space.look(1)
+            space.meter.reserve(RESULT_BYTES)
+            words: list[Reply] = []
             pairs: list[tuple[Reply, Reply]] = []
             for name, value in self._content(hit, sources) if self._has_content else ():
                 size += len(name) + len(value)
                 space.check_reply(size)
+                space.meter.reserve(PAIR_BYTES + len(name) + len(value))
+                space.meter.add(1)
                 pairs.append((name, value))
+                words += name, value
             size += len(hit.key)
             space.check_reply(size)
             facts: dict[str, Reply] = (
@@ -180,10 +220,9 @@ class Search:
             )
             flat += facts.values()
             if self._has_content:
-                flat.append([word for pair in pairs for word in pair])
+                flat.append(words)
                 facts["extra_attributes"] = MapReply(pairs)
             results.append(named_fields(**facts, values=[]))
-        return ByProtocol(flat, resp3_reply(total, results))
 
     def _sources(self) -> dict[bytes, bytes]:
         """Return the hash field or path for each name that a result takes from its document."""
@@ -219,4 +258,9 @@ def resp3_reply(total: int, results: list[Reply]) -> Reply:
 
 def named_fields(**fields: Reply) -> MapReply:
     """Return a map whose keys are simple strings."""
-    return MapReply([(Status(name.encode()), value) for name, value in fields.items()])
+    return MapReply([(_status(name), value) for name, value in fields.items()])
+
+
+@cache
+def _status(name: str) -> Status:
+    return Status(name.encode())

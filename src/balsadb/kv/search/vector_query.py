@@ -165,7 +165,8 @@ def _load_numpy(space: Keyspace) -> None:
     """Import numpy once. Raises CommandFailed if that has failed: it can't be tried twice in a process."""
     cache = space.state.search_cache
     if not cache.has_numpy and not cache.numpy_problem:
-        cache.numpy_problem = space.meter.offload("numpy", _IMPORT_UNITS, _try_numpy)
+        problem = space.meter.offload(_IMPORT_UNITS, _try_numpy)
+        cache.numpy_problem = cache.numpy_problem or problem  # another search may have tried meanwhile
         cache.has_numpy = not cache.numpy_problem
     if cache.numpy_problem:
         raise search_error(
@@ -177,6 +178,8 @@ def _try_numpy(meter: WorkMeter) -> bytes:
     """Return why numpy can't be imported, or nothing. Its wheels refuse processors below x86-64-v2."""
     try:
         import_module("numpy")
+        import_module("numpy.ma")  # which numpy.unique would import on the event loop
+        import_module("balsadb.kv.search.vectors.search")
     except (ImportError, RuntimeError) as error:
         return " ".join([f"{type(error).__name__}:", *str(error).split()]).encode(errors="replace")
     return b""

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
 
 VECTOR_BYTES_MAX: Final = 1024 * 1024 * 1024
 """The default of `--vector-cache-bytes`."""
+
+_T = TypeVar("_T")
 
 
 class SearchCache:
@@ -18,6 +21,8 @@ class SearchCache:
         """By generation, index id and field, the least recently used first."""
         self.cursors: dict[int, Any] = {}
         self.cursors_opened = 0
+        self._changes: dict[object, list[tuple[int, object, object]]] = {}
+        """For each keyspace in `run_repeatably`: cursors' numbers, with their old and new states."""
         self.has_numpy = False
         """True once numpy is imported."""
         self.numpy_problem = b""
@@ -47,4 +52,40 @@ class SearchCache:
 
     def forget_index(self, id: int) -> None:
         """Free the memory of an index that is being dropped."""
-        self.vectors = {name: table for name, table in self.vectors.items() if name[1] != id}
+        for name in [name for name in self.vectors if name[1] == id]:
+            self.vectors.pop(name).close()
+
+    def expire_cursors(self, now_ms: int, is_current: bool = True) -> None:
+        """Free the cursors that have been idle for too long. Only a current time starts an idle time."""
+        for number, cursor in list(self.cursors.items()):
+            if is_current and not cursor.deadline_ms:
+                cursor.deadline_ms = now_ms + cursor.idle_ms
+            if 0 < cursor.deadline_ms < now_ms:
+                del self.cursors[number]
+
+    def set_cursor(self, reader: object, number: int, cursor: object) -> None:
+        """Add or replace a cursor for a command of a keyspace. None deletes it."""
+        if (changes := self._changes.get(reader)) is not None:
+            changes.append((number, self.cursors.get(number), cursor))
+        self._put_cursor(number, cursor)
+
+    def _put_cursor(self, number: int, cursor: object) -> None:
+        if cursor is None:
+            self.cursors.pop(number, None)
+        else:
+            self.cursors[number] = cursor
+
+    def run_repeatably(self, reader: object, read: Callable[[], _T]) -> _T:
+        """Run a read of a keyspace. If it is aborted, undo its changes of cursors, so it can run again."""
+        if reader in self._changes:
+            return read()
+        self._changes[reader] = []
+        try:
+            return read()
+        except BaseException:
+            for number, before, after in reversed(self._changes[reader]):
+                if self.cursors.get(number) is after:
+                    self._put_cursor(number, before)
+            raise
+        finally:
+            del self._changes[reader]

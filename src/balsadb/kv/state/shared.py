@@ -56,6 +56,11 @@ class SharedState:
     budget: MemoryBudget = field(default_factory=MemoryBudget)
     """Not replicated, so only reads outside the log may consult it."""
 
+    @property
+    def is_view(self) -> bool:
+        """Tell whether this is the state of a read view, which may be older than what the caches hold."""
+        return self.scripts.origin is not None
+
     def for_view(self) -> SharedState:
         """Return the state for a read view: users, scripts, libraries and settings stay as they are now.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ class WorkMeter:
 
     def __init__(self, on_interval: Callable[[], None] | None = None, interval: int = INTERVAL) -> None:
         self.on_interval = on_interval
-        self.on_offload: Callable[[Hashable, int, Work[Any]], Any] | None = None
+        self.on_offload: Callable[[int, Work[Any]], Any] | None = None
         self.interval: i64 = interval
         self.left: i64 = interval
         """Units until the next call of `end_interval`. The loops over commands update it directly."""
@@ -56,14 +56,14 @@ class WorkMeter:
         self.reserved += size
         self.add(size // UNIT_BYTES)
 
-    def offload(self, key: Hashable, units: int, work: Work[_T]) -> _T:
+    def offload(self, units: int, work: Work[_T]) -> _T:
         """Return the result of about `units` of work, which a worker thread may do (rule R8).
 
         The work must not read the state.
         """
         if self.on_offload is None:
             return work(self)
-        result: _T = self.on_offload(key, units, work)
+        result: _T = self.on_offload(units, work)
         return result
 
     def end_interval(self) -> None:

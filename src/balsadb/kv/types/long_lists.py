@@ -23,6 +23,7 @@ _MERGED_RUNS: Final = 40
 """How many sorted runs are merged at a time. Ten million items take two passes."""
 _WINDOW_ITEMS: Final = _RUN_ITEMS // _MERGED_RUNS
 """The most items that one step of a merge takes from each run."""
+_MERGED_SHORT_RUNS: Final = 10
 
 SortKey: TypeAlias = Callable[[Any], Any] | None
 
@@ -101,26 +102,32 @@ def has_duplicates(meter: WorkMeter, items: list[Any], part: int = -1) -> bool:
     return found
 
 
-def sort(meter: WorkMeter, items: list[Any], key: SortKey = None) -> list[Any]:
-    """Return the items of a list, sorted stably. `items` itself may be returned or emptied."""
-    if len(items) <= _RUN_ITEMS:
+def sort(meter: WorkMeter, items: list[Any], key: SortKey = None, run_items: int = 0) -> list[Any]:
+    """Return the items of a list, sorted stably. `items` itself may be returned or emptied.
+
+    For keys that are slow to compare, `run_items` lowers how many are sorted at a time.
+    """
+    count = _MERGED_SHORT_RUNS if run_items else _MERGED_RUNS
+    window = run_items // count or _WINDOW_ITEMS
+    run_items = run_items or _RUN_ITEMS
+    if len(items) <= run_items:
         meter.add(len(items) // 2)
         items.sort(key=key)
         return items
     runs: list[list[Any]] = []
     while items:
-        run = items[-_RUN_ITEMS:]
-        del items[-_RUN_ITEMS:]
+        run = items[-run_items:]
+        del items[-run_items:]
         run.sort(key=key)
         runs.append(run)
         meter.add(len(run) // 2)
     runs.reverse()
     while len(runs) > 1:
-        runs = [_merge(meter, runs[at : at + _MERGED_RUNS], key) for at in range(0, len(runs), _MERGED_RUNS)]
+        runs = [_merge(meter, runs[at : at + count], key, window) for at in range(0, len(runs), count)]
     return runs[0]
 
 
-def _merge(meter: WorkMeter, runs: list[list[Any]], key: SortKey) -> list[Any]:
+def _merge(meter: WorkMeter, runs: list[list[Any]], key: SortKey, window: int) -> list[Any]:
     """Merge sorted runs stably, and empty them.
 
     Each step looks at a window at the front of every run. The pivot is the smallest of the windows' last
@@ -130,7 +137,7 @@ def _merge(meter: WorkMeter, runs: list[list[Any]], key: SortKey) -> list[Any]:
     merged: list[Any] = []
     starts = [0] * len(runs)
     while left := [number for number in range(len(runs)) if starts[number] < len(runs[number])]:
-        ends = [min(start + _WINDOW_ITEMS, len(runs[number])) for number, start in enumerate(starts)]
+        ends = [min(start + window, len(runs[number])) for number, start in enumerate(starts)]
         lasts = [runs[number][ends[number] - 1] for number in left]
         if key is not None:
             lasts = [key(last) for last in lasts]

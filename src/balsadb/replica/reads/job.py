@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from typing import Any, Final
 
 from balsadb.kv.protocol.errors import ViewClosed
@@ -147,7 +147,7 @@ class Job:
             self._is_unwinding = True
             raise _Stopped
 
-    def _offload(self, key: Hashable, units: int, work: Work[Any]) -> Any:
+    def _offload(self, units: int, work: Work[Any]) -> Any:
         assert self.meter is not None
         if units < self._offloaded_units:
             return work(self.meter)

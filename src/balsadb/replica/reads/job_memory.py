@@ -83,6 +83,7 @@ class JobMemory:
     def _free(self, jobs: list[Job]) -> None:
         budget = self.budget
         wanted = jobs[0].wanted_bytes if jobs else 0
+        self._machine.state.search_cache.expire_cursors(self._machine.log_time_ms, False)
         if budget.room() < wanted:
             budget.give_back()
         if budget.room() < wanted and self._machine.state.search_cache.shrink(wanted - budget.room()):

@@ -73,6 +73,11 @@ class ReadJob(Job):
 
     def work(self) -> Reply:
         """Answer the read."""
+        assert self.view is not None
+        space = self.view.space
+        return space.state.search_cache.run_repeatably(space, self._answer)
+
+    def _answer(self) -> Reply:
         view = self.view
         assert view is not None
         context = self.context

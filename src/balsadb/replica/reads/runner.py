@@ -5,7 +5,6 @@ A read that turns out to be long is handed to `LongReads` (rule R6).
 
 from __future__ import annotations
 
-from collections.abc import Hashable
 from typing import Any, Final
 
 from balsadb.kv.apply.machine import StateMachine
@@ -73,7 +72,7 @@ class ReadRunner(RequestQueue):
         self._offloaded_units = options.offloaded_units
         machine.meter.on_interval, machine.meter.on_offload = self._on_interval, self._on_offload
 
-    def _on_offload(self, key: Hashable, units: int, work: Work[Any]) -> Any:
+    def _on_offload(self, units: int, work: Work[Any]) -> Any:
         if units >= self._offloaded_units and self._command is not None:
             self._abort(self._command)
         return work(self._machine.meter)

@@ -6,29 +6,37 @@ returns the same page again and skips none.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import Final
 
 import msgspec
 
-from balsadb.kv.protocol.reply import OK, ByProtocol, MapReply, Reply
+from balsadb.kv.documents.scratch import Scratch
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.reply import OK, ByProtocol, ErrorReply, MapReply, Reply
 from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX, Values, shown
 from balsadb.kv.search.arguments import search_error
-from balsadb.kv.search.results import named_fields, resp3_reply
+from balsadb.kv.search.results import PAIR_BYTES, RESULT_BYTES, named_fields, resp3_reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.types.long_lists import total_length
 
 COUNT: Final = 1_000
 """The rows of a page, by default."""
 IDLE_MS_MAX: Final = 300_000
 CURSORS_MAX: Final = 4_096
+_ASSURED_SHARE: Final = 64
+"""Cursors may take one part in this many of the memory budget even if that has no room."""
 _PAGES: Final = 1 << 12
 """A cursor's number counts its pages modulo this, and stays below 2^53 for JavaScript clients."""
 
 
 @dataclass
 class _Cursor:
+    """A read replaces this object, since a suspended command may still use it."""
+
     owner: tuple[object, ...]
     """The generation, the index's id, and the user with its key patterns."""
     rows: list[bytes]
@@ -37,7 +45,7 @@ class _Cursor:
     count: int
     idle_ms: int
     deadline_ms: int = 0
-    """0 until the next cursor command, since the aggregation does not know how long it has taken."""
+    """0 until the next cursor command, since a long read does not know how long it has taken."""
     is_done: bool = False
     """True once only the last page is kept, for a retry."""
     page: int = 0
@@ -53,17 +61,27 @@ def pack_row(row: Values, meter: WorkMeter) -> bytes:
     )
 
 
-def page_of(space: Keyspace, total: int, rows: list[bytes]) -> Reply:
+def page_of(space: Keyspace, total: int, rows: Iterable[bytes]) -> Reply:
     """Return the reply with some packed rows."""
     flat: list[Reply] = [total]
     results: list[Reply] = []
-    for row in rows:
-        space.meter.add(2 + len(row) // 1_024)
-        words = msgspec.msgpack.decode(row)
-        flat.append(words)
-        pairs = MapReply(list(zip(words[::2], words[1::2], strict=True)))
-        results.append(named_fields(extra_attributes=pairs, values=[]))
+    with Scratch(space.meter) as scratch:
+        scratch.track(flat)
+        scratch.track(results)
+        for row in rows:
+            space.meter.reserve(RESULT_BYTES + len(row))
+            words = msgspec.msgpack.decode(row)
+            space.meter.reserve(PAIR_BYTES * len(words) // 2)
+            space.meter.add(2 + len(words) // 8 + len(row) // 1_024)
+            flat.append(words)
+            pairs = MapReply(list(zip(words[::2], words[1::2], strict=True)))
+            results.append(named_fields(extra_attributes=pairs, values=[]))
+        scratch.keep_all()
     return ByProtocol(flat, resp3_reply(total, results))
+
+
+def _between(rows: list[bytes], start: int, end: int) -> Iterator[bytes]:
+    return map(rows.__getitem__, range(start, min(end, len(rows))))
 
 
 def _owner(space: Keyspace, index: int) -> tuple[object, ...]:
@@ -72,12 +90,22 @@ def _owner(space: Keyspace, index: int) -> tuple[object, ...]:
 
 
 def _open_cursors(space: Keyspace) -> dict[int, _Cursor]:
-    cursors: dict[int, _Cursor] = space.state.search_cache.cursors
-    for number, cursor in list(cursors.items()):
-        cursor.deadline_ms = cursor.deadline_ms or space.now_ms + cursor.idle_ms
-        if cursor.deadline_ms < space.now_ms:
-            del cursors[number]
-    return cursors
+    cache = space.state.search_cache
+    cache.expire_cursors(space.now_ms, not space.state.is_view)
+    return cache.cursors
+
+
+def _check_budget(space: Keyspace, size: int) -> None:
+    """Raise CommandFailed unless the process can go on holding a result. A single one always may stay."""
+    cache = space.state.search_cache
+    budget = space.state.budget
+    is_alone = all(one.is_done for one in cache.cursors.values())
+    if is_alone or cache.cursor_bytes + size <= budget.limit // _ASSURED_SHARE:
+        return
+    lacking = min(size, -budget.room())
+    if cache.shrink(lacking) < lacking:
+        text = b"OOM this cursor does not fit into the node's memory-bytes (%d); read or delete other cursors"
+        raise CommandFailed(ErrorReply(text % budget.limit, by_node=True))
 
 
 def _make_room(cursors: dict[int, _Cursor], size: int) -> None:
@@ -94,7 +122,7 @@ def open_cursor(
     space: Keyspace, index: int, total: int, rows: list[bytes], count: int, idle_ms: int
 ) -> Reply:
     """Return the first page of a result, and keep the others."""
-    first, digest, size = page_of(space, total, rows[:count]), blake2b(digest_size=5), 0
+    first, digest, size = page_of(space, total, _between(rows, 0, count)), blake2b(digest_size=5), 0
     if len(rows) <= count:
         return [first, 0]
     for row in rows:
@@ -102,14 +130,20 @@ def open_cursor(
         digest.update(row)
         size += len(row) + 64
     cache, cursors = space.state.search_cache, _open_cursors(space)
-    _make_room(cursors, size)
+    try:
+        _make_room(cursors, size)
+        _check_budget(space, size)
+    except CommandFailed:
+        cache.expire_cursors(space.now_ms)  # idle times must begin even if all commands run on views
+        raise
     # Another node, or this one after a restart, must not take the number for that of a different result.
     cache.cursors_opened += 1
     digest.update(b"%d %d %d" % (cache.cursors_opened, count, space.now_ms))
     number = int.from_bytes(digest.digest()) + 1
     while number in cursors:
         number += 1
-    cursors[number] = _Cursor(_owner(space, index), rows, size, total, count, idle_ms, end=count)
+    cursor = _Cursor(_owner(space, index), rows, size, total, count, idle_ms, end=count)
+    cache.set_cursor(space, number, cursor)
     return [first, number * _PAGES + 1]
 
 
@@ -125,18 +159,25 @@ def read_cursor(space: Keyspace, index: int, number: int, count: int) -> Reply:
     cursor = _find(space, index, number)
     start = cursor.start if number % _PAGES == cursor.page else cursor.end
     end = start + (count or cursor.count)
-    page = page_of(space, cursor.total, cursor.rows[start:end])  # the command may be restarted until here
-    cursor.page, cursor.start, cursor.end = number % _PAGES, start, end
-    cursor.deadline_ms, cursor.is_done = space.now_ms + cursor.idle_ms, end >= len(cursor.rows)
-    if not cursor.is_done:
-        return [page, number - cursor.page + (cursor.page + 1) % _PAGES]
-    cursor.rows, cursor.start, cursor.end = cursor.rows[start:], 0, end - start
-    cursor.size = sum(map(len, cursor.rows)) + 64 * len(cursor.rows)
-    return [page, 0]
+    page = page_of(space, cursor.total, _between(cursor.rows, start, end))
+    deadline_ms = 0 if space.state.is_view else space.now_ms + cursor.idle_ms
+    is_done = end >= len(cursor.rows)
+    moved = replace(
+        cursor, page=number % _PAGES, start=start, end=end, deadline_ms=deadline_ms, is_done=is_done
+    )
+    if is_done:
+        rows = cursor.rows[start:]
+        size = total_length(space.meter, rows) + 64 * len(rows)
+        moved = replace(moved, rows=rows, size=size, start=0, end=end - start)
+    cache = space.state.search_cache
+    current = cache.cursors.get(number // _PAGES)
+    if current is not None and (number - current.page) % _PAGES <= 1:  # not overtaken while suspended
+        cache.set_cursor(space, number // _PAGES, moved)
+    return [page, 0 if is_done else number - moved.page + (moved.page + 1) % _PAGES]
 
 
 def delete_cursor(space: Keyspace, index: int, number: int) -> Reply:
     """Free a result."""
     _find(space, index, number)
-    del space.state.search_cache.cursors[number // _PAGES]
+    space.state.search_cache.set_cursor(space, number // _PAGES, None)
     return OK

@@ -22,6 +22,7 @@ from balsadb.kv.search.scanner import Scanner
 from balsadb.kv.search.schema import NUMERIC
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
+from balsadb.kv.types.long_lists import release
 
 STEPS_MAX: Final = 64
 _KEY: Final = b"__key"
@@ -154,21 +155,29 @@ class Aggregation:
     def run(self) -> Reply:
         """Return the reply."""
         space = self._space
+        if self._cursor is not None:
+            space.state.search_cache.expire_cursors(space.now_ms, not space.state.is_view)
         query = parse_query(self._text, space, self._index, self._options)
         self._properties = {*self._loads, *query.distances, *[_SCORE] * self._has_scores}
         steps = [plan(self) for plan in self._plans]
-        rows, packed = self._documents(query), []
+        rows = self._documents(query)
         for step in steps:
             rows = step(rows)
-        for row in rows:
-            self._steps.memory.check(size_of(row.values()))
-            packed.append(pack_row(row, space.meter))
-            self._steps.memory.add(len(packed[-1]) + 64)
-            space.meter.add(2 + len(packed[-1]) // 256)
+        with self._steps.scratch:
+            packed = [self._packed(row) for row in rows]
         total = len(packed) if self._steps.total is None else self._steps.total
-        if self._cursor is None:
-            return page_of(space, total, packed)
-        return open_cursor(space, self._index.id, total, packed, *self._cursor)
+        if self._cursor is not None:
+            return open_cursor(space, self._index.id, total, packed, *self._cursor)
+        page = page_of(space, total, packed)
+        release(space.meter, packed)
+        return page
+
+    def _packed(self, row: Values) -> bytes:
+        self._steps.memory.check(size_of(row.values()))
+        packed = pack_row(row, self._space.meter)
+        self._steps.memory.add(len(packed) + 64)
+        self._space.meter.add(2 + len(packed) // 256)
+        return packed
 
     def _documents(self, query: Query) -> Rows:
         space, schema = self._space, self._index.schema

@@ -8,7 +8,17 @@ from functools import partial
 from typing import Any, Final, TypeAlias
 from zlib import crc32
 
-from balsadb.kv.search.aggregation.values import ITEMS_MAX, Items, Value, Values, as_number, order_of, size_of
+from balsadb.kv.documents.scratch import truncate
+from balsadb.kv.search.aggregation.values import (
+    ITEMS_MAX,
+    Items,
+    Value,
+    Values,
+    as_number,
+    items_of,
+    order_of,
+    size_of,
+)
 from balsadb.kv.search.arguments import Arguments, search_error
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import sort
@@ -27,7 +37,7 @@ class Reducer:
         return 0
 
     def result(self, meter: WorkMeter) -> Value:
-        """Return the value for the group."""
+        """Return the value for the group. It is called once."""
         return float(self.count)
 
 
@@ -74,7 +84,9 @@ class _Distinct(Reducer):
         return size_of(added) if added else 0
 
     def result(self, meter: WorkMeter) -> Value:
-        return _items(self._values.values()) if self._is_list else float(len(self._values))
+        found = _items(self._values.values(), meter) if self._is_list else float(len(self._values))
+        truncate(meter, self._values)
+        return found
 
 
 class _Quantile(Reducer):
@@ -90,7 +102,9 @@ class _Quantile(Reducer):
 
     def result(self, meter: WorkMeter) -> float:
         numbers: list[float] = sort(meter, self._numbers)
-        return numbers[max(0, math.ceil(self._share * len(numbers)) - 1)] if numbers else math.nan
+        found = numbers[max(0, math.ceil(self._share * len(numbers)) - 1)] if numbers else math.nan
+        truncate(meter, numbers)
+        return found
 
 
 class _First(Reducer):
@@ -139,13 +153,13 @@ class _Sample(Reducer):
         return size_of([value]) - size_of([old])
 
     def result(self, meter: WorkMeter) -> Value:
-        return _items(self._values)
+        return _items(self._values, meter)
 
 
-def _items(values: Collection[Value]) -> Items:
+def _items(values: Collection[Value], meter: WorkMeter) -> Items:
     if len(values) > ITEMS_MAX:
         raise search_error(b"ERR a reducer may make a list of %d values" % ITEMS_MAX)
-    return Items(values)
+    return items_of(list(values), meter)
 
 
 Maker: TypeAlias = Callable[[], Reducer]

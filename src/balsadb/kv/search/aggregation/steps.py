@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import total_ordering
 from itertools import islice, product
-from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
+from balsadb.kv.documents.scratch import Scratch
 from balsadb.kv.search.aggregation.expressions import Expression
 from balsadb.kv.search.aggregation.functions import is_true
 from balsadb.kv.search.aggregation.reducers import Maker, Reducer
 from balsadb.kv.search.aggregation.values import Memory, Value, Values, order_of, size_of
 from balsadb.kv.search.arguments import search_error
+from balsadb.kv.search.ranking import sort_by_rank
 from balsadb.kv.store.work_meter import WorkMeter
-from balsadb.kv.types.long_lists import release, sort
 
 Rows: TypeAlias = Iterator[Values]
 COMBINATIONS_MAX: Final = 100_000
@@ -51,7 +51,8 @@ class Steps:
 
     def __init__(self, meter: WorkMeter) -> None:
         self._meter = meter
-        self.memory = Memory()
+        self.memory = Memory(meter)
+        self.scratch = Scratch(meter)
         self.total: int | None = None
         """How many rows the last step has got that knows it before LIMIT cuts them."""
 
@@ -80,6 +81,9 @@ class Steps:
     def group(self, names: list[bytes], makers: dict[bytes, Maker], rows: Rows) -> Rows:
         """Replace the rows by one for each combination of values. A row counts for each element of a list."""
         groups: dict[Any, tuple[tuple[Value, ...], list[Reducer]]] = {}
+        left: list[tuple[tuple[Value, ...], list[Reducer]]] = []
+        self.scratch.track(groups)
+        self.scratch.track(left)
         held = spare = 0
         for row in rows:
             lists = [value for value in row.values() if isinstance(value, tuple)]
@@ -97,12 +101,13 @@ class Steps:
                     self._meter.add(cost)
                     self.memory.add(size := reducer.add(row))
                     held += size
-        left = list(groups.values())[::-1]
-        groups.clear()
+        while groups:
+            self._meter.add(1)
+            left.append(groups.popitem()[1])
         self.total = len(left)
         while left:
             values, reducers = left.pop()
-            self._meter.add(1)
+            self._meter.add(1 + len(reducers))
             results = []
             for reducer in reducers:
                 results.append(reducer.result(self._meter))
@@ -115,25 +120,31 @@ class Steps:
         """Sort by properties, each perhaps descending, and keep at most `most` rows."""
         meter, total = self._meter, 0
         kept: list[tuple[Any, Values, int]] = []
+        self.scratch.track(kept)
         for row in rows:
             total += 1
             meter.add(2 * len(order))
             self.memory.add(size := size_of(row.values()) + 128 * len(order))
-            kept.append(([_rank(row.get(name), descends) for name, descends in order], row, size))
+            rank = [part for name, descends in order for part in _rank(row.get(name), descends)]
+            kept.append((tuple(rank), row, size))
             if most is not None and len(kept) > 2 * most + _SPARE_ROWS:
-                kept = self._first(kept, most)
-        kept, self.total = self._first(kept, most)[::-1], total
+                self._keep_first(kept, most)
+        self._keep_first(kept, most)
+        kept.reverse()
+        self.total = total
         while kept:
-            _, row, size = kept.pop()
-            self.memory.add(-size)
-            yield row
+            yield self._pop(kept)
 
-    def _first(self, kept: list[tuple[Any, Values, int]], most: int | None) -> list[tuple[Any, Values, int]]:
-        kept = sort(self._meter, kept, itemgetter(0))
-        if most is not None:
-            self.memory.add(-sum(map(itemgetter(2), kept[most:])))
-            release(self._meter, kept, most)
-        return kept
+    def _keep_first(self, kept: list[tuple[Any, Values, int]], most: int | None) -> None:
+        sort_by_rank(self._meter, kept)
+        while most is not None and len(kept) > most:
+            self._pop(kept)
+
+    def _pop(self, kept: list[tuple[Any, Values, int]]) -> Values:
+        self._meter.add(1)
+        _, row, size = kept.pop()
+        self.memory.add(-size)
+        return row
 
 
 def _combinations(values: list[Value]) -> Iterator[tuple[Value, ...]]:

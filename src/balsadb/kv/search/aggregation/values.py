@@ -23,6 +23,7 @@ MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 ITEMS_MAX: Final = 500_000
 """The most values of a list."""
 _VALUE_BYTES: Final = 64
+_RESERVED_AHEAD: Final = 16 * 1024
 
 
 class Items(tuple[Value, ...]):
@@ -34,9 +35,17 @@ class Items(tuple[Value, ...]):
         return size_of(self)
 
 
+def items_of(values: list[Value], meter: WorkMeter) -> Items:
+    """Return a list of values, which is measured in slices."""
+    items = Items(values)
+    items.size = _VALUE_BYTES + sum(derive(meter, values, lambda some: [size_of(some) - _VALUE_BYTES]))
+    return items
+
+
 class Loaded(float):
     """A number of a document, which is shown as it is written there."""
 
+    __slots__ = ("text",)
     text: bytes
 
 
@@ -75,6 +84,7 @@ def text_of(value: Value) -> bytes:
 def shown(value: Value, meter: WorkMeter) -> Reply:
     """Return a value as a reply has it."""
     if isinstance(value, tuple):
+        meter.reserve(value.size)
         return derive(meter, list(value), lambda some: [shown(one, meter) for one in some])
     return None if value is None else text_of(value)
 
@@ -101,9 +111,11 @@ def size_of(values: Iterable[Value]) -> int:
 
 
 class Memory:
-    """Counts what an aggregation holds."""
+    """Counts what an aggregation holds, and reserves the most that this has been."""
 
-    def __init__(self) -> None:
+    def __init__(self, meter: WorkMeter) -> None:
+        self._meter = meter
+        self._reserved = 0
         self._size = 0
 
     def add(self, size: int) -> None:
@@ -116,3 +128,6 @@ class Memory:
         if self._size + size > MEMORY_BYTES_MAX:
             text = b"ERR an aggregation may hold %d bytes; narrow its query, load less or add a LIMIT"
             raise search_error(text % MEMORY_BYTES_MAX)
+        if (lacking := self._size + size - self._reserved) > 0:
+            self._reserved += lacking + _RESERVED_AHEAD
+            self._meter.reserve(lacking + _RESERVED_AHEAD)

@@ -51,6 +51,11 @@ def sample_size(dimensions: int) -> int:
     return min(50_000, max(4_096, 16 * 1024 * 1024 // dimensions))
 
 
+def working_bytes(size: int, element_bytes: int) -> int:
+    """Return the memory that `calibrate` needs besides a sample of `size` vectors."""
+    return 2 * size * _QUERIES * element_bytes
+
+
 def calibrate(
     metric: bytes, sample: list[Array], count: int, end_serial: int, meter: WorkMeter
 ) -> Calibration:
