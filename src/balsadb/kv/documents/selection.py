@@ -69,6 +69,7 @@ class Selection:
             raise CommandFailed(_TOO_MUCH_WORK)
         if looks := before // _STEPS_A_LOOK - self._left // _STEPS_A_LOOK:
             self._space.look(looks)
+            self._space.meter.add(2 * looks)  # steps take longer than a script's limit assumes
             self._space.meter.reserve(_STEPS_A_LOOK * _STEP_BYTES)
 
     def find(self, path: Path, current: Node | None = None) -> list[Node]:

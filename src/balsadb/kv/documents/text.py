@@ -22,11 +22,13 @@ DEPTH_MAX: Final = 128
 """How deep arrays and objects may be nested."""
 WINDOW_BYTES: Final = 128 * 1024
 """A longer text is decoded in pieces."""
-_PIECE_BYTES: Final = 16 * 1024
+_PIECE_BYTES: Final = 8 * 1024
 """About how much of a long text is scanned or decoded at a time."""
 _SLICE_ITEMS: Final = 64
 _UNIT_BYTES: Final = 256
 """Decoding or encoding this much text is a unit of work."""
+_SCANNED_UNIT_BYTES: Final = 60
+"""So is finding the strings and brackets in this much."""
 
 # msgspec's own messages differ between its versions, and a session stores the reply.
 INVALID: Final = ErrorReply(b"ERR invalid JSON: expected one value in UTF-8, with finite numbers")
@@ -85,7 +87,7 @@ class Codec:
         at = inside = 0
         step = min(WINDOW_BYTES, _PIECE_BYTES)
         while at < len(text):
-            self.meter.add(2 * min(len(text) - at, step) // _UNIT_BYTES)
+            self.meter.add(min(len(text) - at, step) // _SCANNED_UNIT_BYTES)
             window = text[at : at + step].replace(b"\\\\", b"__")
             if window.endswith(b"\\"):
                 window += text[at + step : at + step + 1]
