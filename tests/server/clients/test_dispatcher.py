@@ -22,7 +22,7 @@ from balsadb.server.clients.dispatch.transaction import (
 )
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.clients.services.subscriptions import Subscriptions
-from balsadb.server.clients.services.tracking import Tracking
+from balsadb.server.clients.services.tracking import Tracking, keys_read
 from balsadb.server.telemetry.counters import CommandCounts
 
 REGISTRY = SimpleNamespace(
@@ -128,11 +128,12 @@ def test_a_transaction_of_reads_alone_is_a_read(dispatcher):
     assert request.answers == 1
 
 
-def test_a_transaction_of_reads_beside_other_commands_goes_through_the_log(dispatcher):
+def test_a_transaction_of_reads_beside_other_commands_is_one_of_their_reads(dispatcher):
     group = dispatch(dispatcher, "MULTI", "GET a", "EXEC", "GET b", "SET c 1", "GET c")
     request = group.request(ConnectionOrder(), readonly=False)
-    assert request.commands == [[b"EXEC", b"1"], argv("GET a"), argv("SET c 1")]
-    assert request.reads == [(2, argv("GET b")), (3, argv("GET c"))]
+    assert request.commands == [argv("SET c 1")]
+    assert request.reads == [(0, argv("EXEC.READ 0 2 GET a")), (0, argv("GET b")), (1, argv("GET c"))]
+    assert list(keys_read(request)) == [b"a", b"b", b"c"]
     assert request.answers == 4
 
 
@@ -318,12 +319,13 @@ def test_an_exec_carries_what_is_watched_as_conditions(dispatcher):
 
 def test_a_watched_exec_of_reads_or_of_nothing_is_compared_too(dispatcher):
     watch(dispatcher, [b"7:0"], "a")
-    assert dispatch(dispatcher, "MULTI", "GET b", "EXEC").writes == [
-        [b"EXEC", b"1", b"a", b"7:0"],
-        argv("GET b"),
-    ]
+    assert dispatch(dispatcher, "MULTI", "GET b", "EXEC").reads == [(0, argv("EXEC.READ 2 a 7:0 2 GET b"))]
     watch(dispatcher, [b"7:0"], "a")
-    assert dispatch(dispatcher, "MULTI", "EXEC").writes == [[b"EXEC", b"0", b"a", b"7:0"]]
+    assert dispatch(dispatcher, "MULTI", "EXEC").reads == [(0, argv("EXEC.READ 2 a 7:0"))]
+
+
+def test_a_client_can_not_send_a_wrapped_transaction(dispatcher):
+    assert dispatch(dispatcher, "EXEC.READ 0 2 GET a", "ONCE id 1 1 EXEC.READ 0").answers == 0
 
 
 @pytest.mark.parametrize("end", [["UNWATCH"], ["MULTI", "DISCARD"], ["MULTI", "NOSUCH", "EXEC"], ["RESET"]])

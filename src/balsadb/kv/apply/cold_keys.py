@@ -28,7 +28,7 @@ from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as
+from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as, unwrap_transactions
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import EXPIRY_WORK
 from balsadb.kv.store.cached_store import CachedStore
@@ -122,7 +122,7 @@ class ColdKeys:
 
     def of_reads(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
         """Return the storage keys to prefetch for read commands; also add them to `needs`."""
-        return cold_names(self._space, commands, 0, needs)
+        return cold_names(self._space, unwrap_transactions(commands), 0, needs)
 
     def deadlines(self, time_ms: int) -> bytes | None:
         """Return where to start prefetching the expiry index for a log entry with log time `time_ms`.

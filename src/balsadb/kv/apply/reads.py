@@ -34,8 +34,15 @@ from balsadb.kv.protocol.errors import (
     reply_too_long,
 )
 from balsadb.kv.protocol.event_classes import MISS
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
-from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, run_as_database, unwrap_run_as
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray, Reply
+from balsadb.kv.protocol.wrappers import (
+    EXEC_READ,
+    HEADER_ARGUMENTS,
+    run_as_database,
+    unwrap_run_as,
+    unwrap_transactions,
+    watched_by,
+)
 from balsadb.kv.state.faults import Fault
 from balsadb.kv.state.keyspace import Keyspace
 
@@ -66,6 +73,8 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
     `argv` is `ACL.AS name born database command [argument ...]`, where `born` is the log index at which the
     user was created.
     """
+    if argv[HEADER_ARGUMENTS] == EXEC_READ:
+        return _read_wrapped_transaction(space, argv)
     account = space.state.users.find(argv[1], int(argv[2]))
     command = unwrap_run_as(argv)
     refusal = None if account is None else account.refuse(command)
@@ -77,6 +86,34 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
     space.caller = None
     space.select(0)
     return reply
+
+
+def _read_wrapped_transaction(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run an EXEC.READ, which may be inside an ACL.AS, unless a watched key has changed (rule S7)."""
+    commands = []
+    for command in unwrap_transactions([argv]):
+        commands.append(command)
+        space.meter.add(1)
+    if watched := watched_by(unwrap_run_as(argv)):
+        space.select(run_as_database(argv) if argv[0] == RUN_AS else 0)
+        refusal = _check_watched(space, watched, commands)
+        space.select(0)
+        if refusal is not None:
+            return refusal
+    return run_read_transaction(space, commands)
+
+
+def _check_watched(space: Keyspace, watched: list[bytes], commands: list[list[bytes]]) -> Reply:
+    """Return the reply to a transaction that must not run because of its watched keys; else None."""
+    if space.state.shards.guarded:
+        denied = refuse_foreign(space, [EXEC, b"", *watched], [unwrap_run_as(argv) for argv in commands])
+        if denied is not None:
+            return denied
+    for at in range(0, len(watched), 2):
+        space.meter.add(1)
+        if space.version(watched[at]) != watched[at + 1]:
+            return NullArray()
+    return None
 
 
 def _drawing(handler: Handler) -> Handler:
@@ -110,6 +147,7 @@ for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER", b"EVAL_RO", b"EVALS
         _handler, _least, _most = READS[_name]
         READS[_name] = READS[_name.lower()] = _drawing(_handler), _least, _most
 READS[RUN_AS] = _read_as, HEADER_ARGUMENTS + 1, ANY_COUNT
+READS[EXEC_READ] = _read_wrapped_transaction, 2, ANY_COUNT
 
 
 def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:

@@ -3,10 +3,11 @@
     ONCE id sequence ack command [argument ...]         runs a command exactly once in a session
     ACL.AS name born database command [argument ...]    runs a read as a user, in a database
     SLOTS.READ | SLOTS.WRITE slots command [argument ...]   runs a command for one shard's slots
+    EXEC.READ count [key revision ...] [count command [argument ...] ...]   runs a transaction that only reads
 
 Each wrapper has its own `unwrap` function, because they are trusted differently. Clients send ONCE, in any
-letter case. Only the node itself makes an ACL.AS: in a client's input or in the log it is an unknown command,
-and must not be unwrapped.
+letter case. Only the node itself makes an ACL.AS or EXEC.READ: in a client's input or in the log it is an
+unknown command, and must not be unwrapped.
 
 The `unwrap` functions return `argv` itself, not a copy, if it is not wrapped. Hot paths compare the command
 name themselves first, to save the call.
@@ -14,6 +15,7 @@ name themselves first, to save the call.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from balsadb.kv.protocol.batch import ONCE, RUN_AS
@@ -24,6 +26,7 @@ HEADER_ARGUMENTS: Final = 4
 SLOTS_READ: Final = b"SLOTS.READ"
 SLOTS_WRITE: Final = b"SLOTS.WRITE"
 OWN_SLOTS: Final = b"own"
+EXEC_READ: Final = b"EXEC.READ"
 
 
 def is_once(name: bytes) -> bool:
@@ -44,6 +47,34 @@ def unwrap_run_as(argv: list[bytes]) -> list[bytes]:
 def unwrap_slots(argv: list[bytes]) -> list[bytes]:
     """Return the command inside a SLOTS.READ or SLOTS.WRITE; `argv` itself for any other command."""
     return argv[2:] if len(argv) > 2 and argv[0][:12].upper() in (SLOTS_READ, SLOTS_WRITE) else argv
+
+
+def wrap_transaction(watched: list[bytes], commands: list[list[bytes]]) -> list[bytes]:
+    """Return a read-only transaction as one read. `watched` has each watched key and its revision."""
+    argv = [EXEC_READ, b"%d" % len(watched), *watched]
+    for command in commands:
+        argv.append(b"%d" % len(command))
+        argv += command
+    return argv
+
+
+def watched_by(argv: list[bytes]) -> list[bytes]:
+    """Return the watched keys of an EXEC.READ, each followed by its revision."""
+    return argv[2 : 2 + int(argv[1])]
+
+
+def unwrap_transactions(reads: Iterable[list[bytes]]) -> Iterator[list[bytes]]:
+    """Yield reads, with each EXEC.READ replaced by its commands. Those inherit its ACL.AS."""
+    for argv in reads:
+        start = HEADER_ARGUMENTS if argv and argv[0] == RUN_AS else 0
+        if len(argv) <= start or argv[start] != EXEC_READ:
+            yield argv
+            continue
+        at = start + 2 + int(argv[start + 1])
+        while at < len(argv):
+            end = at + 1 + int(argv[at])
+            yield argv[:start] + argv[at + 1 : end]
+            at = end
 
 
 def inner_name(argv: list[bytes]) -> bytes:

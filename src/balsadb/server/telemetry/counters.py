@@ -43,6 +43,7 @@ CODE_BYTES_MAX: Final = 32
 
 ASKED_AS: Final = {
     b"CONFIG.SET": b"CONFIG",
+    b"EXEC.READ": b"EXEC",
     b"RAFT.DIGEST": b"RAFT",
     b"RAFT.DIGESTAT": b"RAFT",
     b"RAFT.RANDOMKEY": b"RANDOMKEY",

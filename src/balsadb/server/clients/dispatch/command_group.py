@@ -9,7 +9,14 @@ from typing import Final
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
-from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ, SLOTS_WRITE, inner_name
+from balsadb.kv.protocol.wrappers import (
+    EXEC_READ,
+    OWN_SLOTS,
+    SLOTS_READ,
+    SLOTS_WRITE,
+    inner_name,
+    wrap_transaction,
+)
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.view import NodeView
@@ -34,7 +41,7 @@ served. Without it, 250 KB of input could cause many seconds of work (case 16 in
 
 
 class ReadTransaction:
-    """A read-only MULTI/EXEC. It is served as a read, unless its group has other commands for the replica."""
+    """A read-only MULTI/EXEC without WATCH, while it is its group's only command for the replica."""
 
     __slots__ = ("commands",)
 
@@ -252,15 +259,12 @@ class CommandGroup:
         if self.local_replies().out_of_time():
             self.ended = True
 
-    def log_transaction(self) -> None:
-        """Treat the group's read-only transaction as a write, so other commands can share its request."""
+    def wrap_transaction(self) -> None:
+        """Turn the group's read-only transaction into one read, so other commands can share its request."""
         transaction = self.special
         assert isinstance(transaction, ReadTransaction)
-        header = [b"EXEC", b"%d" % len(transaction.commands)]
-        block = [header, *transaction.commands]
         # Insert the transaction at the front: the client sent it before the group's other reads and writes.
-        self.writes[:0] = block
-        self.reads = [(position + len(block), argv) for position, argv in self.reads]
+        self.reads.insert(0, (0, wrap_transaction([], transaction.commands)))
         self.special = None
 
     def sign(self, user: bytes, born: int) -> None:
@@ -325,4 +329,6 @@ def names_of(request: Request) -> list[bytes]:
 def _name(argv: list[bytes]) -> bytes:
     """Return a command's name as ACL rules know it (`kv.apply.acl`)."""
     name = inner_name(argv) if argv[0] == RUN_AS else argv[0]
+    if name == EXEC_READ:
+        return EXEC
     return b"ACL" if name.startswith(b"ACL.") else name

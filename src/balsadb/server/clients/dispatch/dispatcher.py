@@ -210,7 +210,7 @@ class Dispatcher:
         # `CommandCounts.add`, inlined because this runs for every chunk of input.
         self._counts.received[UNKNOWN_COMMAND if running is None else running.name] += group.taken - counted
         if group.special is not None and group.answers > 1:
-            group.log_transaction()
+            group.wrap_transaction()
         if born or group.database:
             group.sign(user, born)
         return group

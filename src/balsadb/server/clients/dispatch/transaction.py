@@ -15,7 +15,7 @@ from balsadb.kv.protocol.command_slots import NO_REVISION
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
 from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
-from balsadb.kv.protocol.wrappers import is_once, unwrap_once
+from balsadb.kv.protocol.wrappers import is_once, unwrap_once, wrap_transaction
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.view import NodeView
@@ -72,7 +72,7 @@ _MULTI_FULL: Final = ErrorReply(
 class Transaction:
     """Commands between MULTI and EXEC."""
 
-    __slots__ = ("arguments", "commands", "config", "failed", "local", "searches", "select", "size", "writes")
+    __slots__ = ("arguments", "commands", "config", "failed", "local", "select", "size", "writes")
 
     def __init__(self) -> None:
         self.commands: list[list[bytes]] = []
@@ -85,8 +85,6 @@ class Transaction:
         self.size = self.arguments = 0
         self.writes = False
         """True when at least one of the commands changes something."""
-        self.searches = False
-        """True when it has a search command, most of which the log refuses (`kv.search.options`)."""
         self.failed = False
         """True after a rejected command: EXEC then discards everything, as in Redis."""
         self.select: list[bytes] | None = None
@@ -225,7 +223,6 @@ class Transactions:
         if answer is None:
             transaction.commands.append(argv)
             transaction.writes = transaction.writes or command.kind is _WRITE
-            transaction.searches = transaction.searches or command.group == b"search"
         else:
             transaction.local.append((len(transaction.commands), answer))
         self._state.queued = len(transaction)
@@ -299,8 +296,6 @@ class Transactions:
         if transaction is None:
             group.say(self._state, self._counts, EXEC_WITHOUT_MULTI)
             return
-        if transaction.searches and not transaction.writes and not group.stands_alone():
-            return  # together with the connection's other commands it would go through the log
         conditions, changed = self._conditions(), self._changed
         self.end()
         transaction.close()
@@ -311,11 +306,14 @@ class Transactions:
         elif not transaction.commands and not conditions:
             group.say(self._state, self._counts, transaction.complete([]))
         else:
-            if not transaction.writes and not group.answers and not conditions:
-                group.special = ReadTransaction(transaction.commands)
-            else:
+            if transaction.writes:
                 group.writes.append([EXEC, b"%d" % len(transaction.commands), *conditions])
                 group.writes += transaction.commands
+            elif group.answers or conditions:
+                group.reads.append((len(group.writes), wrap_transaction(conditions, transaction.commands)))
+                group.readonly = group.readonly and not conditions  # a stale state would hide a change
+            else:
+                group.special = ReadTransaction(transaction.commands)
             self._await(group, transaction)
             group.size += transaction.size + sum(map(len, conditions))
             if transaction.select is not None:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from time import perf_counter_ns
 from typing import Final, NamedTuple
 
+from balsadb.kv.protocol.wrappers import EXEC_READ, inner_name, unwrap_transactions
 from balsadb.kv.state.observations import Stopwatch
 from balsadb.replica.requests.request import Request
 from balsadb.server.clients.context.client_state import ClientState
@@ -85,14 +86,19 @@ class SlowLog:
         slow, self.stopwatch.slow = self.stopwatch.slow, []
         # Match commands by object identity, because several clients may have sent equal commands.
         senders: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
+        # The commands of an EXEC.READ are copies, so they are matched by value.
+        wrapped: dict[tuple[bytes, ...], ClientState] = {}
         for request in answered:
             for argv in (*request.commands, *[read for _, read in request.reads]):
                 if id(argv) in senders:
                     # `state` is None if the node issued the request itself, as a `ReadBarrier`.
                     senders[id(argv)] = request.order.owner.state
+                if EXEC_READ in (argv[0], inner_name(argv)):
+                    for inner in unwrap_transactions([argv]):
+                        wrapped[tuple(inner)] = request.order.owner.state
         for argv, took_ns in slow:
             self.latency.add(COMMAND, took_ns / 1e9)
-            if (sender := senders[id(argv)]) is not None:
+            if (sender := senders[id(argv)] or (wrapped.get(tuple(argv)) if wrapped else None)) is not None:
                 self.add(sender, argv, took_ns)
 
     def add(self, client: ClientState, argv: list[bytes], took_ns: int) -> None:

@@ -15,7 +15,7 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import Push, Reply
-from balsadb.kv.protocol.wrappers import unwrap_run_as
+from balsadb.kv.protocol.wrappers import unwrap_run_as, unwrap_transactions
 from balsadb.raft.types import Index
 from balsadb.replica.applying.touched import Touched
 from balsadb.replica.requests.request import Request
@@ -215,7 +215,7 @@ def _writer(change: Touched) -> ClientState | None:
 
 def keys_read(request: Request) -> Iterator[bytes]:
     """Yield the keys that a request's commands have read without changing them."""
-    for argv in [*request.commands, *[argv for _, argv in request.reads]]:
+    for argv in unwrap_transactions([*request.commands, *[argv for _, argv in request.reads]]):
         words = unwrap_run_as(argv)
         command = lookup(words[0])
         if command is None or command.kind is not Kind.READ or command.group == b"scripting":
