@@ -82,6 +82,7 @@ class Rig:
         self.replica.view, self.replica.boot = SimpleNamespace(id=1, settings=DEFAULT_SETTINGS), 1
         self.replica.track = self.replica.listen = bool
         self.replica.time_commands = lambda stopwatch: None
+        self.replica.long_reads = SimpleNamespace(orders=list)
         self.wakes = 0
         self.settings = Settings()
         self.events = 0

@@ -266,6 +266,7 @@ class Console:
                 commands,
                 asked.database,
                 asked.listen_seconds,
+                lambda: request.transport is None,
             )
         except in_process.TooLong:
             return web.Response(text="the answer is too long: ask for parts of it", status=413)

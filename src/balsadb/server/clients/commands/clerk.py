@@ -30,6 +30,12 @@ def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return [client.tag[:-1], members, client.born, view.shards.directory(), view.shards.lineage()]
 
 
+def _leave(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    client.has_left = True
+    return OK
+
+
 CLERK: Final = Container(
-    b"CLERK", {b"DISCARD": lambda *_: OK, b"HELLO": _hello, b"WATCH": lambda *_: _WITHOUT_MULTI}
+    b"CLERK",
+    {b"DISCARD": lambda *_: OK, b"HELLO": _hello, b"LEAVE": _leave, b"WATCH": lambda *_: _WITHOUT_MULTI},
 )

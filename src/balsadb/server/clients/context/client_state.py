@@ -70,6 +70,7 @@ class ClientState:
         "created_ms",
         "database",
         "failed_logins",
+        "has_left",
         "heartbeat",
         "held_bytes",
         "id",
@@ -149,6 +150,8 @@ class ClientState:
         """The reply to HEARTBEAT, which is also the text of each heartbeat; empty while they are off."""
         self.tag = b""
         """A random word and a space, which precede the node's own errors; empty before CLERK HELLO."""
+        self.has_left = False
+        """True after CLERK LEAVE: the client behind a proxy has closed its sending side."""
         self.held_bytes = 0
         """Memory of the client's unfinished command, open MULTI and unread replies."""
         self.readonly = False

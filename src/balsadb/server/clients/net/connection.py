@@ -454,6 +454,8 @@ class ClientConnection(Client):
         if self._replies.may_interject(state.heartbeat):
             transport.write(b"-%b\r\n" % state.heartbeat)
             self._registry.counts.sent(len(state.heartbeat) + 3)
+        if self._replies.has_early_replies:
+            self._flush_later()
         return True
 
     def answered(self) -> None:

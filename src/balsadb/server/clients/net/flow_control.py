@@ -112,6 +112,7 @@ class FlowControl:
     def release(self, replies: ReplyQueue, order: ConnectionOrder) -> None:
         """Replace a closed connection's reply queue and `ConnectionOrder`, so the old ones can be freed."""
         self.closing = True
+        self._order.is_closed = True
         self._replies = replies
         self._order = order
         if self.stall is not None:

@@ -7,14 +7,15 @@ limits, CLIENT LIST, MONITOR and the metrics apply to them as to any client.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from typing import Final, TypeAlias, cast
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeAlias, cast
 
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from balsadb.server.auth.accounts import Identity
 from balsadb.server.clients.commands.connection import TOO_MANY_CLIENTS
 from balsadb.server.clients.net.connection import ClientConnection
+from balsadb.server.clients.net.departures import IS_ABANDONED
 from balsadb.server.clients.net.registry import ClientRegistry
 
 REPLIES_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -34,11 +35,19 @@ class TooLong(Exception):
 class InProcessTransport(asyncio.Transport):
     """A fake socket whose peer has sent its commands, half-closed the connection, and reads the replies."""
 
-    def __init__(self, remote: Endpoint, local: Endpoint, data: bytes, listen_seconds: float = 0) -> None:
+    def __init__(
+        self,
+        remote: Endpoint,
+        local: Endpoint,
+        data: bytes,
+        listen_seconds: float = 0,
+        is_abandoned: Callable[[], bool] = lambda: False,
+    ) -> None:
         """With `listen_seconds`, stay open that long or until the output reaches `REPLIES_BYTES_MAX`."""
         super().__init__({"peername": remote, "sockname": local})
         self._loop = asyncio.get_running_loop()
         self._input = data
+        self._is_abandoned = is_abandoned
         self._at = 0
         self._listen_seconds = listen_seconds
         self._paused = self._eof = self._closing = self._too_long = False
@@ -80,6 +89,10 @@ class InProcessTransport(asyncio.Transport):
             raise
 
     # ------------------------------------------------------- for the connection
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """Return an address, or whether the HTTP client has gone."""
+        return self._is_abandoned() if name == IS_ABANDONED else super().get_extra_info(name, default)
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         """Switch to another protocol object, as after a RESET."""
@@ -140,10 +153,12 @@ async def run(
     commands: Sequence[Sequence[bytes]],
     database: int = 0,
     listen_seconds: float = 0,
+    is_abandoned: Callable[[], bool] = lambda: False,
 ) -> bytes:
     """Run commands as a user who has logged in; return their replies as the client port would write them.
 
-    `ends` are the addresses of the client and of this node, as CLIENT LIST shows them.
+    `ends` are the addresses of the client and of this node, as CLIENT LIST shows them. Long reads stop once
+    `is_abandoned` returns True.
 
     Blocking commands return immediately. With `listen_seconds` the connection instead stays open that long
     and collects all output, as MONITOR needs. Raises TooLong, or TimeoutError after `SECONDS_MAX`; in both
@@ -151,7 +166,9 @@ async def run(
     """
     if not registry.admits(who[0]):
         return encode_reply(TOO_MANY_CLIENTS, False)
-    transport = InProcessTransport(*ends, b"".join(map(encode_command, commands)), listen_seconds)
+    transport = InProcessTransport(
+        *ends, b"".join(map(encode_command, commands)), listen_seconds, is_abandoned
+    )
     connection = ClientConnection(registry)
     connection.connection_made(transport)
     if not transport.is_closing():

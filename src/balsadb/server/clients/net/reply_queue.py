@@ -8,7 +8,7 @@ from typing import Final
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
-from balsadb.replica.requests.request import Request
+from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.lifted_errors import with_hint, with_hints
@@ -25,6 +25,28 @@ the stored values."""
 STREAMED_BYTES_HIGH: Final = 8 * 1024
 """Replaces `OUTPUT_BYTES_HIGH` for a `Streamed` reply. It is smaller, because encoding such a reply includes
 reading its elements from disk."""
+
+
+def _early_replies(request: Request) -> list[Reply]:
+    """Return the replies that precede a long read. They show our clients which read the node works on."""
+    progress = request.progress
+    if progress is None or request.kind is not RequestKind.READ:
+        return []
+    if not request.order.gapless or request.tracker is not None:  # keys are tracked when a request ends
+        return []
+    return progress.replies[: request.answers - 1]
+
+
+def _take_literals(literals: list[tuple[int, bytes]], cursor: int, parts: list[bytes]) -> int:
+    """Move the local replies that follow the first `cursor` replies to `parts`; return their size."""
+    size = 0
+    reached = 0
+    while reached < len(literals) and literals[reached][0] <= cursor:
+        parts.append(literals[reached][1])
+        size += len(literals[reached][1])
+        reached += 1
+    del literals[:reached]
+    return size
 
 
 class ReplyQueue:
@@ -71,6 +93,12 @@ class ReplyQueue:
     def is_partly_sent(self) -> bool:
         """Whether `take` has stopped in the middle of a long reply."""
         return self._pieces is not None
+
+    @property
+    def has_early_replies(self) -> bool:
+        """Whether the first request is unfinished, but has replies that `take` would return."""
+        head = self.items[0] if self.items else None
+        return isinstance(head, Request) and len(_early_replies(head)) > self._cursor
 
     def add_leading(self, literals: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
         """Queue a command group's `literals` that precede its first reply from the replica; return the rest.
@@ -123,13 +151,15 @@ class ReplyQueue:
                 parts.append(head)
                 size += len(head)
             elif head.replies is None:
+                if head.progress is not None and (early := _early_replies(head)):
+                    size += self._encode(head, early, parts)
                 break
             else:
                 if self.awaited is not None and self.awaited[0] is head:
                     then, self.awaited = self.awaited[1], None
                     if then is not None:
                         head.replies = [*head.replies[:-1], then(head.replies[-1])]
-                size += self._encode(head, parts)
+                size += self._encode(head, head.replies, parts)
                 if self._cursor or self._pieces is not None:
                     break
                 self.unanswered -= head.answers
@@ -141,15 +171,15 @@ class ReplyQueue:
         self.taken_bytes += size
         return size
 
-    def _encode(self, request: Request, parts: list[bytes]) -> int:
+    def _encode(self, request: Request, replies: list[Reply], parts: list[bytes]) -> int:
         """Encode a request's replies, up to about `OUTPUT_BYTES_HIGH`; return their size.
 
         `_cursor` is where to continue, and 0 when the request is done. `request.context` says whether the
         client speaks RESP3; it is None if the client has turned replies off.
         """
-        replies, literals, resp3 = request.replies, request.literals, request.context
-        assert replies is not None
-        if len(replies) == 1 and not literals and self._pieces is None:
+        literals = request.literals
+        resp3 = request.context
+        if request.answers == 1 and not literals and self._pieces is None:
             reply = replies[0]
             if type(reply) is _REFUSAL:
                 reply = self._refused(request, names_of(request)[0], reply)
@@ -182,16 +212,11 @@ class ReplyQueue:
                     return size
             cursor += 1
             if literals:
-                reached = 0
-                while reached < len(literals) and literals[reached][0] <= cursor:
-                    parts.append(literals[reached][1])
-                    size += len(literals[reached][1])
-                    reached += 1
-                del literals[:reached]
+                size += _take_literals(literals, cursor, parts)
             if size > OUTPUT_BYTES_HIGH and cursor < len(replies):
                 self._cursor = cursor
                 return size
-        self._cursor = 0
+        self._cursor = cursor if request.replies is None else 0
         return size
 
     def _refused(self, request: Request, name: bytes, error: ErrorReply) -> Reply:

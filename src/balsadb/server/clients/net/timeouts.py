@@ -1,4 +1,4 @@
-"""Periodically closes clients that are stuck or have been idle for too long."""
+"""Periodically closes clients that are stuck or idle for too long, and notices those that have gone."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.net.base import Client
+from balsadb.server.clients.net.departures import check_departure
 from balsadb.server.clients.net.memory_limit import ClientMemoryLimit
 from balsadb.server.clients.net.scheduler import Scheduler
 from balsadb.server.runtime.memory import give_back
@@ -63,6 +64,8 @@ class Sweeper:
         self.idle_ms_max = idle_ms_max
 
     def _sweep(self) -> None:
+        for order in self._replica.long_reads.orders():
+            check_departure(order, self._replica.now_ms)
         if not self._to_sweep:
             clients = self.to_check()
             self._to_sweep = [clients[part::SWEEP_PARTS] for part in range(SWEEP_PARTS)]
