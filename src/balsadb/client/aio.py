@@ -19,7 +19,7 @@ from balsadb.client.commands.changes import Changes
 from balsadb.client.core.call import Call
 from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.protocol import operations
-from balsadb.client.protocol.encoding import Command, Word
+from balsadb.client.protocol.encoding import CONNECT, Command, Word
 from balsadb.client.protocol.operations import Operation, as_it_is
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.client.recipes import Recipes
@@ -84,9 +84,12 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         """Id of the event loop's thread; 0 in a forked child, where the loop belongs to the parent."""
         self._sockets: AsyncSockets | None = None
         self._others: list[Clerk[Any]] = []
-        """Secondary clients for blocking commands, each with its own connection and session."""
+        """Secondary clients for blocking commands and renewals, each with its own connection and session."""
         self._idle: list[Clerk[Any]] = []
         """The secondary clients that are not in use."""
+        self._renewer: Clerk[Any] | None = None
+        """The secondary client for the renewals of all leases."""
+        self._is_closed = False
 
     @property
     def retries(self) -> int:
@@ -178,6 +181,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
 
         May also be called from another event loop, or after this Clerk's loop has ended.
         """
+        self._is_closed = True
         loop = self._loop
         if loop is not None and not self._thread:
             return  # a forked child: the connections belong to the parent
@@ -251,6 +255,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     async def _run(self, operation: Operation[T]) -> T:
         if operation.wait is not None or operation.command.seconds:
             return self._read(operation, await self._wait(operation))
+        if operation.renews and not self._is_closed:
+            return self._read(operation, await self._renew(operation))
         call = self._submit(operation.command, self._here(), self._time_for(operation))
         try:
             reply = await call.owner
@@ -288,6 +294,28 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             raise
         self._idle.append(other)
         return reply
+
+    async def _renew(self, operation: Operation[Any]) -> Any:
+        """Renew a lease on a secondary client, where no long read can delay it.
+
+        The main client serves instead if no further connection can be opened, as at `maxclients`.
+        """
+        loop = self._here().loop
+        seconds = self._time_for(operation)
+        deadline = loop.time() + seconds
+        clerk = self._renewer or self._another()
+        self._renewer = clerk
+        if clerk._core.status.server is None:
+            connecting = min(seconds / 2, self._options.connect_timeout)
+            with suppress(ClientError):
+                await clerk._submit(CONNECT, clerk._here(), connecting).owner
+            if clerk._core.status.server is None and not self._core.status.has_long_read:
+                clerk = self
+        call = clerk._submit(operation.command, clerk._here(), deadline - loop.time())
+        try:
+            return await call.owner
+        finally:
+            clerk._core.abandon(call)
 
     def _another(self) -> Clerk[Any]:
         other: Clerk[Any] = object.__new__(Clerk)

@@ -107,7 +107,7 @@ class Batch(Commands[Any], Generic[R]):
 
 
 def as_transaction(parts: list[Operation[Any]]) -> Operation[list[Any]]:
-    """Combine operations into one transaction, which runs in a session as one log entry."""
+    """Combine operations into one transaction."""
 
     def read(reply: Any) -> list[Any]:
         answers = to_python(reply)

@@ -20,7 +20,7 @@ from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.front import Front, Servers, Settings, Text
 from balsadb.client.protocol import operations
-from balsadb.client.protocol.encoding import Word
+from balsadb.client.protocol.encoding import CONNECT, Word
 from balsadb.client.protocol.operations import Operation, as_it_is
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.client.recipes import Recipes
@@ -85,9 +85,11 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         self._is_closed = False
         self._sockets = self._make_sockets()
         self._others: list[Sockets] = []
-        """Secondary clients for blocking commands, each with its own connection and session."""
+        """Secondary clients for blocking commands and renewals, each with its own connection and session."""
         self._idle: list[Sockets] = []
         """The secondary clients that are not in use."""
+        self._renewer: Sockets | None = None
+        """The secondary client for the renewals of all leases."""
 
     @property
     def retries(self) -> int:
@@ -229,6 +231,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _run(self, operation: Operation[T]) -> T:
         if operation.wait is not None or operation.command.seconds:
             return self._read(operation, self._wait(operation))
+        if operation.renews:
+            return self._read(operation, _reply(self._renew(operation)))
         (call,) = self._call([operation], self._time_for(operation))
         if call.error is None or (operation.reply_optional and isinstance(call.error, ReplyLost)):
             return self._read(operation, call.reply)
@@ -263,6 +267,28 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
             raise
         self._idle.append(other)
         return reply
+
+    def _renew(self, operation: Operation[Any]) -> list[Call]:
+        """Renew a lease on a secondary client, where no long read can delay it.
+
+        The main client serves instead if no further connection can be opened, as at `maxclients`.
+        """
+        self._check_open()
+        seconds = self._time_for(operation)
+        deadline = time.monotonic() + seconds
+        main = self._own_sockets()
+        sockets = self._renewer
+        if sockets is None or sockets.process != os.getpid():
+            sockets = self._take_idle()
+            self._renewer = sockets
+        if main.is_entered or sockets.is_entered:
+            return self._call([operation], seconds)
+        if sockets.core.status.server is None:
+            connecting = min(seconds / 2, self._options.connect_timeout)
+            sockets.call([CONNECT], time.monotonic() + connecting)
+            if sockets.core.status.server is None and not main.has_long_read:
+                sockets = main
+        return sockets.call([operation.command], deadline)
 
     def _take_idle(self) -> Sockets:
         while self._idle:

@@ -37,6 +37,8 @@ class Clients:
         self.by_id: dict[bytes, FailoverConnection] = {}
 
 
+HALF_CLOSED_SECONDS: Final = 30.0
+"""How long a read may go on after a half-close. Its node stops it sooner if it has other long reads."""
 _PIECE_BYTES: Final = 64 * 1024
 """Input is parsed this much at a time, when it is needed. Parsed commands take many times the memory."""
 
@@ -100,9 +102,10 @@ class ProxyClient:
         self.input_bytes = 0
         self._input.clear()
 
-    def end(self) -> None:
-        """Note the end of the input. The commands received still run, but none blocks."""
+    def end(self, is_gone: bool = False) -> None:
+        """Note the end of the input. The commands received still run, but none blocks or reads for long."""
         self._has_ended = True
+        self._own.core.leave(self._clients.upstreams.clock(), 0.0 if is_gone else HALF_CLOSED_SECONDS)
         self.connection.end(self._clients.upstreams.clock())
         self.advance()
 

@@ -301,7 +301,7 @@ class ClientSocket(asyncio.Protocol):
         self._congest(False)
         if self.client.is_closed:
             self.close()
-        self.client.end()
+        self.client.end(is_gone=True)
 
     def pause_writing(self) -> None:
         """Stop running the commands of a client that does not read."""

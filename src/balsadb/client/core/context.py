@@ -28,6 +28,9 @@ class Context:
         """The time of the latest event."""
         self.paused_at: float | None = None
         """Since when the frontend reads no replies. Nothing times out meanwhile."""
+        self.left_at = inf
+        self.linger = inf
+        """See `Router.leave`."""
         self.is_closed = False
         self.actions: list[Action] = []
         self.finished: list[Call] = []

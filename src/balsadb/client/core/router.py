@@ -118,6 +118,16 @@ class Router:
         elif not call.done:
             (call.holder or self._main).queue.abandon(call)
 
+    def stop_abandoned_reads(self) -> None:
+        """Stop the long reads of abandoned calls now, and not at the next heartbeat."""
+        for client in self._clients:
+            client.abandoned.stop_all()
+
+    def leave(self, now: float, linger: float) -> None:
+        """Report that a proxy's client may be gone. Its long reads go on for at most `linger` seconds."""
+        self._context.left_at = min(self._context.left_at, now)
+        self._context.linger = min(self._context.linger, linger)
+
     def finished(self) -> list[Call]:
         """Return the calls that have finished since this method was last called."""
         calls = self._context.finished

@@ -93,6 +93,11 @@ class Status:
         """Tell whether a call is pending, or a connection awaits the reply to one that was given up."""
         return self.has_calls or any(client.connections.in_flight() for client in self._clients)
 
+    @property
+    def has_long_read(self) -> bool:
+        """Tell whether a new call may have to wait behind a long read."""
+        return any(call.command.is_long_read for client in self._clients for call in client.pending())
+
     def awaits(self, number: int) -> bool:
         """Tell whether anything is expected on a connection."""
         connection = self._connections.get(number)

@@ -80,8 +80,10 @@ class Transaction:
         self.commands.append(argv)
         self._shown.append(shows)
         self._bytes += _size(argv)
-        self._writes = self._writes or route in (routes.QUICK_WRITE, routes.WRITE, routes.OTHER)
-        if route == routes.OTHER and routes.name_of(argv[0]) == b"SELECT":
+        name = routes.name_of(argv[0]) if route == routes.OTHER else b""
+        if route in (routes.QUICK_WRITE, routes.WRITE, routes.OTHER) and name not in (b"UNWATCH", b"XREAD"):
+            self._writes = True
+        if name == b"SELECT":
             self.select = argv
 
     def fail(self) -> None:

@@ -80,6 +80,8 @@ TIMEOUT_AFTER_BLOCK = having(b"timeout=BLOCK")
 """Blocking commands whose timeout follows BLOCK, in milliseconds."""
 _SCRIPTS = having(b"script")
 _OF_DATA = (having(b"read") | having(b"write")) - NODE_COMMANDS - NODE_QUESTIONS
+_LONG_READS = (having(b"read") - having(b"quick")) | {b"EXEC", b"SLOTS.READ"}
+_QUICK_ARGUMENTS_MAX: Final = 1024
 
 UNKNOWN_SLOT: Final = -3
 
@@ -155,6 +157,18 @@ class Command:
         """Tell whether a script may have chosen the text of an error reply to this command."""
         return self.name in _SCRIPTS
 
+    @property
+    def is_long_read(self) -> bool:
+        """Tell whether this is a read that may keep a node working for long."""
+        if self.kind is not Kind.READ or self.seconds:
+            return False
+        return self.count > _QUICK_ARGUMENTS_MAX or self.name in _LONG_READS
+
+    @property
+    def moves_cursor(self) -> bool:
+        """Tell whether this may be a read of a search cursor, whose next attempt would skip rows."""
+        return self.name == b"FT.CURSOR" or b"\nFT.CURSOR\r" in self.lead.upper()
+
     def precede(self, lead: bytes, replies: int) -> None:
         """Add encoded commands, with that many replies, to the start of every attempt."""
         self.lead, self.led, self.size = lead + self.lead, self.led + replies, self.size + len(lead)
@@ -204,10 +218,12 @@ def unchecked(kind: Kind, argv: list[bytes]) -> Command:
 
 NOTHING = unchecked(Kind.READ, [b"HEARTBEAT"])
 """A command that any user may send. It makes a core connect, and ask for the members."""
+CONNECT = unchecked(Kind.READ, [b"CLERK", b"DISCARD"])
+"""Like `NOTHING`, for a core that may not want heartbeats."""
 
 
 def transaction(commands: Sequence[Command]) -> Command:
-    """Combine commands into one MULTI/EXEC transaction, which runs in a session."""
+    """Combine commands into one MULTI/EXEC transaction, which runs in a session unless it only reads."""
     lead = b"".join([MULTI, *(one.encoded() for one in commands)])
     if len(lead) > TRANSACTION_BYTES_MAX:
         raise UsageError(f"a transaction has at most {TRANSACTION_BYTES_MAX:,} bytes, not {len(lead):,}")
@@ -215,7 +231,8 @@ def transaction(commands: Sequence[Command]) -> Command:
         raise UsageError(
             f"a transaction has at most {TRANSACTION_COMMANDS_MAX:,} commands, not {len(commands):,}"
         )
-    whole = Command(Kind.ONCE, 1, bulk(b"EXEC"), lead, len(commands) + 1)
+    kind = Kind.READ if all(one.kind is Kind.READ for one in commands) else Kind.ONCE
+    whole = Command(kind, 1, bulk(b"EXEC"), lead, len(commands) + 1)
     whole.is_transaction = True
     return whole
 

@@ -66,6 +66,7 @@ _BY_CODE: Final = {
 _BY_BEGINNING: Final = (
     # An error reply with one of these prefixes is classified here, not by its error code (`_BY_CODE`).
     (b"ERR max number of clients reached", ErrorClass.NOT_APPLIED),
+    (b"TRYAGAIN the client has closed ", ErrorClass.REFUSED),
     (b"CROSSSLOT Keys in request ", ErrorClass.NOT_APPLIED),
     (b"CROSSSLOT the script ", ErrorClass.ANSWERED),
     (b"ERR AUTH <password> called without any password", ErrorClass.NOT_LOGGED_IN),

@@ -96,7 +96,7 @@ def _after_block(argv: list[bytes]) -> int:
 class Operation(Generic[T]):
     """A command that is ready to be sent, with the parser for its reply."""
 
-    __slots__ = ("command", "endurance", "patience", "read", "reply_optional", "wait")
+    __slots__ = ("command", "endurance", "patience", "read", "renews", "reply_optional", "wait")
 
     def __init__(self, command: Command, read: Callable[[Any], T], reply_optional: bool = False) -> None:
         self.command = command
@@ -110,6 +110,8 @@ class Operation(Generic[T]):
         """A limit in seconds for this operation alone, blocking included. It only shortens the timeout."""
         self.endurance = 0.0
         """For a step of a long wait, the seconds of an outage that it outlasts whatever the timeout."""
+        self.renews = False
+        """True for the renewal of a lease, which must not wait behind a long read."""
 
     def pinned(self, pin: Pin) -> Operation[T]:
         """Tie this operation to a history, and return it."""

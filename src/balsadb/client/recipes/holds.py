@@ -23,6 +23,7 @@ class Hold:
         "ends_at",
         "id",
         "is_lost",
+        "is_returned",
         "number",
         "pin",
         "process",
@@ -38,6 +39,8 @@ class Hold:
         """When the lease expires by the local clock, never later than on the servers."""
         self.is_lost = False
         """Set for good when the lease is given up, so that no late reply revives one that nothing renews."""
+        self.is_returned = False
+        """True once its release has begun, after which a refused renewal is no loss."""
         self.caller = caller
         """The task or thread that acquired the slot."""
         self.number = next(_NUMBERS)

@@ -203,6 +203,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
     def _asking(self, read: Callable[[Any], T], action: str, duration_ms: int = 0) -> Operation[T]:
         keys = self._queue._keys
         asking = ask(read, b"EVAL", _SETTLE, len(keys), *keys, self.id, self.attempt, action, duration_ms)
+        asking.renews = action in ("extend", "renew")
         return asking.pinned(self._pin)
 
     def _check(self, reply: int) -> None:

@@ -192,10 +192,13 @@ class LeasedSlots(Managed[AnyClerk]):
         yield from self._give_back(hold)
 
     def _give_back(self, hold: Hold) -> Steps[None]:
-        hold.stop()
+        hold.is_returned = True
         give_back = run(_RELEASE, self._keys, hold.id).pinned(hold.pin)
-        if not (yield from interruptible(under_lease(give_back), give_back)):
-            raise self._lost()
+        try:
+            if not (yield from interruptible(under_lease(give_back), give_back)):
+                raise self._lost()
+        finally:
+            hold.stop()  # only now, since the release may wait behind a long read
 
     @InSteps
     def extend(self, ttl: float | timedelta | None = None) -> Steps[None]:
@@ -261,7 +264,9 @@ class LeasedSlots(Managed[AnyClerk]):
     def _extension(self, hold: Hold, ttl_ms: int | None = None) -> Operation[bool]:
         """Return an operation that extends a lease (never shortens it), and returns False if it expired."""
         words = self._keys[0], self._ttl_ms if ttl_ms is None else ttl_ms, hold.id
-        return ask(lambda reply: reply[0] >= 0, b"EVAL", _EXTEND, 1, *words).pinned(hold.pin)
+        extension = ask(lambda reply: reply[0] >= 0, b"EVAL", _EXTEND, 1, *words)
+        extension.renews = True
+        return extension.pinned(hold.pin)
 
     def _hold(self, caller: object) -> Hold:
         if (hold := self._holds.find(caller)) is None:
@@ -284,5 +289,5 @@ def _keep(
     """Renew a hold's lease, and report its loss."""
     if (yield from renew(found, extension, ttl)) and (hold := found()) is not None:
         hold.is_lost = True
-        if on_lost is not None:
+        if on_lost is not None and not hold.is_returned:
             on_lost()

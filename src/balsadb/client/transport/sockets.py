@@ -103,12 +103,21 @@ class Sockets:
                 with self._lock:
                     for call in calls:
                         self.core.abandon(call)
+                    if not (self._worker or self.core.status.has_calls):
+                        self.core.stop_abandoned_reads()
+                        self._act(self.core.actions(time.monotonic()))
             raise
         finally:
             self._inside.discard(me)
             if self._asked_to_close:
                 self.close()
         return calls
+
+    @property
+    def has_long_read(self) -> bool:
+        """See `Status.has_long_read`."""
+        with self._lock:
+            return self.core.status.has_long_read
 
     def close(self) -> None:
         """Fail the pending calls, and close the session and the connections. Safe to call twice."""

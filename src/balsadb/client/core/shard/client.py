@@ -22,6 +22,7 @@ from balsadb.client.core.connection.events import (
 )
 from balsadb.client.core.connection.states import State
 from balsadb.client.core.context import Context
+from balsadb.client.core.shard.abandoned_reads import LONG_SECONDS, AbandonedReads
 from balsadb.client.core.shard.call_queue import CallQueue
 from balsadb.client.core.shard.connections import Connections
 from balsadb.client.core.shard.connector import Connector
@@ -62,6 +63,7 @@ class ShardClient:
         self.rule = RetryRule(context, self.queue, self.keeper, cursor)
         self.connections = Connections(context, cursor, self.keeper, self.rule, index, by_number)
         self.connector = Connector(context, cursor, self.queue, self.rule, self.connections)
+        self.abandoned = AbandonedReads(context, self.queue, self.connections)
         self._context = context
         self._answering: Connection | None = None  # the connection that has last answered a call
         self._only: set[Call] | None = None
@@ -188,6 +190,8 @@ class ShardClient:
                 connections.move_on(connection.address)
         if connection.is_open and not connection.sent:
             connections.drained(connection)
+        elif (first := connection.first_call()) is not None and first.done:
+            self.abandoned.stop(connection, LONG_SECONDS)
 
     def lost(self, connection: Connection, reason: str) -> None:
         """Handle a connection that the other side has closed."""
@@ -286,6 +290,9 @@ class ShardClient:
             self.connections.fail(connection, "no answer in time")
         else:
             self.rule.worked_on(calls[0])
+            if self._context.left_at < inf:
+                self.abandoned.follow_departure(connection)
+            self.abandoned.stop(connection, LONG_SECONDS)
         return 0
 
     def _take_members(self, connection: Connection, hello: Hello) -> None:
@@ -343,8 +350,10 @@ class ShardClient:
                 if is_due and connection.state is not _CLOSED:
                     self.connector.check_silence(connection)
             is_due = now >= self.queue.first_deadline and now >= self.rule.busy_until
-            if is_due and self.rule.time_out(connections.all) and self._context.has_breaker:
-                self.cursor.shard.open_breaker(now)
+            if is_due and self.rule.time_out(connections.all):
+                self.abandoned.stop_all()
+                if self._context.has_breaker:
+                    self.cursor.shard.open_breaker(now)
         if self.keeper.session is not None and now >= self.keeper.renew_at():
             self.keeper.renew()
 
