@@ -283,12 +283,9 @@ def _run_on_view(space: Keyspace, program: Program, argv: list[bytes]) -> Reply:
     heap = Heap(Compiling(space).worked)
     COLLECTOR.enter(heap)
     try:
-        reply = _run(space, program, argv, True)
-        heap.free_in_steps()
-        return reply
+        return _run(space, program, argv, True)
     finally:
-        COLLECTOR.leave()
-        heap.free()
+        COLLECTOR.finish(heap)
 
 
 def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool) -> Reply:

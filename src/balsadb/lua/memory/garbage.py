@@ -42,6 +42,17 @@ class Collector:
                 gc.enable()
         return heap
 
+    def finish(self, heap: Heap) -> None:
+        """Free the values of a long read-only script that has ended or was aborted, and undo `enter`."""
+        try:
+            heap.free_in_steps()
+        except BaseException:  # the read was stopped just now, and may still free its memory in steps
+            heap.free_in_steps()
+            raise
+        finally:
+            self.leave()
+            heap.free()
+
     def allocating(self, size: int) -> None:
         """Note that the running script takes `size` more bytes. It may be suspended here."""
         if self._heap is not None:

@@ -76,18 +76,19 @@ class Heap:
         """Free the listed values of a script that has ended."""
         values = self._values
         while values:
-            oldest = values[0]
+            oldest = _strong(values[0])
             if isinstance(oldest, Table) and len(oldest) > _PORTION:
                 for _ in range(_PORTION):
                     oldest.popitem()
                 self._worked(_PORTION)
             else:
                 size = len(oldest) if isinstance(oldest, Table) else 0
-                _empty(values.popleft())
+                values.popleft()
+                _empty(oldest)
                 self._worked(4 * _VALUE_STEPS + size)
 
     def free(self) -> None:
-        """Free what is left at once, as is needed when the script was aborted."""
+        """Free what is left at once, without a suspension."""
         while self._values:
             _empty(_strong(self._values.popleft()))
 
