@@ -41,6 +41,8 @@ _NEGATIVE_BOX: Final = ErrorReply(b"ERR height or width cannot be negative")
 _NO_MEMBER: Final = ErrorReply(b"ERR could not decode requested zset member")
 _BAD_COUNT: Final = ErrorReply(b"ERR COUNT must be > 0")
 _ANY_ALONE: Final = ErrorReply(b"ERR the ANY argument requires COUNT argument")
+_PLACE_UNITS: Final = 4
+"""Units of work (`WorkMeter`) for computing a member's distance, or for formatting its position."""
 _DISTANCE_ITEMS: Final = 8
 """In a script, computing one distance counts towards the step limit like reading this many items."""
 _OPTIONS: Final = {
@@ -257,7 +259,7 @@ class _Search:
             space.check_items(looked, self.name.upper(), b"a smaller area")
             keys = self.ranking.ranks.key_range(start, count)
             for key in keys:
-                space.meter.add(1)
+                space.meter.add(_PLACE_UNITS)
                 score = score_in(key)
                 away = area.distance(place_of(score))
                 if away is not None:
@@ -284,7 +286,7 @@ class _Search:
             return store(space, self.target, scored, event)
         replies: list[Reply] = []
         for away, member, score in found:
-            space.meter.add(1)
+            space.meter.add(_PLACE_UNITS if self.told else 1)
             replies.append(self._tell(away, member, score) if self.told else member)
         long_lists.release(space.meter, found)
         return replies

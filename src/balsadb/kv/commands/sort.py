@@ -120,6 +120,8 @@ class _Order:
         pairs = _look_all_up(space, [b"#" if self.by is None else self.by], elements)
         weigh = self._text if self.alpha else _number
         for at, element in enumerate(elements):
+            if self.alpha and pairs[at] is not None:
+                meter.reserve(len(pairs[at]))  # the sort key is a copy
             pairs[at] = weigh(pairs[at]), element
             meter.add(1)
         release(meter, elements)

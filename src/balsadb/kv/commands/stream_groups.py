@@ -218,6 +218,7 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
                 break
             who, delivered_ms, times = pending.get(id)
             if space.now_ms - delivered_ms >= idle_ms:
+                space.meter.add(2)
                 replies.append([show_id(id), who, max(0, space.now_ms - delivered_ms), times])
         if len(replies) == count or len(ids) < step or ids[-1] == last:
             break

@@ -39,6 +39,8 @@ XINFO: Final = (
     sub("HELP", 2, "loading stale", "Print the subcommands", "stream slow"),
     sub("STREAM", -3, "readonly", "Describe a stream", "read stream slow", syntax="key [FULL [COUNT count]]"),
 )
+_MAP_UNITS: Final = 8
+"""Units of work (`WorkMeter`) for describing a group or a consumer."""
 _SHOWN: Final = 10
 """The default COUNT of XINFO STREAM FULL."""
 
@@ -130,6 +132,7 @@ def _progress(space: Keyspace, stream: Stream, group: Group) -> list[tuple[Reply
 
 
 def _describe_group(space: Keyspace, stream: Stream, group: Group) -> Reply:
+    space.meter.add(_MAP_UNITS + group.consumer_count // 4)
     pending = sum([consumer.pending_count for consumer in group.consumers])
     pairs: list[tuple[Reply, Reply]] = [(b"name", group.name), (b"consumers", group.consumer_count)]
     return MapReply([*pairs, (b"pending", pending), *_progress(space, stream, group)])
@@ -139,10 +142,12 @@ def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: 
     pending = group.pending.read(0, count, partial(_show_pending, space))
     consumers: list[Reply] = []
     for consumer in _sorted_consumers(group):
+        space.meter.add(_MAP_UNITS)
         own: list[Reply] = []
         ids = group.of_consumer(consumer.name, FIRST, LAST, count)
         for id in ids:
             _, delivered_ms, times = group.pending.get(id)
+            space.meter.add(2)
             own.append([show_id(id), _date(space, delivered_ms), times])
         release(space.meter, ids)
         consumers.append(
@@ -173,6 +178,7 @@ def _date(space: Keyspace, log_time_ms: int) -> int:
 
 
 def _describe_consumer(space: Keyspace, consumer: Consumer) -> Reply:
+    space.meter.add(_MAP_UNITS)
     inactive = -1 if consumer.active_ms < 0 else max(0, space.now_ms - consumer.active_ms)
     return MapReply(
         [

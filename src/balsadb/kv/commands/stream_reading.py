@@ -14,7 +14,7 @@ from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
-from balsadb.kv.types.long_lists import release
+from balsadb.kv.types.long_lists import convert, release
 from balsadb.kv.types.streams import (
     FIRST,
     LAST,
@@ -105,6 +105,7 @@ class _Reading:
         """Return up to COUNT minus `taken` entries from `start` on, as many as fit into the reply."""
         entries = stream.between(start, LAST, self.count - taken, partly=True) if self.room > 0 else []
         for place, entry in enumerate(entries):
+            stream.entries.space.meter.add(1 + len(entry[1]) // 32)
             self.room -= weight(entry[1])
             if self.room < 0:
                 return entries[:place]
@@ -177,7 +178,7 @@ def xread(space: Keyspace, argv: list[bytes]) -> Reply:
             continue
         entries = asked.next_entries(stream, start)
         if entries:
-            found.append((key, show_entries(entries)))
+            found.append((key, convert(space.meter, entries, show_entries)))
     if found:
         return KeyedReply(found)
     if asked.block_ms < 0:

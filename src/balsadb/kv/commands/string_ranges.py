@@ -11,7 +11,7 @@ from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.edited_string import part_of
+from balsadb.kv.types.long_strings import copy_part
 
 _string = Family("string", level=PLAIN)
 
@@ -30,7 +30,7 @@ def getrange(space: Keyspace, argv: list[bytes]) -> Reply:
         return b""
     start = max(0, start + len(value) if start < 0 else start)
     end = max(0, end + len(value) if end < 0 else end)
-    return part_of(value, start, end + 1)
+    return copy_part(space.meter, value, start, end + 1)
 
 
 _string.command(

@@ -29,7 +29,7 @@ _STRETCH: Final = 6248
 `_DISTANCES`."""
 _SHORT: Final = _STRETCH + _DISTANCES[-1]
 """An input with fewer bits than this is not folded; its CRC is computed with the lookup table alone."""
-_PIECE_BYTES: Final = 512 * 1024
+_PIECE_BYTES: Final = 128 * 1024
 """Bytes of input that are folded (see the module's docstring) at a time."""
 
 

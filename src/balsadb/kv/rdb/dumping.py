@@ -13,7 +13,8 @@ from balsadb.kv.rdb.modules import JSON_HEAD, JSON_TAIL, MODULE
 from balsadb.kv.rdb.packed import write_listpack
 from balsadb.kv.rdb.payload import VALKEY_VERSION, write_length, write_string
 from balsadb.kv.store.pages import LIST
-from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
+from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.types.long_strings import COPIED_BYTES, write_part
 from balsadb.kv.types.streams import FIRST, Entry, split_id
 
 OLDEST_VERSION: Final = 9
@@ -42,12 +43,20 @@ class _Output:
 
     def add(self, *parts: bytes) -> None:
         """Append bytes that are already encoded."""
-        self.meter.add(1 + self.buffer.write(b"".join(parts)) // UNIT_BYTES)
+        self._write(b"".join(parts))
 
     def string(self, text: bytes) -> None:
         """Append a string."""
         self.buffer.write(write_length(len(text)))
-        self.meter.add(1 + self.buffer.write(text) // UNIT_BYTES)
+        self._write(text)
+
+    def _write(self, data: bytes) -> None:
+        self.meter.add(1)
+        if len(data) > COPIED_BYTES:
+            write_part(self.meter, self.buffer, data, 0, len(data))
+        else:
+            self.meter.reserve(len(data) * 9 // 8)
+            self.buffer.write(data)
 
 
 def dump(content: Content, meter: WorkMeter | None = None) -> bytes:

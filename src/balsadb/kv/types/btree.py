@@ -22,6 +22,8 @@ from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import (
     ITEM_BYTES,
     PAGE_BYTES,
+    SORTED_SET,
+    STREAM,
     UNKNOWN,
     Branch,
     Collection,
@@ -50,6 +52,10 @@ _LEAF_UNITS: Final = 8
 SLICE_BYTES: Final = 128 * 1024
 """A long range is processed in slices. Leaves are added to a slice until it has `SLICE_ITEMS` items or this
 many bytes."""
+_PAIR_BYTES: Final = 80
+_ENTRY_BYTES: Final = 160
+_FIELD_BYTES: Final = 56
+"""The memory that a result takes beyond `Leaf.size`: for an item, a stream entry, and each of its strings."""
 _LARGE_BYTES: Final = 16 * 1024
 _LARGE_LOOKS: Final = 8
 """In a script, a large item counts as this many extra item reads for every `_LARGE_BYTES` of its size."""
@@ -113,6 +119,21 @@ def keys_of(pairs: list[tuple[bytes, Any]]) -> list[bytes]:
 def looks_at(size: int) -> int:
     """Return the cost of reading a key or value of `size` bytes, in item reads, for a script's step limit."""
     return 1 if size < _LARGE_BYTES else 1 + size // _LARGE_BYTES * _LARGE_LOOKS
+
+
+def _extra_looks(leaf: Leaf, start: int, end: int) -> int:
+    """Return what the large items in a range of a leaf cost beyond one item read each."""
+    parts = leaf.keys[start:end] + leaf.values[start:end]
+    return sum(looks_at(weight(part)) - 1 for part in parts)
+
+
+def _result_bytes(kind: int, leaf: Leaf) -> int:
+    """Estimate the memory that a leaf's items take in a result, beyond the size of the leaf."""
+    if kind == STREAM:
+        fields = sum([len(value) for value in leaf.values if isinstance(value, (list, tuple))])
+        return _ENTRY_BYTES * leaf.count + _FIELD_BYTES * fields
+    # A sorted set's members are copied out of keys that begin with the score.
+    return _PAIR_BYTES * leaf.count + (leaf.content_bytes if kind == SORTED_SET else 0)
 
 
 # Nearly every collection command creates a `Tree`, so `free_list_len` has mypyc reuse a freed instance.
@@ -264,13 +285,13 @@ class Tree:
                     break
                 release(space.meter, found)
                 space.check_reply(size)  # fail before the whole range is loaded into memory
-            if taken - shown >= SLICE_ITEMS:
+            if taken - shown >= SLICE_ITEMS or (taken and leaf.size > _LARGE_BYTES):
                 found += show(keys, values)
                 keys, values, shown = [], [], taken
             some = min(left - taken, leaf.count - at)
             if leaf.size > _LARGE_BYTES:
-                parts = leaf.keys[at : at + some] + leaf.values[at : at + some]
-                space.count_items(sum(looks_at(weight(part)) - 1 for part in parts))
+                space.count_items(_extra_looks(leaf, at, at + some))
+            space.meter.reserve(_result_bytes(self.collection.kind, leaf) if some == leaf.count else 0)
             keys += leaf.keys[at : at + some]
             values += leaf.values[at : at + some]
             taken += some
