@@ -101,7 +101,7 @@ def _merged(document: Document, target: Any, patch: Any) -> Any:
     if type(target) is not dict:
         target = {}
     if id(patch) in document.codec.large:
-        document.codec.large.add(id(target))
+        document.codec.large[id(target)] = None
     for name, value in patch.items():
         document.tick()
         if value is None:

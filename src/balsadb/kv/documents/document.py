@@ -107,7 +107,7 @@ class Document:
         self._added += size
         self._check_size(self._added // 2)
         if self.codec.large or self._added > WINDOW_BYTES:
-            self.codec.large.update([id(outer.value) for outer in node.ancestors()])
+            self.codec.large.update({id(outer.value): None for outer in node.ancestors()})
 
     def put(self, node: Node, value: Any, size: int = 0) -> None:
         """Replace a value by one whose text has about `size` bytes."""

@@ -58,7 +58,7 @@ class Codec:
 
     def __init__(self, meter: WorkMeter) -> None:
         self.meter = meter
-        self.large: set[int] = set()
+        self.large: dict[int, None] = {}
         """The `id` of each array and object that is encoded in pieces. No result depends on it."""
 
     def parse(self, text: bytes) -> Any:
@@ -112,12 +112,13 @@ class Codec:
             self.meter.add(len(run) // _UNIT_BYTES)
             self.meter.reserve(_overhead(run))
             if scratch is not None:
+                scratch.track(self.large)  # or its numbers would pin all of the allocator's arenas
                 scratch.track(opened[-1])
             child: Any = [] if mark == b"[" else {} if mark == b"{" else None
             _extend(opened[-1], run, child)
             if child is not None:
                 opened.append(child)
-                self.large.add(id(child))
+                self.large[id(child)] = None
             elif mark != b",":
                 opened.pop()
         return top[0] if top else _decode(text)
@@ -164,7 +165,7 @@ class Codec:
         count = 1
         while some := list(islice(items, count)):
             self.meter.add(1 + len(some) // 4)
-            if self.large.isdisjoint(map(id, some if is_array else [pair[1] for pair in some])):
+            if self.large.keys().isdisjoint(map(id, some if is_array else [pair[1] for pair in some])):
                 parts.append(encode_small(some if is_array else dict(some))[1:-1])
                 count = min(_SLICE_ITEMS, 1 + count * _PIECE_BYTES // len(parts[-1]))
             elif is_array:
