@@ -87,6 +87,20 @@ def test_a_job_rests_after_a_verdict_has_skipped_its_step():
     assert indexed(rig) == 10
 
 
+def test_a_step_that_was_slow_is_followed_by_a_longer_pause():
+    rig = building(10)
+    rig.prompt = False
+    rig.tick(5)
+    rig.prompt = True
+    rig.persist()
+    rig.turn()
+    before = indexed(rig)
+    serve(rig, 7)
+    assert indexed(rig) == before
+    serve(rig, 1)
+    assert indexed(rig) == before + 1
+
+
 def test_jobs_take_turns():
     rig = building()
     rig.do(*[f"SET e{number} v PX 1" for number in range(3_000)])

@@ -23,6 +23,9 @@ from balsadb.replica.writes.proposals import Proposals
 
 BUSY_TICKS: Final = 25
 """A node is busy for this long after it has answered a client."""
+SLOW_PAUSE_TICKS_MAX: Final = 10
+"""On an overloaded machine a step takes longer than its work suggests. So the pause after it lasts at least
+twice as long as it was in flight, up to this limit."""
 IDLE_STEP_SIZE: Final = 3
 IDLE_STEPS: Final = 2
 """The steps in flight in an idle cluster: one is replicated while the other is applied."""
@@ -58,6 +61,7 @@ class Pacer:
         """In the order of their next turns."""
         self._paused_ms: dict[bytes, int] = {}
         """The log time until which each job rests whose step has failed (rule S9)."""
+        self._proposed_tick = 0
         self._busy_ticks = 0
         self._unpaid_work = 0
         requests.on_own_answered = self._end_step
@@ -84,7 +88,8 @@ class Pacer:
                 self._paused_ms[job.name] = self._node.stamp_ms + EXPIRY_PAUSE_MS
             return
         if not is_for_writers:
-            self._unpaid_work += work
+            ticks = min(2 * (self._node.core.now - self._proposed_tick), SLOW_PAUSE_TICKS_MAX)
+            self._unpaid_work += max(work, ticks * STEP_WORK)
         if work and machine.features.work_steps:
             self._go_on(False)
 
@@ -147,5 +152,6 @@ class Pacer:
     def _propose(self, job: Job, size: int) -> None:
         """Give a job its turn."""
         self._write(job, size)
+        self._proposed_tick = self._node.core.now
         self._jobs.remove(job)
         self._jobs.append(job)
