@@ -2,8 +2,6 @@
 
 from mutants.catalogue.mutant import LONG_READS, mutant, scripted
 
-VIEWS = "kv/apply/test_read_view.py::test_a_view_answers_as_the_state_did_when_it_was_opened"
-
 MACHINE = (
     mutant(
         "a revision counts the local reads of its payload",
@@ -40,27 +38,29 @@ MACHINE = (
         ("kv.store.store_view:StoreView.__init__", "self.buffer.changes.update(layer.changes)", "pass"),
         focus=LONG_READS,
     ),
-    scripted(
+    mutant(
         "a write changes a cell that a read view shares",
         "R6",
-        VIEWS,
+        10,
         ("kv.store.cached_store:CachedStore._preserve", "changes[key] = copy", "pass"),
+        focus=LONG_READS,
     ),
     scripted(
         "a read view takes a newer record from the node's cache",
         "R6",
-        VIEWS,
+        "kv/apply/test_read_view.py::test_a_view_answers_as_the_state_did_when_it_was_opened",
         (
             "kv.store.store_view:StoreView._may_ask_node",
             "self._live.buffer.changes is self._live_changes and ",
             "",
         ),
     ),
-    scripted(
+    mutant(
         "a read view sees later checkpoints",
         "R6",
-        VIEWS,
+        10,
         ("kv.store.store_view:StoreView.__init__", "live.base.view()", "live.base"),
+        focus=LONG_READS,
     ),
     scripted(
         "all long reads take memory at once",
