@@ -62,6 +62,7 @@ def test_the_existence_filter_counts_as_far_as_it_is_filled(tmp_path):
     assert asyncio.run(run()) > 2 * MIB
 
 
+@pytest.mark.patches
 def test_long_reads_are_counted_and_their_estimate_is_bounded_by_the_process(tmp_path, monkeypatch):
     async def run():
         async with lone_node(tmp_path / "data") as node, connect(node) as client:
