@@ -22,7 +22,7 @@ SAMPLE = {
     "a leader reads without asking a quorum",
     "a follower reads without a read index",
     "a node campaigns in spite of its promise",
-    "a long read reuses the view of an earlier one",
+    "a long read takes the last checkpoint, however old",
     "a joint configuration commits with a majority of the new voters",
     "a duplicate payload runs again",
     "a restart forgets the sessions",
