@@ -566,7 +566,7 @@ def _memory_budget(cluster: Cluster) -> Iterator[Finding]:
             )
         elif script > for_writes:
             yield Finding(
-                Severity.WARNING,
+                Severity.NOTE,
                 f"script-max-memory is {_bytes(script)}, and the memory budget of {_nodes(nodes)} leaves "
                 f"{_bytes(for_writes)} for writes",
                 "A large script beside long reads could exceed the budget. Give the node more "

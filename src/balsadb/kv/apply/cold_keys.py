@@ -46,6 +46,9 @@ EXAMINED_MAX: Final = 16_384
 suspended. Any further keys are read from disk when their command runs."""
 DRY_RUN_UNITS: Final = 4_096
 """Work limit of a dry run, which can't be suspended. A longer command reads its remaining pages on demand."""
+READ_DRY_RUN_UNITS: Final = 256
+READ_KEYS_MAX: Final = 2_048
+"""The lower limits for a read, which can load the rest on a read view without holding others up (rule R6)."""
 _HEADER: Final = Need.HEADER
 _VALUE: Final = Need.VALUE
 
@@ -122,7 +125,7 @@ class ColdKeys:
 
     def of_reads(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
         """Return the storage keys to prefetch for read commands; also add them to `needs`."""
-        return cold_names(self._space, unwrap_transactions(commands), 0, needs)
+        return cold_names(self._space, unwrap_transactions(commands), 0, needs, True)
 
     def deadlines(self, time_ms: int) -> bytes | None:
         """Return where to start prefetching the expiry index for a log entry with log time `time_ms`.
@@ -163,18 +166,22 @@ def _cold_due_names(space: Keyspace, time_ms: int, count: int) -> list[bytes]:
 
 
 def cold_names(
-    space: Keyspace, commands: Iterable[list[bytes]], database: int = 0, needs: Needs | None = None
+    space: Keyspace, commands: Iterable[list[bytes]], database: int = 0, needs: Needs | None = None, are_reads: bool = False
 ) -> list[bytes]:
     """Return the storage keys of the uncached records that commands need, possibly with duplicates.
 
-    Each is also added to `needs`, with how much of its record is needed.
+    Each is also added to `needs`, with how much of its record is needed. The work is added to the meter.
     """
     found: list[bytes] = []
     if space.store.table.complete:
         return found
-    for argv in islice(commands, EXAMINED_MAX):
+    most = READ_KEYS_MAX if are_reads else EXAMINED_MAX
+    units_max = space.meter.units + DRY_RUN_UNITS
+    for argv in islice(commands, most):
+        if are_reads and space.meter.units > units_max:
+            break
         try:
-            missing, need = _cold_names_of(space, argv, database)
+            missing, need = _cold_names_of(space, argv, database, most)
         except LocalFault:
             raise
         except Exception:
@@ -188,7 +195,7 @@ def cold_names(
     return found
 
 
-def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[list[bytes], Need]:
+def _cold_names_of(space: Keyspace, argv: list[bytes], database: int, keys_max: int) -> tuple[list[bytes], Need]:
     store = space.store
     if argv and argv[0] == EVICT:
         return [name for name in argv[2:] if not store.has_header(name)], _HEADER
@@ -204,7 +211,8 @@ def _cold_names_of(space: Keyspace, argv: list[bytes], database: int) -> tuple[l
     if len(argv) == 3 and argv[0] == STEP and argv[1] == EXPIRING.name:
         steps = 2 * max(1, integer(argv[2]) or 0)  # another step may run before this one
         return _cold_due_names(space, space.log_time_ms, steps * _keys_per_step(space)), _HEADER
-    names = [space.name(key) for key in islice(_keys(argv, is_plain), EXAMINED_MAX)]
+    names = [space.name(key) for key in islice(_keys(argv, is_plain), keys_max)]
+    space.meter.units += len(names)
     need = _need(argv) if names else _HEADER
     if need is _VALUE:
         missing = [name for name in names if not store.is_resident(name)]
@@ -273,7 +281,7 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
         # No dry run for commands such as ONCE, whose session changes can't be discarded (rule S4).
         return None
     inner = space.within(_Resident(space.store))
-    inner.meter = WorkMeter(_give_up, DRY_RUN_UNITS)
+    inner.meter = WorkMeter(_give_up, READ_DRY_RUN_UNITS if command.kind is Kind.READ else DRY_RUN_UNITS)
     if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)
         inner.change_state(scripts=space.state.scripts.for_trial())
     try:
@@ -282,4 +290,6 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
         return None
     except _Missing as missing:
         return missing.name
+    finally:
+        space.meter.units += inner.meter.interval - (0 if inner.meter.units else inner.meter.left)
     return None

@@ -17,7 +17,7 @@ def check_unlogged(space: Keyspace, what: bytes) -> None:
     """
     if not space.is_reader:
         raise search_error(
-            b"ERR %b can't run in a script, in ONCE, or in a transaction that writes or watches", what
+            b"ERR %b can't run in a script, in ONCE, or in a transaction that writes", what
         )
 
 

@@ -33,6 +33,8 @@ ROUNDS_MAX: Final = 10
 
 Keys that are still missing then are read on demand.
 """
+READS_UNITS: Final = 512
+"""Once finding the keys of some reads has taken this much work, later reads get a prefetch of their own."""
 DECODED_BYTES_MAX: Final = 256 * 1024
 """Limit on the entries that are kept decoded until they are applied. Decoding multiplies their size."""
 
@@ -224,11 +226,16 @@ class Prefetcher:
         self._begin_round(rounds)
         slices: list[tuple[bytes, int]] = []
         count = 0
+        meter = self._machine.meter
+        units_max = meter.units + READS_UNITS
         for count, request in enumerate(due, 1):  # noqa: B007
-            self._machine.cold.of_reads(request.commands, keys)
+            progress = request.progress
+            commands = request.commands if progress is None else request.commands[len(progress.replies) :]
+            self._machine.cold.of_reads(commands, keys)
             self._ends.append(len(keys))
-            slices += self._machine.cold.slices(request.commands)
-            if len(keys) > self._options.prefetch_keys_max or slices:
+            if not request.transaction:
+                slices += self._machine.cold.slices(commands)
+            if len(keys) > self._options.prefetch_keys_max or slices or meter.units > units_max:
                 break
         rounds.count += 1
         if keys and rounds.count < ROUNDS_MAX:
