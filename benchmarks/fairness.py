@@ -37,7 +37,11 @@ def prepare(directory: Path, data: DataSet) -> None:
         raise BenchError(f"{directory} is not empty, and does not hold the data of this scale")
     say("loading the data")
     began = time.monotonic()
-    settings = {"request-timeout-ms": PATIENCE_SECONDS * 1000, "election-timeout-ms": 3000}
+    settings = {
+        "request-timeout-ms": PATIENCE_SECONDS * 1000,
+        "election-timeout-ms": 3000,
+        "cache-bytes": "2GiB",
+    }
     with LocalCluster(directory=directory, settings=settings) as cluster:
         load(cluster, data)
         cluster.stop(timeout=PATIENCE_SECONDS)

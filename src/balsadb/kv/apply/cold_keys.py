@@ -166,7 +166,11 @@ def _cold_due_names(space: Keyspace, time_ms: int, count: int) -> list[bytes]:
 
 
 def cold_names(
-    space: Keyspace, commands: Iterable[list[bytes]], database: int = 0, needs: Needs | None = None, are_reads: bool = False
+    space: Keyspace,
+    commands: Iterable[list[bytes]],
+    database: int = 0,
+    needs: Needs | None = None,
+    are_reads: bool = False,
 ) -> list[bytes]:
     """Return the storage keys of the uncached records that commands need, possibly with duplicates.
 
@@ -195,7 +199,9 @@ def cold_names(
     return found
 
 
-def _cold_names_of(space: Keyspace, argv: list[bytes], database: int, keys_max: int) -> tuple[list[bytes], Need]:
+def _cold_names_of(
+    space: Keyspace, argv: list[bytes], database: int, keys_max: int
+) -> tuple[list[bytes], Need]:
     store = space.store
     if argv and argv[0] == EVICT:
         return [name for name in argv[2:] if not store.has_header(name)], _HEADER

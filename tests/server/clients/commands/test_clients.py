@@ -57,6 +57,7 @@ class Server:
         self.waited_keys = 0, 0
 
     tallies, silent_ms, figures = FakeNode.tallies, FakeNode.silent_ms, FakeNode.figures
+    memory = FakeNode.memory
 
     def status(self) -> NodeStatus:
         members = tuple(Member(other.id, "127.0.0.1:1", f"127.0.0.1:{other.port}") for other in self.group)
