@@ -59,7 +59,7 @@ class DataSet:
 
         self.elements = scaled(240_000)
         self.stream_entries = scaled(120_000)
-        self.consumers = scaled(2000)
+        self.consumers = scaled(500)
         self.keys = scaled(100_000)
         self.string_bytes = scaled(16 << 20)
         self.lcs_bytes = min(16_000, scaled(16_000))
