@@ -187,11 +187,13 @@ def test_reads_between_writes_see_their_place_and_hold_up_nobody(limits):
     assert rig.machine.store.views == []
 
 
-def test_many_reads_of_middling_length_between_writes_do_not_fill_the_queue():
-    rig = filled(long_reads_max=40)
-    pipeline = rig.ask(*["SET a b"] * 60, reads=[(place, "LRANGE list 0 1399") for place in range(60)])
+def test_a_few_reads_between_writes_crowd_a_node_until_they_end():
+    rig = filled()
+    rig.ask(*["SET a b"] * 4, reads=[(place, "SORT_RO list") for place in range(4)])
+    begin(rig, 4)
+    assert rig.replica.long_reads.is_crowded
     rig.turn()
-    assert received(pipeline) == [ITEMS[:1_400], OK] * 60
+    assert not rig.replica.long_reads.is_crowded
 
 
 def test_a_node_that_stops_acknowledges_the_writes_beside_a_long_read():

@@ -89,6 +89,7 @@ class Rig:
         self.cluster_settings = DEFAULT_SETTINGS
         self.level = 4
         self.shards = SimpleNamespace(ownership=UNSPLIT)
+        self.is_crowded = False
         self.may_batch = lambda argv: False
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
         self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)

@@ -453,6 +453,11 @@ class Node:
         """The cluster's feature level."""
         return self.replica.view.features.level
 
+    @property
+    def is_crowded(self) -> bool:
+        """Whether the node has too many long reads to take more of them between writes."""
+        return self.replica.long_reads.is_crowded
+
     def may_batch(self, argv: list[bytes]) -> bool:
         """Tell whether a script may share a request with the commands that follow it."""
         return self.replica.view.may_batch(argv)

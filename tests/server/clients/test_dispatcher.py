@@ -41,6 +41,7 @@ VIEW = SimpleNamespace(
     cluster_settings=DEFAULT_SETTINGS,
     level=3,
     shards=SimpleNamespace(ownership=UNSPLIT),
+    is_crowded=False,
     may_batch=lambda argv: b"slow" not in argv,
     status=lambda: SimpleNamespace(
         client_address="127.0.0.1:7001", unix_socket=("", 0), cluster_enabled=True

@@ -91,6 +91,7 @@ class Family:
             unlogged=unlogged,
             prefetch=prefetch or Prefetch(),
             is_for_all_slots=name == "SCAN" or name.encode() in COMBINED,
+            is_fast="fast" in flags.split(),
         )
         self.commands.append(command)
         if handler is not None:

@@ -99,6 +99,8 @@ class Command:
     """Which records to load into the cache before the command runs."""
     is_for_all_slots: bool = False
     """True if clients for Redis Cluster send the command to each shard."""
+    is_fast: bool = False
+    """True if it has the flag `fast`: its cost does not grow with the data."""
 
     @property
     def is_internal(self) -> bool:

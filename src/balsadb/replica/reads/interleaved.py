@@ -7,7 +7,6 @@ an error stands in for its reply, and its request is not answered.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from balsadb.kv.apply.read_view import ReadView
 from balsadb.kv.protocol.errors import TOO_MUCH
@@ -17,11 +16,6 @@ from balsadb.replica.reads.job_queue import JobQueue
 from balsadb.replica.reads.read_job import ReadContext, ReadJob
 from balsadb.replica.requests.refusals import READ_INTERRUPTED
 from balsadb.replica.requests.request import Command, Request
-
-CROWDED: Final = 32
-"""With this many jobs, each of which holds a view, only reads of `CROWDED_FACTOR` times the usual work count
-as long. So a pipeline of a thousand writes and reads of 10 ms does not fill the queue."""
-CROWDED_FACTOR: Final = 16
 
 
 class InterleavedReads:
@@ -41,15 +35,18 @@ class InterleavedReads:
         """The requests that wait only for their jobs."""
 
     @property
-    def is_crowded(self) -> bool:
-        """Tell whether there are `CROWDED` jobs."""
-        return len(self.begun) + sum(self._jobs.values()) >= CROWDED
+    def count(self) -> int:
+        """The number of unfinished reads, each of which holds a view."""
+        return len(self.begun) + sum(self._jobs.values())
 
     def begin(self, argv: Command) -> Reply:
         """Keep the state for a read that was aborted in the running entry, and return its reply for now."""
         refusal = self._queue.refusal(len(self.begun))
         if refusal is not None:
             return refusal
+        budget = self.context.machine.state.budget
+        if self.count and budget.last_room() < 0:
+            return budget.refusal()
         stand_in = ErrorReply(READ_INTERRUPTED.text, by_node=True)
         self.begun[id(stand_in)] = stand_in, argv, self.context.open_view()
         return stand_in

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.replica.reads.digests import Digests
-from balsadb.replica.reads.interleaved import CROWDED_FACTOR, InterleavedReads
+from balsadb.replica.reads.interleaved import InterleavedReads
 from balsadb.replica.reads.job_counts import JobCounts
 from balsadb.replica.reads.job_queue import JobQueue
 from balsadb.replica.reads.parked_read import ParkedRead
@@ -18,6 +18,9 @@ from balsadb.replica.requests.request import Command, ConnectionOrder, Request
 
 _BRIEF_SHARE: Final = 8
 """A read with one part in this many of `long_read_units` is long already if others would wait for it."""
+_CROWDED_JOBS: Final = 128
+_CROWDED_VIEWS: Final = 4
+"""The view of a read between writes can't be given up, and may keep a checkpoint's records in memory."""
 
 
 class LongReads:
@@ -33,12 +36,16 @@ class LongReads:
         self.interleaved = InterleavedReads(context, self.queue, self.digests.finish)
         context.machine.execution.on_long = self.interleaved.begin
 
-    def is_long(self, units: int, is_interleaved: bool) -> bool:
+    @property
+    def is_crowded(self) -> bool:
+        """Tell whether reads that may be long should be kept apart from writes, so that they can wait."""
+        count = len(self.jobs)
+        return count >= _CROWDED_JOBS or (count > 0 and self.interleaved.count >= _CROWDED_VIEWS)
+
+    def is_long(self, units: int) -> bool:
         """Tell whether a read that has done or announced this much work must leave the live state."""
         if units <= self._units // _BRIEF_SHARE:
             return False
-        if is_interleaved and self.interleaved.is_crowded:
-            return units > CROWDED_FACTOR * self._units
         return units > self._units or len(self.jobs) > 0 or self._context.turn.slices.is_over()
 
     def add_read(self, request: Request, argv: Command | None) -> None:

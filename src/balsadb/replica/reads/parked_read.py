@@ -64,8 +64,9 @@ class ParkedRead(ReadJob):
         """No limit on a client sees the replies of a request that goes on, so all such requests share one."""
         jobs = [self, *[job for job in self._queue.jobs if isinstance(job, ParkedRead)]]
         held = sum(job.request.interrupt().reply_bytes for job in jobs)
-        if held > READS_BYTES_MAX:
-            self.request.interrupt().reply_bytes = held
+        progress = self.request.interrupt()
+        if held > READS_BYTES_MAX and progress.reply_bytes > READS_BYTES_MAX // len(jobs):
+            progress.reply_bytes = held
 
     def give_up(self, refusal: ErrorReply | None) -> None:
         """Refuse this and the request's later commands, or queue the request again."""

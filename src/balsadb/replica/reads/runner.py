@@ -81,9 +81,9 @@ class ReadRunner(RequestQueue):
         units = self._machine.meter.units
         execution = self._machine.execution
         if self._command is not None:
-            if self.long_reads.is_long(units - self._command_units, False):
+            if self.long_reads.is_long(units - self._command_units):
                 self._abort(self._command)
-        elif execution.reading is not None and self.long_reads.is_long(units - execution.read_began, True):
+        elif execution.reading is not None and self.long_reads.is_long(units - execution.read_began):
             self._abort(execution.reading)
         self._turn.offer_yield()
 

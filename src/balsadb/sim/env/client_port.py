@@ -62,6 +62,10 @@ class _View:
     def shards(self) -> SimpleNamespace:
         return SimpleNamespace(ownership=self._replica.view.shards)
 
+    @property
+    def is_crowded(self) -> bool:
+        return self._replica.long_reads.is_crowded
+
     def may_batch(self, argv: list[bytes]) -> bool:
         return self._replica.view.may_batch(argv)
 

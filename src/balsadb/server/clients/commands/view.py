@@ -244,6 +244,11 @@ class NodeView(Protocol):
         """The cluster's feature level (`kv.protocol.features`)."""
         ...
 
+    @property
+    def is_crowded(self) -> bool:
+        """Whether the node has too many long reads to take more of them between writes."""
+        ...
+
     def may_batch(self, argv: list[bytes]) -> bool:
         """Tell whether a script command is quick enough to share a request with the commands after it."""
         ...

@@ -35,6 +35,11 @@ _SCRIPTING: Final = b"scripting"
 _ASK: Final = RequestKind.READ
 
 
+SLOW_READS_MAX: Final = 32
+"""Limit on the reads that may be long, in a group that writes. Once the writes are in the log, such a read
+can't wait without holding a read view (rule R6)."""
+_FAST_ARGUMENTS_MAX: Final = 256
+
 LOCAL_NS_MAX: Final = 2_000_000
 """Time limit for the locally answered commands of one group; then the group ends and other clients are
 served. Without it, 250 KB of input could cause many seconds of work (case 16 in docs/bad-inputs.md)."""
@@ -127,6 +132,7 @@ class CommandGroup:
         "scripts",
         "silent",
         "size",
+        "slow_reads",
         "special",
         "taken",
         "then",
@@ -157,6 +163,8 @@ class CommandGroup:
         `default` in database 0 (rule S7)."""
         self.costly = False
         """True when the last command scans many keys; the group ends with it."""
+        self.slow_reads = 0
+        """Number of reads that may be long."""
         self.scripts = False
         """True when there may be scripts among the commands."""
         self.waits = False
@@ -210,8 +218,12 @@ class CommandGroup:
             command = _SLOTS_WRITE if command.kind is _WRITE else _SLOTS_READ
             argv = [command.name, OWN_SLOTS, *argv]
         if command.kind is _WRITE:
+            if self.slow_reads and not self.admits(True, view):
+                return
             self.writes.append(argv)
         else:
+            if (not command.is_fast or len(argv) > _FAST_ARGUMENTS_MAX) and not self.admits(False, view):
+                return
             self.reads.append((len(self.writes), argv))
             if command.unlogged:
                 self.costly = self.ended = True
@@ -220,6 +232,14 @@ class CommandGroup:
         for argument in argv:  # in compiled code this loop is ten times as fast as `sum`
             size += len(argument)
         self.size = size
+
+    def admits(self, is_write: bool, view: NodeView) -> bool:
+        """Tell whether a write, or a read that may be long, can join. If not, it starts the next group."""
+        is_mixed = self.slow_reads > 0 if is_write else len(self.writes) > 0
+        if is_mixed and (self.slow_reads >= SLOW_READS_MAX or view.is_crowded):
+            return self.stands_alone()
+        self.slow_reads += not is_write
+        return True
 
     def is_for_one_shard(self, view: NodeView) -> bool:
         """Tell whether a command for all slots means this shard's, as it does in Redis Cluster."""

@@ -265,6 +265,8 @@ class Transactions:
         if len(argv) != 5 or not _is_exec(unwrap_once(argv)):
             self.refuse(group, _NOT_IN_MULTI, argv)
             return
+        if not group.admits(True, self._view):
+            return
         transaction, changed = self.current, self._changed
         assert transaction is not None
         conditions = [b"", NO_REVISION] if changed else self._conditions()
@@ -295,6 +297,8 @@ class Transactions:
         transaction = self.current
         if transaction is None:
             group.say(self._state, self._counts, EXEC_WITHOUT_MULTI)
+            return
+        if not group.admits(transaction.writes, self._view):
             return
         conditions, changed = self._conditions(), self._changed
         self.end()
