@@ -49,6 +49,17 @@ def test_reads_that_do_not_fit_together_run_one_after_the_other():
     assert READ_BYTES < node.peak <= node.budget.limit + READ_BYTES // 4  # one slice
 
 
+def test_pipelines_of_short_reads_with_large_replies_take_their_memory_in_turn():
+    node = Process(1 << 40, later_bytes=1)
+    pipelines = [node.look(*[[b"GET", key] for key in KEYS]) for _ in range(10)]
+    while pipelines[0].replies is None:
+        node.step()
+    assert all(one.interrupt().reply_bytes <= len(VALUE) for one in pipelines[1:])
+    node.turn()
+    assert all(one.replies == [VALUE] * len(KEYS) for one in pipelines)
+    assert node.peak < 2 * READ_BYTES
+
+
 def test_a_read_that_has_loaded_much_at_once_does_not_wait_with_it():
     node = Process(1 << 40, later_bytes=READ_BYTES // 4)
     node.read_together(20)
@@ -77,7 +88,6 @@ def test_a_read_that_can_not_fit_gets_an_error_that_names_the_setting_and_the_ne
 
 def test_a_read_waits_for_unread_replies_for_a_bounded_time():
     node = Process(10 * READ_BYTES)
-    node.other_bytes = node.budget.shared_bytes
     node.budget.unread_bytes = lambda: 2 * UNREAD_BYTES
     read = node.look(READ)
     node.tick(UNREAD_MS // 10 - 5)

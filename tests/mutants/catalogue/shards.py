@@ -30,8 +30,8 @@ SHARD_BUGS = (
         200,
         (
             "kv.apply.read_view:ReadView.read",
-            "events=0",
-            "events=0, shards=type(space.state).shards",
+            "space.recover()",
+            "space.recover(); space.change_state(shards=type(space.state).shards)",
         ),
         focus=SPLITS | {"long_reads": 1.0, "slow_sync": 0.1},
     ),

@@ -416,6 +416,16 @@ def told(monkeypatch) -> list[str]:
     return messages
 
 
+def test_a_client_is_not_blamed_for_a_command_that_the_node_has_stopped_reading():
+    rig = Rig()
+    client, transport = rig.connect()
+    client.data_received(b"KEYS *\r\nGET a\r\n*2\r\n$3\r\nGET\r\n$9\r\nhalf")
+    client._flow.start_stuck_timer(client)
+    for _ in range(2):
+        rig.pass_time(STUCK_MS_MAX + 1)
+    assert not transport.closed
+
+
 def test_a_question_of_the_node_itself_does_not_end_the_look_at_its_clients(told):
     """Every log-in but that of `default` asks one, and every backup."""
     rig = Rig()

@@ -538,3 +538,27 @@ def test_the_shortcut_for_a_lone_command_makes_the_request_of_its_group(before):
                 assert fields(request) == fields(group.request(ConnectionOrder(), group.readonly)), argv
                 shortcuts += 1
     assert shortcuts == 0 if before else shortcuts > 300
+
+
+def test_a_group_that_writes_has_few_reads_that_may_be_long(dispatcher):
+    assert dispatch(dispatcher, *["INCR n", "HGETALL h"] * 100).taken == 64
+    assert dispatch(dispatcher, *["INCR n", "GET k"] * 100).taken == 200
+    assert dispatch(dispatcher, *["HGETALL h"] * 100).taken == 100
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["HGETALL h", "DEL h"],
+        ["DEL h", "HGETALL h"],
+        ["HGETALL h", "MULTI", "DEL h", "EXEC"],
+        ["HGETALL h", "MULTI", "DEL h", "ONCE id 1 1 EXEC"],
+        ["DEL h", "MULTI", "HGETALL h", "EXEC"],
+    ],
+)
+def test_a_node_with_many_long_reads_keeps_them_apart_from_writes(dispatcher, monkeypatch, lines):
+    monkeypatch.setattr(VIEW, "is_crowded", True)
+    first = dispatch(dispatcher, *lines)
+    second = dispatch(dispatcher, *lines[first.taken :])
+    assert (first.answers, second.answers) == (1, 1)
+    assert bool(first.writes) != bool(second.writes)

@@ -55,7 +55,6 @@ class ReadView:
         """Answer a command. With `streamed_bytes`, a range that takes more memory than that is streamed."""
         space = self.space
         space.recover()
-        space.change_state(events=0)  # the first attempt has published `keymiss`
         space.streamed_bytes = streamed_bytes
         try:
             reply = run_read(space, argv)

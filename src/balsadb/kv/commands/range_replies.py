@@ -59,8 +59,9 @@ def _read_short(tree: Tree, start: int, count: int, show: Show, backwards: bool)
     if count * ITEM_BYTES > space.streamed_bytes:
         return None
     items: list[Any] = []
+    most = store.loaded_bytes + space.streamed_bytes
     for keys, values in tree.slices(start, count, backwards):
-        if store.loaded_bytes > space.streamed_bytes:
+        if store.loaded_bytes > most:
             return None
         space.meter.add(max(len(keys), len(values)) // 2)
         items += show(keys, values)

@@ -52,6 +52,8 @@ class Job:
         """An estimate of the job's memory, with `wanted_bytes`."""
         self.wanted_bytes = 0
         """What the job has reserved in its last slice, and may not have allocated yet."""
+        self.waits_until_ms = 0
+        """When the job stops waiting for clients to read their replies; 0 if it has not had to."""
         self.is_deferred = False
         """True if the job was reset for its memory. It then starts again only as the oldest."""
         self.computation: Computation | None = None

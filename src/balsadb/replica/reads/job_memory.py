@@ -15,9 +15,11 @@ from balsadb.replica.reads.job import Job
 
 RELIEF_MS: Final = 100
 """The least time between two attempts to free memory, each of which takes milliseconds."""
-UNREAD_BYTES: Final = 16 * 1024 * 1024
-UNREAD_MS: Final = 5_000
-"""Before it takes the room of writes, a job waits this long for clients to read more than `UNREAD_BYTES`."""
+UNREAD_BYTES: Final = 128 * 1024 * 1024
+UNREAD_SHARE: Final = 8
+UNREAD_MS: Final = 1_000
+"""A large job waits this long while clients have more to read than `UNREAD_BYTES`, or than that share of the
+budget. Most read in time, and one that does not must not make others time out."""
 
 
 class Verdict(Enum):
@@ -37,8 +39,6 @@ class JobMemory:
         self._small_bytes = options.small_read_bytes
         self._later_bytes_max = options.later_reads_bytes_max
         self._relieved_ms = -RELIEF_MS
-        self._short_ms: int | None = None
-        """Since when the oldest jobs have found no room."""
 
     def allowed_later(self, jobs: list[Job]) -> list[Job]:
         """Return the jobs behind the oldest that may go on."""
@@ -62,17 +62,20 @@ class JobMemory:
         wanted = jobs[0].wanted_bytes
         if jobs[0].size <= self._small_bytes:
             return Verdict.RUN
-        if wanted <= budget.room():
-            self._short_ms = None
-            return Verdict.RUN
-        if self._short_ms is None:
-            self._short_ms = now_ms
-        self.relieve(jobs, now_ms)
-        if budget.unread_bytes() > UNREAD_BYTES and now_ms - self._short_ms < UNREAD_MS:
+        if self._awaits_readers(jobs[0], now_ms):
             return Verdict.WAIT
+        if wanted <= budget.room():
+            return Verdict.RUN
+        self.relieve(jobs, now_ms)
         if wanted > budget.last_room():
             self._free(jobs)
         return Verdict.RUN if wanted <= budget.last_room() else Verdict.FAIL
+
+    def _awaits_readers(self, job: Job, now_ms: int) -> bool:
+        if self.budget.unread_bytes() <= min(UNREAD_BYTES, self.budget.limit // UNREAD_SHARE):
+            return False
+        job.waits_until_ms = job.waits_until_ms or now_ms + UNREAD_MS
+        return now_ms < job.waits_until_ms
 
     def relieve(self, jobs: list[Job], now_ms: int) -> None:
         """Make room for writes and for the oldest job, unless the last attempt was too recent."""

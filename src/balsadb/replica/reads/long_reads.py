@@ -11,7 +11,7 @@ from balsadb.replica.reads.digests import Digests
 from balsadb.replica.reads.interleaved import InterleavedReads
 from balsadb.replica.reads.job_counts import JobCounts
 from balsadb.replica.reads.job_queue import JobQueue
-from balsadb.replica.reads.parked_read import ParkedRead
+from balsadb.replica.reads.parked_read import ParkedPipeline, ParkedRead
 from balsadb.replica.reads.read_job import ReadContext
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request
@@ -49,10 +49,11 @@ class LongReads:
         return units > self._units or len(self.jobs) > 0 or self._context.turn.slices.is_over()
 
     def add_read(self, request: Request, argv: Command | None) -> None:
-        """Queue the next command of a read request, or with None its transaction."""
+        """Queue the next command of a read request, or with None all that are left."""
         refusal = self.queue.refusal()
         if refusal is None:
-            self.queue.add(ParkedRead(self._context, self.queue, self._requests, request, argv))
+            kind = ParkedPipeline if argv is None and not request.transaction else ParkedRead
+            self.queue.add(kind(self._context, self.queue, self._requests, request, argv))
         else:
             self._requests.refuse(request, refusal)
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from balsadb.kv.apply.read_view import ReadView, may_be_long
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
-from balsadb.kv.protocol.reply import Blocked, ErrorReply
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply, Streamed
+from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.replica.reads.job_queue import JobQueue
 from balsadb.replica.reads.read_job import ReadContext, ReadJob
@@ -52,13 +54,17 @@ class ParkedRead(ReadJob):
         if isinstance(self.reply, Blocked):
             progress.needs_newest = True  # an element may have arrived since the view was opened
         else:
-            progress.replies.append(self.reply)
+            progress.replies += self.replies()
             progress.reply_bytes += self.reply_bytes
         if len(progress.replies) == request.answers and request.replies is None:
             self._requests.finish(request, [])
         else:
             self._share_limit()
         self._unpark()
+
+    def replies(self) -> list[Reply]:
+        """Return the replies for the request, once the job is done."""
+        return [self.reply]
 
     def _share_limit(self) -> None:
         """No limit on a client sees the replies of a request that goes on, so all such requests share one."""
@@ -78,3 +84,27 @@ class ParkedRead(ReadJob):
         self.reset()
         self.request.extend(self.context.turn.deadline_ms)
         self._requests.unpark(self.request)
+
+
+class ParkedPipeline(ParkedRead):
+    """The rest of a pipeline whose replies have grown large. As one job, it waits for memory (rule R9)."""
+
+    def read(self, view: ReadView) -> Reply:
+        """Run the commands up to one that needs the live state or keeps the view; return their replies."""
+        progress = self.request.interrupt()
+        meter = view.space.meter
+        size = progress.reply_bytes
+        replies: list[Reply] = []
+        for argv in self.request.commands[len(progress.replies) :]:
+            if size > READS_BYTES_MAX or not may_be_long(argv):
+                break
+            replies.append(view.read(argv, self.context.streamed_bytes))
+            if isinstance(replies[-1], Streamed):
+                break
+            size += reply_bytes(replies[-1], meter.end_interval)
+            meter.add_command(0)
+        return replies
+
+    def replies(self) -> list[Reply]:
+        """Return the commands' replies, or an error for the first."""
+        return self.reply if isinstance(self.reply, list) else [self.reply]

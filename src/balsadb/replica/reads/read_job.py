@@ -41,6 +41,12 @@ class ReadContext:
         self.checkpoints = checkpoints
         self.options = options
 
+    @property
+    def streamed_bytes(self) -> int:
+        """The size from which a range is streamed; 0 if no more views may stay open."""
+        may_stream = self.machine.store.base.open_views < self.options.views_max
+        return self.options.streamed_bytes if may_stream else 0
+
     def open_view(self) -> ReadView:
         """Open a view of the state as it is now."""
         store = self.machine.store
@@ -85,13 +91,16 @@ class ReadJob(Job):
         if (timing := context.turn.stopwatch) is not None:
             view.space.observed.stopwatch = Stopwatch(timing.clock, timing.limit_ns)
             view.space.observed.stopwatch.begin()
-        if self.argv is None:
-            reply = view.read_transaction(self.request.commands)
-        else:
-            may_stream = context.machine.store.base.open_views < context.options.views_max
-            reply = view.read(self.argv, context.options.streamed_bytes if may_stream else 0)
+        reply = self.read(view)
         self.reply_bytes = reply_bytes(reply, view.space.meter.end_interval)
         return reply
+
+    def read(self, view: ReadView) -> Reply:
+        """Run the command or the transaction."""
+        if self.argv is None:
+            return view.read_transaction(self.request.commands)
+        view.space.change_state(events=0)  # the first attempt has published `keymiss`
+        return view.read(self.argv, self.context.streamed_bytes)
 
     def estimate(self) -> int:
         """Assume that the read still holds all that it has loaded."""

@@ -69,6 +69,7 @@ class ReadRunner(RequestQueue):
         self._command: Command | None = None
         self._command_units = 0
         """The command of `_reading` that is running, and `WorkMeter.units` when it began."""
+        self._small_bytes = options.small_read_bytes
         self._offloaded_units = options.offloaded_units
         machine.meter.on_interval, machine.meter.on_offload = self._on_interval, self._on_offload
 
@@ -223,6 +224,9 @@ class ReadRunner(RequestQueue):
         meter = machine.meter
         units_max = meter.units + self._long_read_units
         for command in commands:
+            if size > self._small_bytes and size <= _READS_BYTES_MAX and may_be_long(command):
+                self._postpone(request, None, replies, size)
+                return None
             if meter.units > units_max and replies:
                 self._interrupt(request, replies, size)
                 self._take_turns(request)
@@ -258,7 +262,7 @@ class ReadRunner(RequestQueue):
         return replies
 
     def _postpone(self, request: Request, command: Command | None, replies: list[Reply], size: int) -> None:
-        """Queue an aborted command or transaction as a long read."""
+        """Queue an aborted command as a long read, or with None the rest of the request."""
         self._machine.abort_read()
         if self._interrupt(request, replies, size):
             self.long_reads.add_read(request, command)

@@ -229,6 +229,8 @@ class FlowControl:
         if arrived > self._arrived and client.stuck_since_ms:  # a large command is still arriving
             client.stuck_since_ms = now_ms
         self._arrived = arrived
+        if stall is None and self.reading_paused and not self.closing and client.stuck_since_ms:
+            client.stuck_since_ms = now_ms  # the rest of the command may be waiting for this node
         stuck_ms = now_ms - client.stuck_since_ms if client.stuck_since_ms else 0
         keeps_writing = stall is not None and self._input.deferred.length > INPUT_AHEAD_BYTES
         is_full = client.buffered_bytes - client.command_bytes > PIPELINE_BYTES_MAX
