@@ -79,6 +79,7 @@ def measure(trial: Trial, reads: Sequence[HeavyRead], mixes: Sequence[Mix], cap_
         print(f"{number:3} {trial.run(mix)}", flush=True)
     p99_ms = trial.seen.quantile_ms(0.99)  # the lighter load that follows must not lower it
     drawn = len(trial.outcomes.sent)
+    print(f"all mixes: p50 {trial.seen.quantile_ms(0.5):.1f} ms, p99 {p99_ms:.1f} ms")
     print(f"{len(trial.outcomes.answered)} of {len(reads)} reads were answered; any others now run alone")
     for read in reads:
         if not trial.outcomes.answered[read.name]:

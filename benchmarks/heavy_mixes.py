@@ -134,7 +134,8 @@ class Trial:
         peaks = dict(zip(self._cluster.nodes, self._cap.look(anew=True), strict=True))
         self.peak_mib = max(self.peak_mib, *peaks.values())
         return (
-            f"{seconds:4.1f} s  p99 {seen.quantile_ms(0.99):4.0f}  max {seen.quantile_ms(1):4.0f} ms  "
+            f"{seconds:4.1f} s  p50 {seen.quantile_ms(0.5):3.0f}  "
+            f"p99 {seen.quantile_ms(0.99):4.0f}  max {seen.quantile_ms(1):4.0f} ms  "
             f"{'/'.join(f'{peaks[node.id]:4}' for node in self.nodes)} MiB  "
             f"{self.outcomes.answered.total() - answered:4} ok {self.outcomes.failed - failed:4} failed  "
             f"{', '.join([f'{mix.readers:3} at {mix.place}', *events])}: "

@@ -89,15 +89,16 @@ def test_a_job_rests_after_a_verdict_has_skipped_its_step():
 
 def test_a_step_that_was_slow_is_followed_by_a_longer_pause():
     rig = building(10)
+    rig.replica.slices.seconds = lambda: rig.now_ms / 1000
     rig.prompt = False
     rig.tick(5)
     rig.prompt = True
     rig.persist()
     rig.turn()
     before = indexed(rig)
-    serve(rig, 7)
+    serve(rig, 9)
     assert indexed(rig) == before
-    serve(rig, 1)
+    serve(rig, 2)
     assert indexed(rig) == before + 1
 
 

@@ -49,6 +49,7 @@ from balsadb.replica.space.eviction import Evictor
 from balsadb.replica.space.room import Room
 from balsadb.replica.view import ReplicaView
 from balsadb.replica.writes.own_entries import OwnEntries
+from balsadb.replica.writes.pacer import Pacer
 
 WAITING_MS: Final = 1_000
 """For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
@@ -102,6 +103,9 @@ class Replica:
         self.gate = gate = ApplyGate(node, machine, boot)
         checksums = Checksums(machine.applied_index, machine.checksum)
         reports = Reports(node, machine, boot, gate, checksums, queues.levels.by_node)
+        self._status = status = MachineStatus(machine, gate, node.commit_index)
+        self._turn = turn = Turn(machine, status, self._deadlines)
+        self.slices = turn.slices
         self._own_entries = OwnEntries(
             node,
             machine,
@@ -109,16 +113,13 @@ class Replica:
             queues.proposals,
             membership,
             queues.levels,
-            reports,
+            Pacer(node, machine, requests, queues.proposals, reports, turn.slices),
             fresh_cluster_id,
             options.cluster_settings,
         )
         self._evictor = Evictor(node, machine, self._own_entries, queues.proposals, self._deadlines, options)
         self.repair = repair = Repair(node, machine, options, gate, checksums, checkpoints, reports)
         self._room = room = Room(node, machine, reports)
-        self._status = status = MachineStatus(machine, gate, node.commit_index)
-        self._turn = turn = Turn(machine, status, self._deadlines)
-        self.slices = turn.slices
         self._prefetcher = prefetcher = Prefetcher(machine, queues.proposals, options)
         self.long_reads = long_reads = LongReads(
             ReadContext(machine, status, turn, checkpoints, options), requests
@@ -450,8 +451,8 @@ class Replica:
             if (rounds := rounds + 1) > READY_ROUNDS_MAX:
                 effects.again = True
                 break
-        if self.long_reads.jobs:
-            self._runner.advance_long_reads()
+        if self.long_reads.jobs or self.long_reads.share.is_contended:
+            self._runner.advance_heavy_reads(self._serves_others)
             may_freeze = self._checkpoints.wanted and machine.applied_index <= self.node.durable_index
             if may_freeze and not self._executor.handed:
                 self._executor.freeze()
@@ -507,6 +508,13 @@ class Replica:
             return self._has_more(has_applied, False)
         self._answer_reads()
         return evicts or self._has_more(machine.applied_index > before, True)
+
+    @property
+    def _serves_others(self) -> bool:
+        """Tell whether a write or the confirmation of a read is in flight."""
+        is_writing = self.node.log.last_index > self.machine.applied_index and not self._may_apply_later
+        is_idle = self.queues.proposals.is_idle() and self.queues.reads.is_idle()
+        return is_writing or not is_idle or self.node.log.last_index > self.node.durable_index
 
     def _takes_committed(self) -> bool:
         """Tell whether Raft may hand out committed entries now."""
@@ -617,7 +625,7 @@ class Replica:
             effects.published = executor.take_messages()
         if self.requests.count and (self.queues.proposals.wait or self.queues.reads.wait):
             waits = self.queues.proposals.wait, self.queues.reads.wait
-            effects.soon = Wait.BRIEFLY in waits
+            effects.soon |= Wait.BRIEFLY in waits
             effects.again |= Wait.LOOK in waits
 
     def awaits(self, prefetch: Prefetch) -> bool:

@@ -220,7 +220,7 @@ class Tree:
             keys: list[bytes] = []
             values: list[Any] = []
             size = 0
-            while start < end and size < SLICE_BYTES and max(len(keys), len(values)) < SLICE_ITEMS:
+            while start < end and size < SLICE_BYTES and max(len(keys), len(values)) < LEAF_ITEMS:
                 leaf, at = self._find(end - 1 if backwards else start)
                 size += leaf.content_bytes
                 if backwards:

@@ -35,6 +35,8 @@ class TimeSlices:
     def __init__(self) -> None:
         self.is_over: Callable[[], bool] = _never
         """Tells whether the current time slice is used up. Set by the driver, which has the clock."""
+        self.seconds: Callable[[], float] = float
+        """That clock. By default it stands at 0."""
         self._worker: greenlet | None = None
         self._frames = 0
         """By how much the suspended job had raised the recursion limit."""

@@ -13,12 +13,15 @@ from balsadb.replica.requests.deadlines import Deadlines
 
 _STEP_BYTES: Final = 16
 """In a turn's apply cost, one Lua step counts as this many written bytes, which take about as long."""
+BRIEF_SECONDS: Final = 0.001
+"""The time in each turn for long reads, and again for the attempts of reads that may be costly."""
 
 
 class Turn:
     """The current turn. A suspended command resumes in a later one, so it must not keep copies of fields."""
 
     __slots__ = (
+        "_brief_end",
         "_deadlines",
         "_machine",
         "_status",
@@ -35,6 +38,7 @@ class Turn:
         self._machine = machine
         self._status = status
         self.slices = TimeSlices()
+        self._brief_end = 0.0
         self.stopwatch: Stopwatch | None = None
         """Times this node's commands; None if timing is off."""
         self.effects = Effects([])
@@ -53,6 +57,14 @@ class Turn:
         """Begin a turn, whose output goes to `effects`."""
         self.effects, self.now_ms = effects, now_ms
         self.spent_bytes = self.answered_bytes = 0
+
+    def begin_brief(self) -> None:
+        """Begin a part of the turn that should take `BRIEF_SECONDS`."""
+        self._brief_end = self.slices.seconds() + BRIEF_SECONDS
+
+    def is_brief_over(self) -> bool:
+        """Tell whether that part, or the turn's time slice, is used up."""
+        return self.slices.seconds() >= self._brief_end or self.slices.is_over()
 
     def offer_yield(self) -> None:
         """Suspend the running entry or read until a later turn, if its time slice is over."""

@@ -16,6 +16,8 @@ from balsadb.util.compiled import mypyc_attr
 SLICE_UNITS: Final = 256
 """Units of work that a job does per turn, about a millisecond. Kept small because a client's write takes
 several turns on the leader and on a follower, and each turn may include one such slice."""
+_INTERVAL: Final = 48
+"""A job looks at the clock after this many units, since some take much longer than others."""
 
 
 @mypyc_attr(native_class=False)
@@ -109,6 +111,7 @@ class Job:
         self._slices.is_over = is_over
         if is_new:
             self.meter = meter
+            meter.interval = min(meter.interval, _INTERVAL)
             meter.left = meter.interval
             meter.on_interval = self._offer_yield
             meter.on_offload = self._offload

@@ -83,7 +83,7 @@ class JobQueue:
             self.has_work = True
 
     def _unwind(self, job: Job) -> None:
-        job.run_slice(self._turn.slices.is_over)
+        job.run_slice(self._turn.is_brief_over)
         if job.is_done:
             self.give_up(job, job.refusal)
 
@@ -94,6 +94,7 @@ class JobQueue:
     def advance(self) -> None:
         """Give one job a slice."""
         jobs = self.jobs[:STARTED_MAX]
+        self._turn.begin_brief()
         for stopped in jobs:
             if stopped.refusal is not None:
                 self._unwind(stopped)
@@ -122,7 +123,7 @@ class JobQueue:
 
     def _run(self, jobs: list[Job], job: Job) -> None:
         before = job.size
-        job.run_slice(self._turn.slices.is_over)
+        job.run_slice(self._turn.is_brief_over)
         if job.is_done:
             self._counts.finished += 1
             self._remove(job)

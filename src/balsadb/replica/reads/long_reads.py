@@ -5,6 +5,7 @@ a read on the live state -> ReadIsLong -> ParkedRead or InterleavedReads -> JobQ
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from balsadb.replica.reads.digests import Digests
@@ -13,11 +14,12 @@ from balsadb.replica.reads.job_counts import JobCounts
 from balsadb.replica.reads.job_queue import JobQueue
 from balsadb.replica.reads.parked_read import ParkedPipeline, ParkedRead
 from balsadb.replica.reads.read_job import ReadContext
+from balsadb.replica.reads.share import Share
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request
 
-_BRIEF_SHARE: Final = 8
-"""A read with one part in this many of `long_read_units` is long already if others would wait for it."""
+BRIEF_SHARE: Final = 16
+"""A read with one part in this many of `long_read_units` is long already if its time slice is over."""
 _CROWDED_JOBS: Final = 128
 _CROWDED_VIEWS: Final = 4
 """The view of a read between writes can't be given up, and may keep a checkpoint's records in memory."""
@@ -31,6 +33,7 @@ class LongReads:
         self._requests = requests
         self._units = context.options.long_read_units
         self.queue = JobQueue(context.machine, context.turn, context.options)
+        self.share = Share()
         self.jobs = self.queue.jobs
         self.digests = Digests(context, self.queue, requests)
         self.interleaved = InterleavedReads(context, self.queue, self.digests.finish)
@@ -42,11 +45,11 @@ class LongReads:
         count = len(self.jobs)
         return count >= _CROWDED_JOBS or (count > 0 and self.interleaved.count >= _CROWDED_VIEWS)
 
-    def is_long(self, units: int) -> bool:
+    def is_long(self, units: int, is_over: Callable[[], bool]) -> bool:
         """Tell whether a read that has done or announced this much work must leave the live state."""
-        if units <= self._units // _BRIEF_SHARE:
+        if units <= self._units // BRIEF_SHARE:
             return False
-        return units > self._units or len(self.jobs) > 0 or self._context.turn.slices.is_over()
+        return units > self._units or is_over()
 
     def add_read(self, request: Request, argv: Command | None) -> None:
         """Queue the next command of a read request, or with None all that are left."""

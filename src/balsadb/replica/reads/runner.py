@@ -21,12 +21,13 @@ from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.prefetch import Prefetcher
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.reads.long_reads import LongReads
+from balsadb.replica.reads.fair_reads import FairReads, is_cheap
+from balsadb.replica.reads.long_reads import BRIEF_SHARE, LongReads
 from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.queues import Queues
 from balsadb.replica.requests.refusals import NOT_CONFIRMED
-from balsadb.replica.requests.request import Command, ConnectionOrder, Request
+from balsadb.replica.requests.request import Command, Request
 from balsadb.replica.writes.own_entries import OwnEntries
 
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
@@ -69,6 +70,10 @@ class ReadRunner(RequestQueue):
         self._command: Command | None = None
         self._command_units = 0
         """The command of `_reading` that is running, and `WorkMeter.units` when it began."""
+        self._fair = FairReads()
+        self._share = long_reads.share
+        self._is_brief = False
+        """True while the running read is one of `FairReads`."""
         self._small_bytes = options.small_read_bytes
         self._offloaded_units = options.offloaded_units
         machine.meter.on_interval, machine.meter.on_offload = self._on_interval, self._on_offload
@@ -81,10 +86,11 @@ class ReadRunner(RequestQueue):
     def _on_interval(self) -> None:
         units = self._machine.meter.units
         execution = self._machine.execution
+        is_over = self._turn.is_brief_over if self._is_brief else self._turn.slices.is_over
         if self._command is not None:
-            if self.long_reads.is_long(units - self._command_units):
+            if self.long_reads.is_long(units - self._command_units, is_over):
                 self._abort(self._command)
-        elif execution.reading is not None and self.long_reads.is_long(units - execution.read_began):
+        elif execution.reading is not None and self.long_reads.is_long(units - execution.read_began, is_over):
             self._abort(execution.reading)
         self._turn.offer_yield()
 
@@ -108,6 +114,8 @@ class ReadRunner(RequestQueue):
         stopwatch = self._observed.stopwatch = self._turn.stopwatch
         if stopwatch is not None:
             stopwatch.begin()
+        if self._share.is_contended:
+            self._set_aside()
         while due:
             if self._turn.answered_bytes >= self._apply_bytes_max:
                 self._turn.effects.again = True  # end the turn, so that output buffer limits are checked
@@ -119,30 +127,84 @@ class ReadRunner(RequestQueue):
             if request.order.parked is not None:
                 request.order.parked.append(request)
             elif request.replies is None:
-                self._reading = request
-                self._run(request)
-                was_long, self._reading = self._turn.end_job(), None
-                if request.scripts:
-                    self._turn.note_scripts(True)
+                was_long = self._run(request)
                 is_costly = was_long or request.costly or request.progress is not None
                 if due and (is_costly or self._turn.spent_bytes >= self._apply_bytes_max):
                     self._turn.effects.again = True  # yield to other clients between expensive reads
-                    self._put_costly_last()
+                    if any(other.order is not request.order for other in due):
+                        self._note_contention()
                     return
 
-    def advance_long_reads(self) -> None:
-        """Give a long read its time slice, and ask for another turn if there is more to do."""
-        queue = self.long_reads.queue
+    def _note_contention(self) -> None:
+        self._share.contend(self._turn.slices.seconds())
+
+    def _set_aside(self) -> None:
+        """Leave only the cheap reads in `due`. The others get no prefetch, for which all would wait."""
         count = len(self.due)
-        if not self._status.is_installing and not self._status.is_broken:
-            queue.advance()
+        for _ in range(count):
+            request = self.due.popleft()
+            if request.order.parked is not None:
+                request.order.parked.append(request)
+            elif request.order.in_flight == 1 and is_cheap(request):
+                self.due.append(request)
+            else:
+                self._fair.add(request)
+        if len(self.due) < count:
+            self._prefetcher.forget_reads()
+
+    def _attempt_fairly(self) -> None:
+        """Run the reads whose turn it is, for a brief slice."""
+        meter = self._machine.meter
+        stopwatch = self._observed.stopwatch = self._turn.stopwatch
+        if stopwatch is not None:
+            stopwatch.begin()
+        self._turn.begin_brief()
+        while self._fair.waiting:
+            request = self._fair.take()
+            self._requests.unpark(request)
+            if request.replies is None:
+                before = meter.units - meter.left
+                self._is_brief = True
+                self._run(self.due.popleft())
+                self._is_brief = False
+                self._fair.charge(request, min(meter.units - meter.left - before, self._long_read_units))
+            if self._turn.is_brief_over() or self._turn.answered_bytes >= self._apply_bytes_max:
+                if request.costly or request.progress is not None:
+                    self._note_contention()
+                return
+
+    def advance_heavy_reads(self, serves_others: bool) -> None:
+        """Give costly and long reads their time slices, and ask for another turn if there is more to do."""
+        began = self._turn.slices.seconds()
+        if self.long_reads.jobs:
+            self._share.contend(began)
+        effects = self._turn.effects
+        has_output = len(effects.messages) > 0 or len(effects.finished) > 0 or effects.write is not None
+        if self._share.must_rest(began, serves_others, has_output):
+            effects.again |= self._share.lets_output_pass
+            effects.soon = True
+            return
+        count = len(self.due)
+        if self._fair.waiting and self._status.is_usable:
+            self._turn.slices.run(self._attempt_fairly)
+        if self.long_reads.jobs and not (self._status.is_installing or self._status.is_broken):
+            self.long_reads.queue.advance()
+        self._share.ran(began, self._turn.slices.seconds())
         if len(self.due) > count:
             self._prefetcher.forget_reads()
-        self._turn.effects.again |= len(self.due) > count or queue.has_work
+        has_attempts = len(self._fair.waiting) > 0 and self._status.is_usable
+        effects.again |= len(self.due) > count or has_attempts or self.long_reads.queue.has_work
+        if not self._fair.waiting:
+            self._share.relax(began)
+
+    def _give_back(self, with_digests: bool) -> None:
+        self.long_reads.give_back(with_digests)
+        while self._fair.waiting:
+            self._requests.unpark(self._fair.take())
 
     def is_idle(self) -> bool:
         """Tell whether no read is ready, running or long."""
-        return not (self.due or self.long_reads.jobs or self._reading is not None)
+        return not (self.due or self._fair.waiting or self.long_reads.jobs or self._reading is not None)
 
     def has_work(self) -> bool:
         """Tell whether a read can run."""
@@ -157,7 +219,7 @@ class ReadRunner(RequestQueue):
         if self._status.is_usable or self._status.is_busy:
             return []
         told = self._repair.refusal
-        self.long_reads.give_back(False)
+        self._give_back(False)
         waiting = [request for request in self.due if request.replies is None]
         late = [request for request in waiting if told is not None or request.deadline_ms <= late_ms]
         self.due.clear()
@@ -169,13 +231,15 @@ class ReadRunner(RequestQueue):
         """If the ending is final, abort the long reads, and return all reads: long, suspended or ready."""
         if not ending.is_final:
             return []
-        self.long_reads.give_back(True)
+        self._give_back(True)
         reads = [*self.due] if self._reading is None else [self._reading, *self.due]
         self.due.clear()
         self._prefetcher.forget_reads()
         return ending.refuse(reads)
 
-    def _run(self, request: Request) -> None:
+    def _run(self, request: Request) -> bool:
+        """Run a request as far as it gets; tell whether it was suspended."""
+        self._reading = request
         machine = self._machine
         machine.tell_time(request.clock_ms)
         request.seen_index = machine.applied_index
@@ -183,14 +247,18 @@ class ReadRunner(RequestQueue):
         if self._observed.reads:
             request.seen_keys = [*request.seen_keys, *[key for _, key in self._observed.reads]]
             self._observed.reads = []
+        self._reading = None
+        if request.scripts:
+            self._turn.note_scripts(True)
         if replies is None or request.replies is not None:
-            return  # the request continues later, or a stopping or removed node has already refused it
+            return self._turn.end_job()  # it continues later, or a stopping or removed node has refused it
         if replies and replies[-1] is _NOT_KEPT and machine.features.change_feed and self._own_entries.idle:
             self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.state.classes | FOLLOWED)])
         if request.waits:
             self._blocked.answer(request, replies, self._turn.now_ms)
         else:
             self._requests.finish(request, replies)
+        return self._turn.end_job()
 
     def _read_transaction(self, request: Request) -> list[Reply] | None:
         machine = self._machine
@@ -222,14 +290,15 @@ class ReadRunner(RequestQueue):
         replies: list[Reply] = []
         size = before = 0 if progress is None else progress.reply_bytes
         meter = machine.meter
-        units_max = meter.units + self._long_read_units
+        units_max = meter.units + self._long_read_units // (BRIEF_SHARE if self._is_brief else 1)
         for command in commands:
             if size > self._small_bytes and size <= _READS_BYTES_MAX and may_be_long(command):
                 self._postpone(request, None, replies, size)
                 return None
             if meter.units > units_max and replies:
                 self._interrupt(request, replies, size)
-                self._take_turns(request)
+                self.due.appendleft(request)
+                self._prefetcher.forget_reads()
                 return None
             self._command, self._command_units = command, meter.units
             try:
@@ -266,6 +335,7 @@ class ReadRunner(RequestQueue):
         self._machine.abort_read()
         if self._interrupt(request, replies, size):
             self.long_reads.add_read(request, command)
+            self._note_contention()
 
     def _interrupt(self, request: Request, replies: list[Reply], size: int) -> bool:
         """Save a partly run read request's replies; return False if it got an error while suspended."""
@@ -277,20 +347,3 @@ class ReadRunner(RequestQueue):
         progress.reply_bytes = size
         request.extend(self._turn.deadline_ms)
         return True
-
-    def _take_turns(self, request: Request) -> None:
-        """Queue the rest of a costly pipeline, and its connection's later reads, behind all other reads."""
-        self.due.appendleft(request)
-        self._prefetcher.forget_reads()
-        self._put_last({request.order})
-
-    def _put_costly_last(self) -> None:
-        """Let cheap reads overtake the scans and the costly pipelines of other connections."""
-        self._put_last({one.order for one in self.due if one.costly or one.progress is not None})
-
-    def _put_last(self, orders: set[ConnectionOrder]) -> None:
-        waiting = sorted(self.due, key=lambda one: one.order in orders)
-        if waiting != list(self.due):
-            self.due.clear()
-            self.due.extend(waiting)
-            self._prefetcher.forget_reads()

@@ -177,6 +177,7 @@ class ConnectionOrder:
         "owner",
         "parked",
         "refused_from",
+        "served_until",
         "submitted",
         "written",
     )
@@ -206,6 +207,8 @@ class ConnectionOrder:
         """The `Request.number` of the newest request."""
         self.refused_from = 0
         """If `gapless`, the number of the first request behind a retryable refusal; 0 if there was none."""
+        self.served_until = 0
+        """The virtual time of `FairReads` that this connection's reads have used up."""
         self.left_ms = 0
         """Monotonic time at which the client has closed its sending side; 0 if it has not. It may be gone, or
         still expect its replies (rule R6)."""

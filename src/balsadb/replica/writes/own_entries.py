@@ -17,7 +17,6 @@ from balsadb.raft.node import Node, Role
 from balsadb.raft.types import EntryKind
 from balsadb.replica.cluster.identity import bind_members
 from balsadb.replica.cluster.membership import Membership
-from balsadb.replica.recovery.reports import Reports
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Command, Request
 from balsadb.replica.writes.levels import FeatureLevels
@@ -39,7 +38,7 @@ class OwnEntries:
         proposals: Proposals,
         membership: Membership,
         levels: FeatureLevels,
-        reports: Reports,
+        pacer: Pacer,
         fresh_cluster_id: bytes,
         settings: tuple[tuple[bytes, bytes], ...],
     ) -> None:
@@ -55,7 +54,7 @@ class OwnEntries:
         self._parts_since: dict[tuple[int, int, int], int] = {}
         """The tick at which this leader first saw each (origin, number of parts, its last batch)."""
         self._settings = settings
-        self._pacer = Pacer(node, machine, requests, proposals, reports)
+        self._pacer = pacer
 
     @property
     def idle(self) -> bool:

@@ -16,6 +16,7 @@ from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.protocol.reply import OK
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
 from balsadb.raft.node import Node, Role
+from balsadb.replica.applying.time_slices import TimeSlices
 from balsadb.replica.recovery.reports import Reports
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Request
@@ -23,9 +24,10 @@ from balsadb.replica.writes.proposals import Proposals
 
 BUSY_TICKS: Final = 25
 """A node is busy for this long after it has answered a client."""
-SLOW_PAUSE_TICKS_MAX: Final = 10
+PAUSE_FACTOR: Final = 3
+PAUSE_SECONDS_MAX: Final = 0.1
 """On an overloaded machine a step takes longer than its work suggests. So the pause after it lasts at least
-twice as long as it was in flight, up to this limit."""
+`PAUSE_FACTOR` times as long as it was in flight, up to this limit."""
 IDLE_STEP_SIZE: Final = 3
 IDLE_STEPS: Final = 2
 """The steps in flight in an idle cluster: one is replicated while the other is applied."""
@@ -47,12 +49,14 @@ class Pacer:
         requests: OpenRequests,
         proposals: Proposals,
         reports: Reports,
+        slices: TimeSlices,
     ) -> None:
         self._node = node
         self._machine = machine
         self._requests = requests
         self._proposals = proposals
         self._reports = reports
+        self._slices = slices
         self.in_flight: dict[Request, Job] = {}
         """The steps that were proposed and have not run."""
         self._for_writers: Request | None = None
@@ -61,7 +65,8 @@ class Pacer:
         """In the order of their next turns."""
         self._paused_ms: dict[bytes, int] = {}
         """The log time until which each job rests whose step has failed (rule S9)."""
-        self._proposed_tick = 0
+        self._proposed_at = 0.0
+        self._pause_until = 0.0
         self._busy_ticks = 0
         self._unpaid_work = 0
         requests.on_own_answered = self._end_step
@@ -88,8 +93,9 @@ class Pacer:
                 self._paused_ms[job.name] = self._node.stamp_ms + EXPIRY_PAUSE_MS
             return
         if not is_for_writers:
-            ticks = min(2 * (self._node.core.now - self._proposed_tick), SLOW_PAUSE_TICKS_MAX)
-            self._unpaid_work += max(work, ticks * STEP_WORK)
+            now = self._slices.seconds()
+            self._pause_until = now + min(PAUSE_FACTOR * (now - self._proposed_at), PAUSE_SECONDS_MAX)
+            self._unpaid_work += work
         if work and machine.features.work_steps:
             self._go_on(False)
 
@@ -109,7 +115,7 @@ class Pacer:
             self._unpaid_work = 0
             if steps < (IDLE_STEPS if machine.features.work_steps else 1):
                 self._propose(due[0], IDLE_STEP_SIZE)
-        elif is_paid and not steps:
+        elif is_paid and not steps and self._slices.seconds() >= self._pause_until:
             self._propose(due[0], 1)
 
     def _keep_up_with_writers(self) -> None:
@@ -152,6 +158,6 @@ class Pacer:
     def _propose(self, job: Job, size: int) -> None:
         """Give a job its turn."""
         self._write(job, size)
-        self._proposed_tick = self._node.core.now
+        self._proposed_at = self._slices.seconds()
         self._jobs.remove(job)
         self._jobs.append(job)

@@ -155,6 +155,7 @@ class Driver:
         self._disk = disk(wal, loop, self._written)
         self._disk_idle = True
         self._turn_began = 0.0
+        replica.slices.seconds = clock.seconds
         replica.slices.is_over = self._is_slice_over
         self._write_began = 0.0
         self._write_took = 0.0

@@ -7,7 +7,7 @@ from typing import Final
 
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.features import features_at
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.commands.view import NodeView
@@ -23,8 +23,8 @@ OUTPUT_BYTES_HIGH: Final = 128 * 1024
 """Limit on the reply bytes that are encoded for one write. Further replies stay unencoded, as references to
 the stored values."""
 STREAMED_BYTES_HIGH: Final = 8 * 1024
-"""Replaces `OUTPUT_BYTES_HIGH` for a `Streamed` reply. It is smaller, because encoding such a reply includes
-reading its elements from disk."""
+"""Replaces `OUTPUT_BYTES_HIGH` for a long reply with elements. It is smaller, because each element takes
+time to encode, and may have to be read from disk."""
 
 
 def _early_replies(request: Request) -> list[Reply]:
@@ -237,7 +237,7 @@ class ReplyQueue:
         """Encode the next pieces of a long reply; return their size. At its end `_pieces` is None."""
         pieces, size = self._pieces or encode_pieces(reply, resp3), 0
         self._pieces = None
-        high = STREAMED_BYTES_HIGH if isinstance(reply, Streamed) else OUTPUT_BYTES_HIGH
+        high = OUTPUT_BYTES_HIGH if isinstance(reply, bytes) else STREAMED_BYTES_HIGH
         for piece in pieces:
             parts.append(piece)
             size += len(piece)

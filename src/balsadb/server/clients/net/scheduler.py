@@ -21,6 +21,8 @@ inputs have a second budget of the same size, so that light clients don't queue 
 TURN_INPUT_SECONDS_MAX: Final = 0.010
 """Approximate time budget for parsing large input. Each turn has it twice: once for newly arrived input, and
 once for input deferred earlier."""
+SHARED_INPUT_SECONDS_MAX: Final = 0.001
+"""That budget while the node has heavy readers, from whom large input is then likely to come."""
 TURN_OUTPUT_SECONDS_MAX: Final = 0.001
 """Approximate time budget per turn for sending replies that did not fit into one write. Writing until each
 socket is full could take too long, because the kernel may accept megabytes per client."""
@@ -34,6 +36,7 @@ class Scheduler:
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
+        self._share = driver.replica.long_reads.share
         self._requests = driver.replica.requests
         self.commands_processed = 0
         """Number of commands received from all clients since startup."""
@@ -74,11 +77,16 @@ class Scheduler:
         """Queue a connection to send its remaining replies after the other clients have sent theirs."""
         self._writing[connection] = None
 
+    def _input_seconds(self) -> float:
+        if self._share.is_resting:
+            return 0.0
+        return SHARED_INPUT_SECONDS_MAX if self._share.is_contended else TURN_INPUT_SECONDS_MAX
+
     def has_time(self) -> bool:
         """Return whether this turn's budgets of time and commands allow parsing more buffered input."""
         now = perf_counter()
         if not self._until:
-            self._until = now + TURN_INPUT_SECONDS_MAX
+            self._until = now + self._input_seconds()
         return now < self._until and self.commands_processed < self.commands_processed_max
 
     def may_resume(self) -> bool:
@@ -88,7 +96,7 @@ class Scheduler:
 
     def end_turn(self) -> None:
         """Reset the turn's budgets and serve the queued clients, once the turn's replies are flushed."""
-        if self._writing:
+        if self._writing and not self._share.is_resting:  # the replica asks for a turn after the rest
             self._continue_writing()
         self._resumes_left = TURN_RESUMES_MAX
         self.commands_processed_max = self.commands_processed + TURN_COMMANDS_MAX
@@ -98,7 +106,8 @@ class Scheduler:
 
     def _continue_writing(self) -> None:
         """Continue long replies, client by client, until the time budget is used up."""
-        until = perf_counter() + TURN_OUTPUT_SECONDS_MAX
+        began = perf_counter()
+        until = began + TURN_OUTPUT_SECONDS_MAX
         while self._writing:
             connection = next(iter(self._writing))
             del self._writing[connection]
@@ -108,12 +117,18 @@ class Scheduler:
                 connection.fail(error)
             if perf_counter() >= until:
                 break
-        if self._writing:
+        if self._writing and self._share.is_contended:
+            now = perf_counter()
+            self._share.contend(now)
+            self._share.ran_on(now - began)
+            self._driver.wake()
+        elif self._writing:
             self._driver.wake_to_end()
 
     def _serve_waiting(self) -> None:
         """Let queued clients process deferred input or resume reading, until the time budget is used up."""
-        self._until = perf_counter() + TURN_INPUT_SECONDS_MAX
+        began = perf_counter()
+        self._until = began + self._input_seconds()
         before = -1
         while self._waiting and self.commands_processed != before:
             before = self.commands_processed
@@ -128,7 +143,8 @@ class Scheduler:
                 break
         self.commands_processed_max = self.commands_processed + TURN_COMMANDS_MAX
         self._until = 0.0
-        if self._waiting and not self.overloaded:
+        if self._waiting and not (self.overloaded or self._share.is_resting):
+            self._share.ran_on(perf_counter() - began)
             self._driver.wake()
 
     def _give_slices(self) -> bool:

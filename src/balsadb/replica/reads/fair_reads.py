@@ -1,0 +1,54 @@
+"""Orders the reads that may be costly while a node has heavy readers (rule R6).
+
+Each such read gets a brief attempt on the live state, but a hundred attempts in a row would still hold up a
+GET. So they wait here, and get one slice of each turn. This is start-time fair queueing: the more work a
+connection's last read took, the later its next one runs.
+"""
+
+from __future__ import annotations
+
+from heapq import heappop, heappush
+from typing import Final
+
+from balsadb.kv.commands.table import lookup
+from balsadb.kv.protocol.wrappers import inner_name
+from balsadb.replica.requests.request import Request
+
+_CHEAP_COMMANDS_MAX: Final = 32
+_CHEAP_BYTES_MAX: Final = 4_096
+
+
+def is_cheap(request: Request) -> bool:
+    """Tell whether a request has only a few commands, whose cost does not grow with the data."""
+    if len(request.commands) > _CHEAP_COMMANDS_MAX or request.size > _CHEAP_BYTES_MAX:
+        return False
+    for argv in request.commands:
+        command = lookup(argv[0]) or lookup(inner_name(argv))
+        if command is None or not command.is_fast:
+            return False
+    return True
+
+
+class FairReads:
+    """The first waiting request of each connection. Its later ones are parked."""
+
+    def __init__(self) -> None:
+        self.waiting: list[tuple[int, int, Request]] = []
+        self._now = 0
+        """Virtual time, in units of work."""
+        self._added = 0
+
+    def add(self, request: Request) -> None:
+        """Let a request wait for its turn."""
+        request.order.parked = []
+        self._added += 1
+        heappush(self.waiting, (max(self._now, request.order.served_until), self._added, request))
+
+    def take(self) -> Request:
+        """Remove the request whose turn it is."""
+        self._now, _, request = heappop(self.waiting)
+        return request
+
+    def charge(self, request: Request, units: int) -> None:
+        """Note the work of the request that was taken last."""
+        request.order.served_until = self._now + units

@@ -1,0 +1,61 @@
+"""Limits the time that heavy reads take from a node's other clients. An idle node gives them all of it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+REST_FACTOR: Final = 3
+"""While other commands are in flight, heavy reads rest for this many times as long as they have just run."""
+STALL_SECONDS: Final = 0.008
+STALL_REST_FACTOR: Final = 4
+REST_SECONDS_MAX: Final = 0.2
+"""Some steps can't be split, such as reading a large value from disk. After one of `STALL_SECONDS`, the rest
+is longer, and is also taken between the commands of other clients."""
+RECENT_SECONDS: Final = 0.1
+"""For this long, a node assumes that its heavy readers and its other clients are still there."""
+
+
+class Share:
+    """Decides in each turn whether heavy reads run. All times are in seconds."""
+
+    def __init__(self) -> None:
+        self.is_contended = False
+        """True while the node has heavy readers."""
+        self.is_resting = False
+        """True if they must leave this turn to the others."""
+        self.lets_output_pass = False
+        """True if they do so only to let the turn's messages and replies out."""
+        self._heavy_at = 0.0
+        self._rest_until = 0.0
+        self._has_stalled = False
+        self._served_at = -RECENT_SECONDS
+
+    def contend(self, now: float) -> None:
+        """Note that the node has a heavy reader."""
+        self.is_contended = True
+        self._heavy_at = now
+
+    def relax(self, now: float) -> None:
+        """Note that no read waits for a slice."""
+        self.is_contended = self.is_contended and now - self._heavy_at <= RECENT_SECONDS
+
+    def must_rest(self, now: float, serves_others: bool, has_output: bool = False) -> bool:
+        """Set and return `is_resting`. A turn's output is sent first, unless the last turn's was."""
+        if serves_others:
+            self._served_at = now
+        has_others = serves_others or (self._has_stalled and now - self._served_at < RECENT_SECONDS)
+        is_early = has_others and now < self._rest_until
+        self.lets_output_pass = has_output and not (is_early or self.lets_output_pass)
+        self.is_resting = is_early or self.lets_output_pass
+        return self.is_resting
+
+    def ran(self, began: float, now: float) -> None:
+        """Note that heavy reads have run."""
+        self._has_stalled = now - began >= STALL_SECONDS
+        factor = STALL_REST_FACTOR if self._has_stalled else REST_FACTOR
+        self._rest_until = now + min(factor * (now - began), REST_SECONDS_MAX)
+
+    def ran_on(self, seconds: float) -> None:
+        """Add the time that the same turn has spent on their arguments and replies."""
+        if self.is_contended:
+            self._rest_until += min((1 + REST_FACTOR) * seconds, STALL_SECONDS)
