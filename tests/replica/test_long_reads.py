@@ -236,6 +236,22 @@ def test_the_read_of_a_half_closed_connection_goes_on_for_a_bounded_time(others,
     assert long.replies == [CLIENT_LEFT]
 
 
+def test_light_readers_do_not_wait_for_the_first_attempts_of_heavy_ones():
+    rig, order = filled(), ConnectionOrder()
+    rig.look("SORT_RO list")
+    begin(rig)
+    rig.look("LRANGE list 0 0", order=order)
+    pass_time(rig, 10)
+    rig.replica.slices.is_over = lambda: True
+    for _ in range(50):
+        rig.look("SORT_RO list")
+    light = [rig.look("GET 0000"), rig.look("LRANGE list 0 0", order=order)]
+    pass_time(rig, 10)
+    assert [one.replies for one in light] == [[b"v"], [ITEMS[:1]]]
+    assert len(rig.replica.long_reads.jobs) < 10
+    rig.replica.stop()
+
+
 def test_a_cheap_read_overtakes_the_scans_of_other_clients():
     rig = filled()
     scans = [rig.look("SCAN 0 COUNT 500") for _ in range(5)]

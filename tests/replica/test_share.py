@@ -7,7 +7,7 @@ from balsadb.replica.reads.share import Share
 
 @pytest.mark.parametrize(
     ("step_ms", "others_every_ms", "expected"),
-    [(1, None, 1), (30, None, 1), (1, 0, 1 / 4), (1, 20, 0.98), (30, 20, 1 / 5)],
+    [(1, None, 1), (30, None, 1), (1, 0, 1 / 4), (1, 20, 0.98), (30, 20, 1 / 10)],
 )
 def test_the_share_of_heavy_reads(step_ms, others_every_ms, expected):
     share = Share()

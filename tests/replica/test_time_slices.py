@@ -105,7 +105,7 @@ def test_a_single_command_is_suspended_again_and_again(rig, command):
 def test_a_write_waits_for_a_suspended_read_that_is_too_short_for_a_view(rig):
     ask(rig, [b"MSET", KEYS[0], b"old", KEYS[-1], b"old"])
     rig.turn()
-    read = begin(rig, [b"MGET", *KEYS[:300], KEYS[-1]], kind=RequestKind.READ)
+    read = begin(rig, [b"MGET", *KEYS[:200], KEYS[-1]], kind=RequestKind.READ)
     write = ask(rig, [b"DEL", KEYS[0], KEYS[-1]])
     finish(rig)
     rig.turn()

@@ -452,7 +452,7 @@ class Replica:
                 effects.again = True
                 break
         if self.long_reads.jobs or self.long_reads.share.is_contended:
-            self._runner.advance_heavy_reads(self._serves_others)
+            self._runner.advance_heavy_reads(self.queues.have_in_flight(self._may_apply_later))
             may_freeze = self._checkpoints.wanted and machine.applied_index <= self.node.durable_index
             if may_freeze and not self._executor.handed:
                 self._executor.freeze()
@@ -508,13 +508,6 @@ class Replica:
             return self._has_more(has_applied, False)
         self._answer_reads()
         return evicts or self._has_more(machine.applied_index > before, True)
-
-    @property
-    def _serves_others(self) -> bool:
-        """Tell whether a write or the confirmation of a read is in flight."""
-        is_writing = self.node.log.last_index > self.machine.applied_index and not self._may_apply_later
-        is_idle = self.queues.proposals.is_idle() and self.queues.reads.is_idle()
-        return is_writing or not is_idle or self.node.log.last_index > self.node.durable_index
 
     def _takes_committed(self) -> bool:
         """Tell whether Raft may hand out committed entries now."""

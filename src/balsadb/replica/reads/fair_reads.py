@@ -16,12 +16,15 @@ from balsadb.replica.requests.request import Request
 
 _CHEAP_COMMANDS_MAX: Final = 32
 _CHEAP_BYTES_MAX: Final = 4_096
+_LIGHT_UNITS: Final = 64
 
 
 def is_cheap(request: Request) -> bool:
-    """Tell whether a request has only a few commands, whose cost does not grow with the data."""
+    """Tell whether a request has only a few commands, which are fast or come from a light reader."""
     if len(request.commands) > _CHEAP_COMMANDS_MAX or request.size > _CHEAP_BYTES_MAX:
         return False
+    if request.order.is_light and not request.costly:
+        return True
     for argv in request.commands:
         command = lookup(argv[0]) or lookup(inner_name(argv))
         if command is None or not command.is_fast:
@@ -52,3 +55,4 @@ class FairReads:
     def charge(self, request: Request, units: int) -> None:
         """Note the work of the request that was taken last."""
         request.order.served_until = self._now + units
+        request.order.is_light = units <= _LIGHT_UNITS and request.progress is None

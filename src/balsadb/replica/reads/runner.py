@@ -27,7 +27,7 @@ from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.queues import Queues
 from balsadb.replica.requests.refusals import NOT_CONFIRMED
-from balsadb.replica.requests.request import Command, Request
+from balsadb.replica.requests.request import Command, ConnectionOrder, Request
 from balsadb.replica.writes.own_entries import OwnEntries
 
 _READS_BYTES_MAX: Final = READS_BYTES_MAX  # a local alias saves a lookup per use, even under mypyc
@@ -141,11 +141,13 @@ class ReadRunner(RequestQueue):
     def _set_aside(self) -> None:
         """Leave only the cheap reads in `due`. The others get no prefetch, for which all would wait."""
         count = len(self.due)
+        staying: set[ConnectionOrder] = set()
         for _ in range(count):
             request = self.due.popleft()
             if request.order.parked is not None:
                 request.order.parked.append(request)
-            elif request.order.in_flight == 1 and is_cheap(request):
+            elif request.order in staying or is_cheap(request):
+                staying.add(request.order)
                 self.due.append(request)
             else:
                 self._fair.add(request)
@@ -341,6 +343,7 @@ class ReadRunner(RequestQueue):
         """Save a partly run read request's replies; return False if it got an error while suspended."""
         if request.replies is not None:
             return False
+        request.order.is_light = False
         progress = request.interrupt()
         self._turn.answered_bytes += size - progress.reply_bytes
         progress.replies += replies

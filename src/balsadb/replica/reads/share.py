@@ -6,9 +6,9 @@ from typing import Final
 
 REST_FACTOR: Final = 3
 """While other commands are in flight, heavy reads rest for this many times as long as they have just run."""
-STALL_SECONDS: Final = 0.008
-STALL_REST_FACTOR: Final = 4
-REST_SECONDS_MAX: Final = 0.2
+STALL_SECONDS: Final = 0.02
+STALL_REST_FACTOR: Final = 9
+REST_SECONDS_MAX: Final = 0.5
 """Some steps can't be split, such as reading a large value from disk. After one of `STALL_SECONDS`, the rest
 is longer, and is also taken between the commands of other clients."""
 RECENT_SECONDS: Final = 0.1
@@ -58,4 +58,4 @@ class Share:
     def ran_on(self, seconds: float) -> None:
         """Add the time that the same turn has spent on their arguments and replies."""
         if self.is_contended:
-            self._rest_until += min((1 + REST_FACTOR) * seconds, STALL_SECONDS)
+            self._rest_until += min((1 + REST_FACTOR) * seconds, STALL_SECONDS / 2)

@@ -45,6 +45,8 @@ class Queues:
         options: ReplicaOptions,
         membership: Membership,
     ) -> None:
+        self._node = node
+        self._machine = machine
         waiters = Waiters()
         machine.observed.awaited = waiters.by_name
         self.requests = requests = OpenRequests(waiters, options)
@@ -76,6 +78,13 @@ class Queues:
             if not queue.is_idle():
                 return False
         return True
+
+    def have_in_flight(self, may_apply_later: bool) -> bool:
+        """Tell whether any node's write waits for this node, or a read of this node for its confirmation."""
+        last_index = self._node.log.last_index
+        is_unapplied = last_index > self._machine.applied_index and not may_apply_later
+        is_idle = self.proposals.is_idle() and self.reads.is_idle()
+        return is_unapplied or last_index > self._node.durable_index or not is_idle
 
     def have_work(self) -> bool:
         """Tell whether a turn would move a request on."""

@@ -218,7 +218,7 @@ class ClientConnection(Client):
         commands = 0
         while not commands and incoming.deferred.length and self._flow.may_parse(self):
             commands = incoming.gather(DEFERRED_SLICE_BYTES)
-            if not commands and not scheduler.has_time():
+            if not scheduler.has_time():
                 break
         scheduler.commands_processed += commands
         scheduler.gathers(self)
