@@ -14,6 +14,7 @@ from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch, encod
 from balsadb.kv.protocol.batch_types import Caller, CallerBatch
 from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT
 from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX, USER_PATTERNS_MAX
+from balsadb.kv.protocol.wrappers import EXEC_READ, wrap_transaction
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import (
     STATE_VERSION_WITHOUT_TYPES,
@@ -94,7 +95,10 @@ def test_nothing_at_all_runs_for_a_user_without_rights(ruled, name):
             ruled.machine.level,
             len(ruled.machine.state.sessions),
         ) == before
-    if name.encode() in READS:
+    if name.encode() == EXEC_READ:  # as with EXEC, each command inside is checked
+        [reply] = ruled.read_as(b" ".join(wrap_transaction([], [[b"GET", b"1"]])).decode())
+        assert reply.startswith("-NOPERM")
+    elif name.encode() in READS:
         assert ruled.read_as(line).startswith("-")
 
 

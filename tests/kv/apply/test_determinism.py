@@ -8,7 +8,7 @@ import sys
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from balsadb.kv.apply.machine import StateMachine
@@ -59,25 +59,29 @@ def test_no_structure_in_a_payload_raises(structure, wrapped):
 
 
 def feed(machine: StateMachine, batches, with_slots: bool) -> list[object]:
+    """Apply the batches, and return for each how many replies it has besides those of its reads."""
     replies: list[object] = []
     for index, (commands, slots) in enumerate(batches, 1):
-        payload = encode_batch(1, 1, index, commands)
+        sequence = machine.origins[1].last + 1 if machine.origins else 1  # it jumps after an early end
+        payload = encode_batch(1, 1, sequence, commands)
         outcome = machine.apply_commands(index, 1, index, payload, slots if with_slots else ())
         assert outcome.ran
-        replies.append(outcome.replies)
+        ends_early = 0 < outcome.stop < len(commands)
+        reads = [slot for slot, _ in slots if with_slots and not (ends_early and slot > outcome.stop)]
+        replies.append(len(outcome.replies) - len(reads))
     return replies
 
 
 @pytest.mark.slow
 @settings(max_examples=300)
 @given(BATCHES)
+@example([([[b"PFCOUNT", *[b"a"] * 8], []], [(2, [b"GET", b"a"])]), ([], [])])
 def test_machines_fed_the_same_entries_are_equal(batches):
     machine, other = at_level(StateMachine([1])), at_level(StateMachine([1]))
     replies = feed(machine, batches, with_slots=True)
     others = feed(other, batches, with_slots=False)
     assert machine.digest() == other.digest()
-    for (_, slots), mine, bare in zip(batches, replies, others, strict=True):
-        assert len(mine) == len(bare) + len(slots)
+    assert replies == others
 
 
 def records(machine: StateMachine) -> dict[bytes, object]:

@@ -110,11 +110,11 @@ def test_no_key_expires_during_a_fence(parent):
     parent.inside(1, "SET brief 1 PX 1500")
     index = parent.fence()
     for _ in range(3):
-        parent.do("DBSIZE")
+        parent.do("RAFT.STEP EXPIRE 1")
     assert parent.machine.observed.expired == 0
     parent.batch(f"RAFT.SHARD ABORT {index}")
     assert parent.read_in(1, "GET brief") is None
-    parent.do("DBSIZE")
+    parent.do("RAFT.STEP EXPIRE 1")
     assert parent.machine.observed.expired == 1
 
 

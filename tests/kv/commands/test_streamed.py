@@ -14,7 +14,6 @@ SIZE = 2_500
 WHOLE = ["HGETALL h", "HKEYS h", "HVALS h", "SMEMBERS s", "LRANGE l 0 -1", "ZRANGE z 0 -1", "XRANGE x - +"]
 PARTS = [
     "LRANGE l 70 -71",
-    "LRANGE l 9000 9001",
     "ZRANGE z 3 -9 REV WITHSCORES",
     "ZREVRANGE z 0 0",
     "ZRANGEBYSCORE z 5 2000 WITHSCORES LIMIT 7 1500",
@@ -46,8 +45,12 @@ def filled() -> Machine:
 
 
 def read(machine: Machine, command: str, streams=False, limits=CURRENT, meter=None):
+    if streams:
+        view = machine.machine.open_view()
+        view.space.features.limits = limits
+        return view.read(command.encode().split(), 1)
     space = machine.machine._reader
-    space.on_view, space.features.limits, space.meter = streams, limits, meter or WorkMeter()
+    space.features.limits, space.meter = limits, meter or WorkMeter()
     return machine.machine.read(command.encode().split())
 
 
@@ -76,7 +79,11 @@ def test_a_streamed_reply_has_no_limit(filled, command):
     limits = Limits(items=50, reply_bytes=50)
     assert isinstance(read(filled, command, False, limits), ErrorReply)
     whole = read(filled, command)
-    assert len(check_streamed(read(filled, command, True, limits), whole)) == 3
+    assert len(check_streamed(read(filled, command, True, limits), whole)) >= SIZE // 128
+
+
+def test_an_empty_range_keeps_no_view(filled):
+    assert read(filled, "LRANGE l 9000 9001", True) == []
 
 
 def test_keys_on_a_view_is_limited_only_in_bytes(filled):

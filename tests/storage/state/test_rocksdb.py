@@ -596,6 +596,7 @@ def test_a_view_is_freed_with_its_streamed_reply_and_closed_with_its_store(tmp_p
         assert store.open_views == 1
     finally:
         gc.enable()
+    machine.freeze()  # so that the view can't use the node's cache
     store.close()
     with pytest.raises(LocalFault, match="closed"):
         list(replies[0].chunks)

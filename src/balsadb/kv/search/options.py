@@ -16,7 +16,9 @@ def check_unlogged(space: Keyspace, what: bytes) -> None:
     Stems, scores and distances depend on libraries, so they must never become replicated state (rule S4).
     """
     if not space.is_reader:
-        raise search_error(b"ERR %b can't run in a script, in ONCE, or in a transaction that writes", what)
+        raise search_error(
+            b"ERR %b can't run in a script, in ONCE, or in a transaction that writes or watches", what
+        )
 
 
 class QueryOptions:
