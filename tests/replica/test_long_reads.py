@@ -252,6 +252,22 @@ def test_light_readers_do_not_wait_for_the_first_attempts_of_heavy_ones():
     rig.replica.stop()
 
 
+def test_scans_that_stall_hold_up_no_other_command_and_end_with_their_clients():
+    rig = filled()
+    share = rig.replica.long_reads.share
+    share.contend(0.0)
+    share.served(0.0)
+    share.stepped(b"SCAN", -0.1, 0.0)
+    gone, awaited, other = rig.look("SCAN 0"), rig.look("SCAN 0"), rig.look("SORT_RO list")
+    rig.turn()
+    assert (gone.replies, awaited.replies, other.replies) == (None, None, [ITEMS])
+    assert rig.replica.long_reads.orders() == [gone.order, awaited.order]
+    gone.order.is_closed = True
+    rig.replica.slices.seconds = lambda: 1.0
+    rig.turn()
+    assert (gone.replies, awaited.replies[0][1]) == ([CLIENT_LEFT], ITEMS[:10])
+
+
 def test_a_cheap_read_overtakes_the_scans_of_other_clients():
     rig = filled()
     scans = [rig.look("SCAN 0 COUNT 500") for _ in range(5)]

@@ -15,10 +15,13 @@ def test_the_share_of_heavy_reads(step_ms, others_every_ms, expected):
     while now < 6_000:
         serves = others_every_ms is not None and now - served >= others_every_ms
         served = now if serves else served
-        if share.must_rest(now / 1000, serves):
+        if serves:
+            share.served(now / 1000)
+        if share.must_rest(now / 1000, serves) or share.held_back(now / 1000):
             now += 0.1
         else:
             share.ran(now / 1000, (now + step_ms) / 1000)
+            share.stepped(b"SCAN", now / 1000, (now + step_ms) / 1000)
             now += step_ms
             ran += step_ms
     assert ran / now == pytest.approx(expected, abs=0.02)

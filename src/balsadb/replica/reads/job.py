@@ -49,6 +49,8 @@ class Job:
     def __init__(self, order: ConnectionOrder | None, offloaded_units: int) -> None:
         self.order = order
         """The connection that waits for the job; None if the node itself wants it done."""
+        self.name = b""
+        """That of its command."""
         self.slices_run = 0
         self.size = 0
         """An estimate of the job's memory, with `wanted_bytes`."""

@@ -17,6 +17,7 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.reads.job import Computation, Job
 from balsadb.replica.reads.job_counts import JobCounts
 from balsadb.replica.reads.job_memory import JobMemory, Verdict
+from balsadb.replica.reads.share import Share
 from balsadb.replica.requests.refusals import CLIENT_LEFT, QUEUE_FULL
 from balsadb.replica.requests.request import ConnectionOrder
 
@@ -28,15 +29,21 @@ HALF_CLOSED_ALONE_MS: Final = 30_000
 A client that has gone looks the same."""
 
 
+def has_left(order: ConnectionOrder, now_ms: int) -> bool:
+    """Tell whether a client's heavy reads must give way to those of others."""
+    return order.is_closed or 0 < order.left_ms <= now_ms - HALF_CLOSED_MS
+
+
 class JobQueue:
     """The jobs, in the order of their arrival."""
 
-    def __init__(self, machine: StateMachine, turn: Turn, options: ReplicaOptions) -> None:
+    def __init__(self, machine: StateMachine, turn: Turn, share: Share, options: ReplicaOptions) -> None:
         self.jobs: list[Job] = []
         self.has_work = False
         """True if the next turn may be able to run a job."""
         self._machine = machine
         self._turn = turn
+        self._share = share
         self._jobs_max = options.long_reads_max
         self._memory = JobMemory(machine, options)
         self._counts = JobCounts()
@@ -112,18 +119,22 @@ class JobQueue:
 
     def _choose(self, jobs: list[Job], oldest_may_run: bool) -> Job | None:
         self._is_oldest_next = not self._is_oldest_next
-        oldest = jobs[0] if oldest_may_run else None
+        held_back = self._share.held_back(self._turn.slices.seconds())
+        oldest = jobs[0] if oldest_may_run and jobs[0].name not in held_back else None
         if len(jobs) == 1 or (oldest is not None and self._is_oldest_next):
             return oldest
         chosen: Job | None = None
         for job in self._memory.allowed_later(jobs):
-            if (chosen is None or job.slices_run < chosen.slices_run) and job.is_ready:
+            is_better = chosen is None or job.slices_run < chosen.slices_run
+            if is_better and job.is_ready and job.name not in held_back:
                 chosen = job
         return chosen or oldest
 
     def _run(self, jobs: list[Job], job: Job) -> None:
         before = job.size
+        began = self._turn.slices.seconds()
         job.run_slice(self._turn.is_brief_over)
+        self._share.stepped(job.name, began, self._turn.slices.seconds())
         if job.is_done:
             self._counts.finished += 1
             self._remove(job)
@@ -150,7 +161,7 @@ class JobQueue:
 
     def _stop_abandoned(self, now_ms: int) -> None:
         orders = self.orders()
-        left = {order for order in orders if order.is_closed or 0 < order.left_ms <= now_ms - HALF_CLOSED_MS}
+        left = {order for order in orders if has_left(order, now_ms)}
         half_closed = [order for order in orders if not order.is_closed]
         if (
             half_closed

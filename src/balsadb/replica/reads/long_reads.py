@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.replica.reads.digests import Digests
+from balsadb.replica.reads.fair_reads import FairReads
 from balsadb.replica.reads.interleaved import InterleavedReads
 from balsadb.replica.reads.job_counts import JobCounts
 from balsadb.replica.reads.job_queue import JobQueue
@@ -32,8 +33,9 @@ class LongReads:
         self._context = context
         self._requests = requests
         self._units = context.options.long_read_units
-        self.queue = JobQueue(context.machine, context.turn, context.options)
         self.share = Share()
+        self.fair = FairReads()
+        self.queue = JobQueue(context.machine, context.turn, self.share, context.options)
         self.jobs = self.queue.jobs
         self.digests = Digests(context, self.queue, requests)
         self.interleaved = InterleavedReads(context, self.queue, self.digests.finish)
@@ -66,8 +68,8 @@ class LongReads:
             self.queue.give_up(job, None)
 
     def orders(self) -> list[ConnectionOrder]:
-        """Return the connections that wait for a long read."""
-        return self.queue.orders()
+        """Return the connections that wait for a long read, or for their turn to attempt one."""
+        return self.queue.orders() + self.fair.orders()
 
     def counts(self) -> JobCounts:
         """Return the figures for monitoring."""

@@ -7,6 +7,7 @@ from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply, Streamed
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.replica.reads.fair_reads import name_of_next
 from balsadb.replica.reads.job_queue import JobQueue
 from balsadb.replica.reads.read_job import ReadContext, ReadJob
 from balsadb.replica.requests.open_requests import OpenRequests
@@ -27,6 +28,7 @@ class ParkedRead(ReadJob):
         super().__init__(context, request, argv)
         self._queue = queue
         self._requests = requests
+        self.name = name_of_next(request)
         request.order.parked = []
 
     def can_start(self) -> bool:

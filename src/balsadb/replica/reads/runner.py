@@ -21,12 +21,13 @@ from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.prefetch import Prefetcher
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.reads.fair_reads import FairReads, is_cheap
+from balsadb.replica.reads.fair_reads import is_cheap
+from balsadb.replica.reads.job_queue import has_left
 from balsadb.replica.reads.long_reads import BRIEF_SHARE, LongReads
 from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.queues import Queues
-from balsadb.replica.requests.refusals import NOT_CONFIRMED
+from balsadb.replica.requests.refusals import CLIENT_LEFT, NOT_CONFIRMED
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request
 from balsadb.replica.writes.own_entries import OwnEntries
 
@@ -70,7 +71,7 @@ class ReadRunner(RequestQueue):
         self._command: Command | None = None
         self._command_units = 0
         """The command of `_reading` that is running, and `WorkMeter.units` when it began."""
-        self._fair = FairReads()
+        self._fair = long_reads.fair
         self._share = long_reads.share
         self._is_brief = False
         """True while the running read is one of `FairReads`."""
@@ -151,6 +152,8 @@ class ReadRunner(RequestQueue):
                 self.due.append(request)
             else:
                 self._fair.add(request)
+        if staying:
+            self._share.served(self._turn.slices.seconds())
         if len(self.due) < count:
             self._prefetcher.forget_reads()
 
@@ -161,19 +164,32 @@ class ReadRunner(RequestQueue):
         if stopwatch is not None:
             stopwatch.begin()
         self._turn.begin_brief()
-        while self._fair.waiting:
-            request = self._fair.take()
+        while (name := self._next_name()) is not None:
+            request = self._fair.take(name)
+            if request.replies is None and self._is_abandoned(request):
+                self._requests.refuse(request, CLIENT_LEFT)
+            request.extend(self._turn.deadline_ms)
             self._requests.unpark(request)
             if request.replies is None:
+                began = self._turn.slices.seconds()
                 before = meter.units - meter.left
                 self._is_brief = True
                 self._run(self.due.popleft())
                 self._is_brief = False
+                self._share.stepped(name, began, self._turn.slices.seconds())
                 self._fair.charge(request, min(meter.units - meter.left - before, self._long_read_units))
             if self._turn.is_brief_over() or self._turn.answered_bytes >= self._apply_bytes_max:
                 if request.costly or request.progress is not None:
                     self._note_contention()
                 return
+
+    def _next_name(self) -> bytes | None:
+        return self._fair.next_name(self._share.held_back(self._turn.slices.seconds()))
+
+    def _is_abandoned(self, request: Request) -> bool:
+        """Tell whether a read need not run. After a half-close, only a scan gives way to other reads."""
+        gives_way = request.costly and len(self._fair.waiting) > 0
+        return request.order.is_closed or (gives_way and has_left(request.order, self._turn.now_ms))
 
     def advance_heavy_reads(self, serves_others: bool) -> None:
         """Give costly and long reads their time slices, and ask for another turn if there is more to do."""
@@ -181,6 +197,8 @@ class ReadRunner(RequestQueue):
         if self.long_reads.jobs:
             self._share.contend(began)
         effects = self._turn.effects
+        if effects.write is not None:
+            self._share.served(began)
         has_output = len(effects.messages) > 0 or len(effects.finished) > 0 or effects.write is not None
         if self._share.must_rest(began, serves_others, has_output):
             effects.again |= self._share.lets_output_pass
@@ -194,15 +212,15 @@ class ReadRunner(RequestQueue):
         self._share.ran(began, self._turn.slices.seconds())
         if len(self.due) > count:
             self._prefetcher.forget_reads()
-        has_attempts = len(self._fair.waiting) > 0 and self._status.is_usable
+        has_attempts = self._next_name() is not None and self._status.is_usable
         effects.again |= len(self.due) > count or has_attempts or self.long_reads.queue.has_work
         if not self._fair.waiting:
             self._share.relax(began)
 
     def _give_back(self, with_digests: bool) -> None:
         self.long_reads.give_back(with_digests)
-        while self._fair.waiting:
-            self._requests.unpark(self._fair.take())
+        while (name := self._fair.next_name([])) is not None:
+            self._requests.unpark(self._fair.take(name))
 
     def is_idle(self) -> bool:
         """Tell whether no read is ready, running or long."""
