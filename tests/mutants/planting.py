@@ -69,6 +69,8 @@ def _plant(where: str, changes: list[Edit], undo: contextlib.ExitStack) -> None:
         if source.count(change.old) != 1:
             raise Gone(f"{where} has {source.count(change.old)} times: {change.old}")
         source = source.replace(change.old, change.new)
+    if owners:  # outside of its class, a method has to name it
+        source = source.replace("super()", f"super({owners[-1]}, self)")
     flags = __future__.annotations.compiler_flag
     made: dict[str, object] = {}
     exec(compile(source, f"<mutant of {where}>", "exec", flags, dont_inherit=True), module.__dict__, made)
