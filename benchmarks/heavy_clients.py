@@ -69,7 +69,8 @@ class Request:
         name = self._read.name
         self._outcomes.sent[name] += 1
         try:
-            error = await asyncio.wait_for(self._converse(address, is_slow), patience)
+            async with asyncio.timeout(patience):  # on Python 3.11, wait_for can swallow a cancellation
+                error = await self._converse(address, is_slow)
         except TimeoutError:
             return
         except ConnectionRefusedError:
