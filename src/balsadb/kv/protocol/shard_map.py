@@ -23,6 +23,8 @@ HOME_KEY: Final = "home@0"
 SHARDS_MAX: Final = 256
 NODES_MAX: Final = 64
 """Limit on the addresses of one shard, and on the newcomers of one parent."""
+INDEX_GAP: Final = 10**13
+"""More entries than any log has: 30 years at 10,000 a second."""
 
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,39}")
 _ADDRESS: Final = re.compile(r"[\w.\-\[\]:%]{1,260}:\d{1,5}", re.ASCII)
@@ -45,6 +47,13 @@ class Shard(msgspec.Struct, frozen=True):
     """Above 0 if it was born with only the slots of one database from this one on."""
     divides: bool = False
     """True if the operator lets clients divide commands in that database."""
+    restarted: int | msgspec.UnsetType = msgspec.UNSET
+    """If it was abandoned, the index at which its new log begins. Otherwise the field is not stored."""
+
+    @property
+    def log_start(self) -> int:
+        """The index at which its present log begins."""
+        return self.born if self.restarted is msgspec.UNSET else self.restarted
 
     @property
     def key(self) -> str:
@@ -142,6 +151,18 @@ class ShardMap(msgspec.Struct, frozen=True):
         """Tell whether clients may divide commands in a database."""
         return any(shard.divides and database in shard.databases for shard in self.shards)
 
+    def is_outdated_by(self, other: ShardMap) -> bool:
+        """Tell whether another map shows that this one's log was abandoned (rule D11).
+
+        A shard is also abandoned with its parent, if home did not know of it then.
+        """
+        own = self.itself
+        if other.family != self.family or not own.databases:
+            return False
+        older = ShardMap(shards=tuple([one for one in other.shards if one.born < own.born]))
+        known = other.find(own.key) or older.owner(own.databases[0], own.first_slot)
+        return known is not None and known.log_start > own.log_start
+
     def sweeping(self, before: ShardMap) -> ShardMap:
         """Return a copy with a sweep for each database of which this shard has lost some of the slots."""
         sweeps = {one.database: one for one in self.sweeps}
@@ -162,7 +183,7 @@ class ShardMap(msgspec.Struct, frozen=True):
         merged = self
         for theirs in other.shards:
             ours = merged.find(theirs.key) or theirs
-            newer = theirs if theirs.servers_version > ours.servers_version else ours
+            newer = max(ours, theirs, key=lambda one: (one.log_start, one.servers_version))
             catalog = ours.catalog if ours.key == self.own else max(ours.catalog, theirs.catalog)
             merged = merged.having(replace(newer, catalog=catalog, divides=ours.divides or theirs.divides))
         return merged
@@ -185,7 +206,7 @@ def decode_map(data: bytes) -> ShardMap:
 
 
 def _is_sound(shard: Shard) -> bool:
-    numbers = shard.born, shard.servers_version, shard.catalog
+    numbers = shard.born, shard.log_start, shard.servers_version, shard.catalog
     return (
         is_shard_name(shard.name)
         and all(0 <= number < 2**62 for number in numbers)
