@@ -98,7 +98,7 @@ class Replica:
         self.requests = requests = queues.requests
         self.contact = Contact(node)
         self._checkpoints = checkpoints = Checkpoints(node, machine, options, log_bytes)
-        self._disk = DiskPace(options)
+        self.disk = DiskPace(options)
         self._applying = ApplyBatching()
         self.gate = gate = ApplyGate(node, machine, boot)
         checksums = Checksums(machine.applied_index, machine.checksum)
@@ -297,7 +297,7 @@ class Replica:
 
     def persisted(self, number: int) -> None:
         """Tell Raft that the log write with this `number` is on disk."""
-        self._disk.finished(self._deadlines.now_ms)
+        self.disk.finished(self._deadlines.now_ms)
         self.node.persisted(number)
 
     def fetched(self, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
@@ -413,7 +413,7 @@ class Replica:
         self.repair.tick()
         if is_usable:
             self._tick_state(now_ms)
-        if self._disk.slow(now_ms) and node.role is Role.LEADER:
+        if self.disk.slow(now_ms) and node.role is Role.LEADER:
             leave_slow_disk(node)
 
     def _tick_state(self, now_ms: int) -> None:
@@ -575,7 +575,7 @@ class Replica:
         """Process Raft's output, except for its committed entries. Tell whether it is more than I/O."""
         if ready.write is not None:
             effects.write = ready.write
-            self._disk.began(self._deadlines.now_ms)
+            self.disk.began(self._deadlines.now_ms)
             size = self._checkpoints.logged(ready.write)
             self._room.logged(ready.write, size)
             self._applying.room -= size

@@ -150,7 +150,7 @@ class Sharding:
 
     def report(self) -> bytes:
         """Return the reply to RAFT SHARDS."""
-        return make_report(self._replica, self._receiver.progress)
+        return make_report(self._replica, self._receiver.progress, self.agent.standing.describe())
 
     # ------------------------------------------------------------ `Surroundings`
 

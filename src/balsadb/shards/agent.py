@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.protocol.shard_map import HOME_KEY
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.replica.replica import Replica
+from balsadb.shards.balancing import Balancer
 from balsadb.shards.forwarding import Forwarding
 from balsadb.shards.gossip import Gossip
 from balsadb.shards.newcomer import Newcomer
 from balsadb.shards.parent import FENCE_MS_MAX, Parent
+from balsadb.shards.standing import StandingWatch
 from balsadb.shards.surroundings import Surroundings
 
 BUSY_SECONDS: Final = 0.01
@@ -36,6 +39,8 @@ class Agent:
         self._parent = Parent(replica, surroundings, fence_ms)
         self._gossip = Gossip(replica, surroundings)
         self._forwarding = Forwarding(replica, surroundings)
+        self._balancer = Balancer(surroundings)
+        self.standing = StandingWatch(replica)
 
     @property
     def is_prepared(self) -> bool:
@@ -58,9 +63,12 @@ class Agent:
             replica.take_snapshot()  # so that compaction can free their disk space
             self._surroundings.wake()
         self._forwarding.step(shards.map, now_ms)
+        self.standing.look(now_ms)
         is_current = replica.machine.applied_term == replica.node.term and not replica.is_broken
         if replica.view.is_leader and is_current:
             self._parent.lead(shards.map, now_ms)
             self._gossip.lead(shards.map, now_ms)
+            if shards.map.own == HOME_KEY:
+                self._balancer.lead(shards.map, replica.node.term, now_ms)
         is_busy = shards.holds_others or self.is_prepared or not replica.queues.shards.is_idle()
         return BUSY_SECONDS if is_busy else IDLE_SECONDS

@@ -24,6 +24,21 @@ HOME_REPLACED_ADVICE = (
 _T = TypeVar("_T")
 
 
+class Standing(msgspec.Struct, frozen=True):
+    """What the balancing of leaders needs to know of a node."""
+
+    id: int
+    boot: int
+    term: int
+    is_leader: bool
+    is_ready: bool
+    """True if a leader could hand over now, or a follower take over."""
+    is_pinned: bool
+    """True if an operator has named the leader of this term."""
+    has_resigned: bool
+    """True if the node has lately handed over for an operator, or for a fault such as a slow disk."""
+
+
 class Report(msgspec.Struct, frozen=True):
     """The reply to RAFT SHARDS: one node's applied state, which may be stale."""
 
@@ -38,6 +53,8 @@ class Report(msgspec.Struct, frozen=True):
     ancestors: tuple[str, ...] = ()
     """Those, and the ids of the clusters that it was restored from."""
     is_home_replaced: bool = False
+    standing: Standing | None = None
+    """None from a node of 0.5.0."""
 
     def is_of(self, family: str) -> bool:
         """Tell whether the node belongs to a family. Home may lack its map after a start or a recovery."""

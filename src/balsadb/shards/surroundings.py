@@ -14,7 +14,7 @@ from balsadb.raft.ancestry import ancestors_of
 from balsadb.raft.types import Configuration
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
-from balsadb.shards.reports import Report
+from balsadb.shards.reports import Report, Standing
 
 Rewrite: TypeAlias = Callable[[StateMetadata], StateMetadata | None]
 """Turns a parent's metadata into its child's; None if the state is not that at a fence."""
@@ -44,9 +44,11 @@ class Surroundings(Protocol):
         """Log the outcome of a split."""
 
 
-def make_report(replica: Replica, receiving: tuple[int, int] | None = None) -> bytes:
+def make_report(
+    replica: Replica, receiving: tuple[int, int] | None = None, standing: Standing | None = None
+) -> bytes:
     """Return the reply to RAFT SHARDS. `receiving` is the progress of a snapshot, in bytes."""
-    return msgspec.json.encode(report_of(replica, receiving))
+    return msgspec.json.encode(msgspec.structs.replace(report_of(replica, receiving), standing=standing))
 
 
 def report_of(replica: Replica, receiving: tuple[int, int] | None = None) -> Report:

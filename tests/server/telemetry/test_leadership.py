@@ -26,7 +26,7 @@ class Watched:
             self.core,
             lambda: self.connected,
             lambda: 1_000,
-            lambda: self.why,
+            lambda _: self.why,
             lambda event, **fields: self.told.append((event, fields)),
         )
 

@@ -119,6 +119,9 @@ def transfer(
 ) -> None:
     """Transfer leadership to a node, or to the most up-to-date one, and print who leads.
 
+    With shards, the balancing of leaders leaves a node that you name in place until the next election.
+    The machine of the former leader is given no leaders for ten minutes, or until that node restarts.
+
     \b
     balsadb transfer
     balsadb transfer 2

@@ -18,6 +18,7 @@ from balsadb.raft.membership import ChangeStatus
 from balsadb.raft.messages import ChangeResponse
 from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
+from balsadb.replica.cluster.transfers import Transfers
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.request import Command, Request
 from balsadb.util.address import format_address, parse_address
@@ -31,6 +32,7 @@ NODES_MAX: Final = 16
 """Maximum number of nodes in one change; more are assumed to be a typo."""
 NODE_ID_MAX: Final = 65_535
 """Highest node id. Must equal `NODE_ID_MAX` in `settings.values`."""
+TERM_DIGITS_MAX: Final = 19
 
 SYNTAX: Final = ErrorReply(
     b"ERR syntax: RAFT ADD id peer-address client-address | REMOVE id | "
@@ -56,6 +58,8 @@ class ChangeGoal:
     remove: tuple[NodeId, ...] = ()
     transfer: bool = False
     successor: NodeId = NO_NODE
+    if_term: int | None = None
+    """Set in a transfer that balances the leaders of shards."""
 
     def done(self, now: Configuration) -> bool:
         """Tell whether the configuration `now` has the requested members and is not joint."""
@@ -88,6 +92,9 @@ def parse(argv: Command) -> ChangeGoal | ErrorReply:
                 return _goal([_id(group[0]) for group in groups], [group[1:] for group in groups])
             case b"TRANSFER" if len(arguments) <= 1:
                 return ChangeGoal(transfer=True, successor=_id(arguments[0]) if arguments else NO_NODE)
+            case b"TRANSFER" if len(arguments) == 3 and arguments[1].upper() == b"IFTERM":
+                if arguments[2].isdigit() and len(arguments[2]) <= TERM_DIGITS_MAX:
+                    return ChangeGoal(transfer=True, successor=_id(arguments[0]), if_term=int(arguments[2]))
     except UsageError as error:
         return ErrorReply(b"ERR " + str(error).encode())
     return SYNTAX
@@ -150,6 +157,7 @@ class Changes(RequestQueue):
         self._resend_ms = resend_ms
         self.pending: list[_Pending] = []
         self._number = 0
+        self.transfers = Transfers(node)
 
     def has_work(self) -> bool:
         """Tell whether a request is pending. Each turn polls it."""
@@ -183,9 +191,13 @@ class Changes(RequestQueue):
 
     def _poll(self, pending: _Pending, now_ms: int, configuration: Configuration) -> Reply | None:
         goal, node = pending.goal, self._node
+        if goal.if_term is not None:
+            return self.transfers.begin(goal.successor, goal.if_term)
         if goal.transfer:
             pending.leader = pending.leader or node.leader
             if node.leader and goal.led_by(node.leader, pending.leader):
+                if goal.successor:
+                    self.transfers.pin()
                 return OK
         elif goal.done(configuration):
             return OK

@@ -10,6 +10,7 @@ import os
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.kv.protocol.features import NEWEST
+from balsadb.raft.roles import Leader
 from balsadb.raft.types import Configuration, Millis, NodeId
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
 from balsadb.server.clients.commands.info import peak_bytes, resident_bytes, swapped_bytes
@@ -95,9 +96,11 @@ class Introspection:
         self.stages.sync.add(seconds)
         self.parts.registry.slow_log.latency.add(SYNC, seconds)
 
-    def _why_handing_over(self) -> str:
+    def _why_handing_over(self, role: Leader) -> str:
         if self.stopping:
             return "it stops"
+        if self.parts.replica.queues.changes.transfers.is_for_balance(role):
+            return "that balances the leaders of the shards"
         seconds = self.parts.driver.write_seconds
         if seconds * 1000 >= self.parts.replica.options.slow_write_ms:
             return f"its disk is slow, a write to the log takes {seconds:.1f} s"

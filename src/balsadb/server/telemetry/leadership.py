@@ -41,7 +41,7 @@ class Leadership:
         core: Core,
         connected: Callable[[], Set[NodeId]],
         wall_ms: Callable[[], Millis],
-        why_handing_over: Callable[[], str] = str,
+        why_handing_over: Callable[[Leader], str] = lambda _: "",
         say: Callable[..., None] = event_log.say,
     ) -> None:
         """`connected` tells which other nodes this one has a connection to.
@@ -145,7 +145,7 @@ class Leadership:
     def _why_not_leading(self, before: Leader) -> str:
         term = self._core.term
         if before.transfer_to != NO_NODE:
-            why = "it leaves the cluster" if before.handovers else self._why_handing_over()
+            why = "it leaves the cluster" if before.handovers else self._why_handing_over(before)
             return f"this node handed over to node {before.transfer_to}{why and f'; {why}'}"
         if term != self._term:
             return f"this node led and was told of term {term}"
