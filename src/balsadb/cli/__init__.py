@@ -12,6 +12,7 @@
     recover/     recovery of a cluster that has lost its majority
     bench/       a load generator; its clients are in loops.py, their commands in load.py
     serve/       runs a server, configured by flags, environment variables and a file
+    service/     serve --shards: a process for each node of a machine
     demo.py      a local cluster of real processes
     sim.py       simulated clusters by seed
     failing.py   how a command fails: an error message and an exit status

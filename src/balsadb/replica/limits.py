@@ -121,6 +121,8 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """The node whose state wins when states differ and no majority agrees (rule S10); 0 for none."""
     cluster_settings: tuple[tuple[bytes, bytes], ...] = ()
     """(name, value) of the cluster-wide settings in this node's flags."""
+    shares_limits: bool = False
+    """True if a memory limit in `cluster_settings` is meant for all shards of a spread database together."""
     finishes_upgrades: bool = False
     """True if this node, as leader, raises the feature level as soon as all members support a higher one."""
     eviction_bytes_max: int = 128 * 1024 * 1024

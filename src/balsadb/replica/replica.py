@@ -115,7 +115,7 @@ class Replica:
             queues.levels,
             Pacer(node, machine, requests, queues.proposals, reports, turn.slices),
             fresh_cluster_id,
-            options.cluster_settings,
+            options,
         )
         self._evictor = Evictor(node, machine, self._own_entries, queues.proposals, self._deadlines, options)
         self.repair = repair = Repair(node, machine, options, gate, checksums, checkpoints, reports)

@@ -254,7 +254,12 @@ class Node:
 
     def _watch(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
         budget = self.replica.machine.state.budget
-        memory = ProcessMemory(budget, self.config.memory_bytes, lambda: self._registry.buffers.total_bytes)
+        memory = ProcessMemory(
+            budget,
+            self.config.memory_bytes,
+            lambda: self._registry.buffers.total_bytes,
+            self.config.service_nodes,
+        )
         memory.start()
         stack.callback(memory.stop)
         self._introspection = Introspection(

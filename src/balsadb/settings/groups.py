@@ -17,9 +17,9 @@ _GROUPS: Final = {
     "Backups and storage": "backup-* maxmemory-* snapshot-* cache-bytes vector-cache-bytes",
     "Timing": "election-* heartbeat-* read-leases watchdog-* rejoin-after",
     "Clusters with fixed ids": "id cluster join dial",
-    "Shards": "shard",
+    "Shards": "shards shard",
     "Upgrades": "auto-finish-upgrades",
-    "Repair": "skip-entry trust-node",
+    "Repair": "skip-entry trust-node repair-shard",
     OTHER: "*",
 }
 """Shell patterns for the keys of each group. The first match counts."""

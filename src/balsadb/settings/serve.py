@@ -21,6 +21,7 @@ from balsadb.settings.values import (
     parse_member_table,
     parse_mode,
     parse_shard,
+    parse_shards,
     parse_size,
     parse_truth,
     parse_yes,
@@ -188,6 +189,15 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         Setting("NAME", "With --join: be a node of this shard. See balsadb shard.", parse_shard),
     ] = None
     """The node gets its id from the cluster, unless `id` is given."""
+    shards: Annotated[
+        dict[str, int],
+        Setting(
+            "NAME,NAME,...",
+            "Also run a node of each of these shards, at the next ports or at NAME=PORT.",
+            parse_shards,
+        ),
+    ] = {}
+    """The client port of each, or 0 to let the service choose."""
     max_clients: Annotated[int, number("N", "Clients at once.  [default: {}]", 1, CLIENTS_MAX)] = 10_000
     """The open file limit caps it."""
     max_clients_per_address: Annotated[
@@ -327,6 +337,14 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = 0
     """0 for none."""
+    repair_shard: Annotated[
+        str | None,
+        Setting(
+            "NAME", "With --shards: the shard that --skip-entry and --trust-node are for.", needs="shards"
+        ),
+    ] = None
+    service_nodes: int = 1
+    """How many nodes the service of this node runs. They share `memory_bytes` equally."""
     is_password_in_environment: bool = False
     """Whether BALSADB_PASSWORD is set. It is no flag and no key of a file, where others could read it."""
 

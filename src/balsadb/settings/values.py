@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.shard_map import HOME, is_shard_name
+from balsadb.kv.protocol.shard_map import HOME, SHARDS_MAX, is_shard_name
 from balsadb.util.address import format_address, is_ip_address, parse_address
 
 NODE_ID_MAX = 65_535
@@ -144,6 +144,24 @@ def parse_shard(value: object, name: str) -> str:
             f"{flag(name)}: a name has up to 40 lower-case letters, digits and hyphens, and is not {HOME!r}"
         )
     return value
+
+
+def parse_shards(value: object, name: str) -> dict[str, int]:
+    """Parse `b,c=7010`, or such a TOML list, into client ports by name. 0 stands for no given port."""
+    text = ",".join(map(str, value)) if isinstance(value, list | tuple) else value
+    if not isinstance(text, str):
+        raise UsageError(f'{flag(name)} takes the names of shards, such as "b,c,d"')
+    shards: dict[str, int] = {}
+    for part in filter(None, re.split(r"[,;\s\ufeff]+", re.sub(r"\s*=\s*", "=", text))):
+        shard, equals, port = part.partition("=")
+        if parse_shard(shard, name) in shards:
+            raise UsageError(f"{flag(name)} names {shard} twice")
+        shards[shard] = parse_number(port, name, 1, 65_535) if equals else 0
+    if text.strip().isdigit():  # `balsadb demo --shards` takes a count
+        raise UsageError(f"{flag(name)} takes names, such as b,c,d; if {text} is one, add a comma to it")
+    if len(shards) >= SHARDS_MAX:
+        raise UsageError(f"{flag(name)}: a cluster has at most {SHARDS_MAX} shards, including {HOME}")
+    return dict(sorted(shards.items()))
 
 
 def parse_hosts(value: object, name: str) -> tuple[str, ...]:

@@ -33,6 +33,7 @@ def serve(config: str | None, **settings: object) -> None:
     balsadb serve
     balsadb serve --name db1 --peers db1,db2,db3 --data-dir /var/lib/balsadb --certs certs
     balsadb serve --config balsadb.toml
+    balsadb serve --config balsadb.toml --shards b,c,d      and a node of each of these shards
     balsadb serve --join 127.0.0.1:7001 --data-dir two      one more node on this machine
 
     The exit status is 0 after SIGTERM, 2 if the settings are invalid or an address is taken, and 3 if the

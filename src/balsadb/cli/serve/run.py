@@ -6,10 +6,14 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 
 from balsadb.cli.failing import WRONG_USAGE
 from balsadb.errors import BalsaError, UsageError
+from balsadb.server.runtime.failure import EXIT_FAULT
+from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.directory.service import shard_path, shards_with_data
 from balsadb.testing import EXIT_WITH_STDIN
 from balsadb.util.password_file import PASSWORD_VARIABLE
 
@@ -28,18 +32,34 @@ def serve(settings: Mapping[str, object], config_file: str | None) -> None:
     given["is_password_in_environment"] = bool(os.environ.get(PASSWORD_VARIABLE))
     config = make_config(complete({**from_file, **given}))
 
-    from balsadb.server.process import run
-    from balsadb.server.runtime.failure import EXIT_FAULT
-    from balsadb.server.telemetry.event_log import event_log
-
     # Make all files, including RocksDB's, accessible only to this user.
     os.umask(0o077)
 
     if os.environ.get(EXIT_WITH_STDIN):
         threading.Thread(target=_leave_with_parent, name="parent watch", daemon=True).start()
-    event_log.begin(config.id, config.log_format)
-    try:
+    event_log.begin(0 if config.shards else config.id, config.log_format)
+    for name in shards_with_data(config.data_dir):
+        if name not in config.shards:
+            event_log.caution(
+                f"{shard_path(config.data_dir, name)} belongs to a node that this service does not run, "
+                f"so its shard may lack a member; add {name} to --shards, or move the directory away"
+            )
+    with logged_failures():
+        if config.shards:
+            from balsadb.cli.service.supervisor import supervise
+
+            raise SystemExit(supervise(config))
+
+        from balsadb.server.process import run
+
         run(config)
+
+
+@contextmanager
+def logged_failures() -> Iterator[None]:
+    """Turn the error that stops a server into a line of its log and an exit status."""
+    try:
+        yield
     except BalsaError as error:
         status = WRONG_USAGE if isinstance(error, UsageError) else EXIT_FAULT
         event_log.say("stopped", "error", status=status, message=str(error))

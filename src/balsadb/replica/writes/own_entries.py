@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from typing import Final
-from zlib import crc32
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.state.cluster_settings import FLAGS_APPLIED, SETTING_LEVELS
 from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
@@ -17,8 +15,10 @@ from balsadb.raft.node import Node, Role
 from balsadb.raft.types import EntryKind
 from balsadb.replica.cluster.identity import bind_members
 from balsadb.replica.cluster.membership import Membership
+from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Command, Request
+from balsadb.replica.writes.flag_settings import due_settings
 from balsadb.replica.writes.levels import FeatureLevels
 from balsadb.replica.writes.pacer import Pacer
 from balsadb.replica.writes.proposals import Proposals
@@ -40,7 +40,7 @@ class OwnEntries:
         levels: FeatureLevels,
         pacer: Pacer,
         fresh_cluster_id: bytes,
-        settings: tuple[tuple[bytes, bytes], ...],
+        options: ReplicaOptions,
     ) -> None:
         self._node = node
         self._machine = machine
@@ -53,7 +53,7 @@ class OwnEntries:
         """The latest request of `say_full`."""
         self._parts_since: dict[tuple[int, int, int], int] = {}
         """The tick at which this leader first saw each (origin, number of parts, its last batch)."""
-        self._settings = settings
+        self._options = options
         self._pacer = pacer
 
     @property
@@ -105,18 +105,12 @@ class OwnEntries:
             self.write([RAISE_LEVEL, b"%d" % level])
 
     def _configure(self) -> None:
-        """Apply the cluster-wide settings in this node's flags.
-
-        Flags that were applied before are not applied again, so a later CONFIG SET survives a restart. A
-        flag waits for the feature level of its setting.
-        """
+        """Apply the cluster-wide settings in this node's flags."""
         machine = self._machine
         if not machine.features.cluster_settings or not self.idle:
             return
-        words = [word for pair in self._settings if SETTING_LEVELS[pair[0]] <= machine.level for word in pair]
-        checksum = b"%d" % (1 + crc32(b" ".join(words)))
-        if words and machine.state.settings.shown[FLAGS_APPLIED] != checksum:
-            self.write([CONFIG_SET, FLAGS_APPLIED, checksum, *words])
+        if words := due_settings(machine, self._options):
+            self.write([CONFIG_SET, *words])
 
     def _abandon_parts(self) -> None:
         """Delete the parts of a large request whose origin has died or is cut off (rule P8)."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import UsageError
+from balsadb.kv.protocol.shard_map import HOME
 from balsadb.settings.serve import MIB, ServeConfig
 from balsadb.settings.values import AUTO, CLUSTER_MEMBERS_MAX, flag
 from balsadb.util.address import parse_address
@@ -57,6 +58,27 @@ def check_relations(config: ServeConfig) -> None:
         raise UsageError(f"--cache-bytes must be at least {CACHE_BYTES_MIN // MIB}MiB")
     if config.memory_bytes and config.memory_bytes < MEMORY_BYTES_MIN:
         raise UsageError(f"--memory-bytes must be at least {MEMORY_BYTES_MIN // MIB}MiB")
+    if config.shards:
+        _check_service(config)
+
+
+def _check_service(config: ServeConfig) -> None:
+    """Reject settings that the nodes of `--shards` can't share."""
+    names = [HOME, *config.shards]
+    if config.shard is not None:
+        raise UsageError(
+            "--shards runs nodes beside one of home, and --shard runs only one; give one of them"
+        )
+    if config.dial:
+        raise UsageError(
+            "--dial names ids, which differ between shards; give each shard a service with --shard"
+        )
+    if (config.skip_entry or config.trust_node or config.repair_shard) and config.repair_shard not in names:
+        raise UsageError(
+            f"--skip-entry and --trust-node are for one shard; write --repair-shard {'|'.join(names)}"
+        )
+    if 0 < config.memory_bytes < (least := len(names) * MEMORY_BYTES_MIN):
+        raise UsageError(f"{len(names)} nodes share --memory-bytes, so it must be at least {least // MIB}MiB")
 
 
 def _check_certificates(config: ServeConfig) -> None:

@@ -178,6 +178,7 @@ class NodeData:
             skip_entry=config.skip_entry,
             trust_node=config.trust_node,
             cluster_settings=config.cluster_settings,
+            shares_limits=config.service_nodes > 1,
             finishes_upgrades=config.auto_finish_upgrades,
             eviction_bytes_max=config.cache_bytes // 2,
         )
@@ -197,7 +198,9 @@ class NodeData:
 
 
 def _check_purpose(config: ServeConfig) -> None:
-    """Refuse to create a data directory if neither `--cluster` nor `--join` is given."""
+    """Refuse `--shards`, and a new data directory if neither `--cluster` nor `--join` is given."""
+    if config.shards:
+        raise UsageError("a Node is one node, and only balsadb serve runs --shards; give each Node a --shard")
     if not (config.cluster or config.join or os.path.exists(os.path.join(config.data_dir, "META"))):
         raise UsageError(
             f"{config.data_dir} is new; say with --cluster which cluster begins, or with --join which one "

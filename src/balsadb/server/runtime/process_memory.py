@@ -27,10 +27,13 @@ _FOOTPRINT_WORD: Final = 9
 class ProcessMemory:
     """Measures the process for a budget, and keeps the budget's limit up to date."""
 
-    def __init__(self, budget: MemoryBudget, setting: int, unread_bytes: Callable[[], int]) -> None:
-        """`setting` is `memory-bytes`, or 0 for its default."""
+    def __init__(
+        self, budget: MemoryBudget, setting: int, unread_bytes: Callable[[], int], sharers: int = 1
+    ) -> None:
+        """`setting` is `memory-bytes`, or 0 for its default. It is divided among `sharers` processes."""
         self._budget = budget
         self._setting = setting
+        self._sharers = sharers
         self.cgroup_bytes = 0
         """The limit of the process's cgroup; 0 for none."""
         self._status: int | None = None
@@ -61,7 +64,7 @@ class ProcessMemory:
             self.cgroup_bytes = memory.cgroup_limit()
         limits = (self.cgroup_bytes, _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES"))
         found = min((limit for limit in limits if limit > 0), default=UNLIMITED)
-        self._budget.limit = min(self._setting or found, UNLIMITED)
+        self._budget.limit = min((self._setting or found) // self._sharers, UNLIMITED)
 
     def measure(self) -> int:
         """Return the process's memory without mapped files, which the kernel can drop; 0 if it is unknown."""

@@ -64,6 +64,8 @@ class EventLog:
         """`write` outputs a line and returns whether it succeeded. `wall` and `monotonic` return seconds."""
         self.muted = False
         """True while a simulated node runs, whose events must not appear in this process's log."""
+        self.shard: str | None = None
+        """The shard that each line names, if the nodes of a service share the log."""
         self._write = write or _write_to_standard_error
         self._wall = wall
         self._monotonic = monotonic
@@ -89,6 +91,8 @@ class EventLog:
         kind = self._kinds.setdefault(event, _Kind())
         stamp = datetime.fromtimestamp(self._wall(), UTC).isoformat(timespec="milliseconds")
         record: dict[str, Value] = {"time": stamp.replace("+00:00", "Z"), "level": level}
+        if self.shard is not None:
+            record["shard"] = self.shard
         record["node"] = self._node or None
         record |= {"event": event, **fields}
         record |= {"left_out": kind.left_out or None, "lost_lines": self._lost or None}
@@ -196,7 +200,7 @@ class Forwarded(logging.Handler):
 
 
 def forward_logging() -> None:
-    """Redirect library logging to the event log. This is process-wide, so only `process.py` calls it."""
+    """Redirect library logging to the event log. This is process-wide, so a `Node` does not call it."""
     for name in ("aiohttp", "asyncio"):
         logger = logging.getLogger(name)
         logger.handlers, logger.propagate = [Forwarded(logging.WARNING)], False

@@ -4,6 +4,7 @@
     META           the node's identity; replaced atomically by renaming a synced temporary file
     group-0/wal/   the write-ahead log
     former/        the `META` and the data of this node's former id, if any
+    shards/        the other nodes of a service; see `service.py`
 
 A new identity is generated only for an empty directory. A log without its `META`, or a `META` of a cluster
 member without its log, means that the node has lost data, and it must not vote again (rule W5).
@@ -39,7 +40,10 @@ SPLIT, SPLIT_TEMPORARY, SPLIT_WON, SPLIT_OLD = "split", "split.tmp", "split-won"
 """See `split.py`."""
 FORMER, UNUSED = "former", "unused"
 PEER_PLAINTEXT = "PEER-PLAINTEXT"
-OURS = frozenset({"LOCK", "META", "META.tmp", PEER_PLAINTEXT, "group-0", FORMER, UNUSED, "lost+found"})
+SHARDS = "shards"
+OURS = frozenset(
+    {"LOCK", "META", "META.tmp", PEER_PLAINTEXT, "group-0", FORMER, UNUSED, SHARDS, "lost+found"}
+)
 """The entries allowed in a data directory; `lost+found` exists if it is a mount point."""
 RESTORING = "restoring"
 """The working directory of `storage.backup.restore` until the restore is complete."""
