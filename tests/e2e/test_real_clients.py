@@ -207,26 +207,31 @@ def test_redis_benchmark(shared_cluster):
     assert rows == {"PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "MSET (10 keys)"}, done.stdout
 
 
-@pytest.mark.long
-def test_clients_for_node_js_get_the_replies_that_a_redis_gives(shared_cluster, tmp_path):
-    """Hashes, lists, sets, sorted sets, streams and messages, in RESP2 and RESP3."""
+def node_with_clients(directory: Path) -> dict[str, str]:
+    """Install node-redis and ioredis, and return the environment in which Node.js finds them."""
     install = [
         require("npm"),
         "install",
         "--no-audit",
         "--no-fund",
         "--prefix",
-        tmp_path,
+        directory,
         "redis@6",
         "ioredis@6",
     ]
     done = subprocess.run(install, capture_output=True, text=True, timeout=100, check=False)
     if done.returncode:
         lacks(f"Redis clients from npm: {done.stderr}")
+    return {**os.environ, "NODE_PATH": str(directory / "node_modules")}
+
+
+@pytest.mark.long
+def test_clients_for_node_js_get_the_replies_that_a_redis_gives(shared_cluster, tmp_path):
+    """Hashes, lists, sets, sorted sets, streams and messages, in RESP2 and RESP3."""
+    environment = node_with_clients(tmp_path)
 
     def replies(address: str) -> list[str]:
         program = [require("node"), Path(__file__).with_name("node_clients.js"), *address.split(":")]
-        environment = {**os.environ, "NODE_PATH": str(tmp_path / "node_modules")}
         done = subprocess.run(
             program, capture_output=True, text=True, timeout=60, env=environment, check=False
         )

@@ -2,6 +2,7 @@
 
     process.py   the event loop and signals
     node.py      wires all parts, starts and stops them
+    relay/       Pub/Sub between shards
     http/        the HTTP port and the dashboard
     status/      what /status and /metrics report
     backup/      backups on request and on a schedule

@@ -17,11 +17,14 @@ from balsadb.server.home_watch import HomeWatch
 from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.snapshots import SnapshotReceiver
+from balsadb.server.relay.relay import Relay
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.agent import Agent
+from balsadb.shards.broadcasts import Broadcasts
+from balsadb.shards.liveness import Liveness
 from balsadb.shards.reports import directory_of
 from balsadb.shards.surroundings import Rewrite, lineage_of, make_report
 from balsadb.storage.directory.datadir import DataDirectory
@@ -57,12 +60,15 @@ class Sharding:
         self._before = self.ownership
         self._name: str | None = None
         self.agent = Agent(self._replica, self, split.read())
+        self.broadcasts = Broadcasts(self._replica)
+        self.liveness = Liveness(self)
         self.is_adopted = asyncio.Event()
         """Set when the node must start again, as a member of a new shard."""
 
     def start(self, name: str | None) -> None:
         """Begin to follow the shard map. `name` is the node's `--shard`."""
         self._name = name
+        self._begin(self._asking, Relay(self._registry, self._ports, self.wake).run())
         self._replica.queues.shards.on_change = self._hurry
         self.slot_traffic.is_wanted = self._name not in (None, self.ownership.map.itself.name)
         self._hurry()
@@ -92,6 +98,8 @@ class Sharding:
         try:
             self.slot_traffic.is_wanted &= self._name != self.ownership.map.itself.name
             self._send_listeners_away()
+            self.broadcasts.look()
+            self.liveness.step(self.ownership, int(self._loop.time() * 1000))
             seconds = self.agent.step(int(self._loop.time() * 1000))
         except Exception as error:
             event_log.unexpected("following the shard map failed and will be tried again", error)
@@ -169,6 +177,7 @@ class Sharding:
                 reply = await joining.ask(address, words, self._ports)
         except (OSError, BalsaError):
             pass  # `balsadb doctor` reports a shard that can't be reached
+        self.liveness.note(address, reply is not None, int(self._loop.time() * 1000))
         done(reply)
 
     def prepare(self, rewrite: Rewrite, done: Callable[[StateMetadata | None], None]) -> None:

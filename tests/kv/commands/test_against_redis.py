@@ -390,13 +390,14 @@ YOUNGER_THAN_REDIS_7_0 = {b"client|no-touch", b"client|setinfo"}
 
 def normal(entry: list[Any]) -> dict[str, Any]:
     """Return a COMMAND INFO entry in a form that does not depend on the order of flags."""
-    name, arity, flags, first, last, step, categories, _tips, keys, subcommands = entry
+    name, arity, flags, first, last, step, categories, tips, keys, subcommands = entry
     return {
         "name": name,
         "arity": arity,
         "flags": sorted(flags),
         "keys": (first, last, step),
         "categories": sorted(categories),
+        "routing": [tip for tip in tips if b"_policy:" in tip],
         "specifications": [{k: v for k, v in unfold(key).items() if k != b"notes"} for key in keys],
         "subcommands": {sub[0]: normal(sub) for sub in subcommands},
     }

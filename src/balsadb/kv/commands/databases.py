@@ -9,7 +9,7 @@ from balsadb.kv.commands.crossing import reach
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.errors import CROSSES_SHARDS, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -71,9 +71,6 @@ def move(space: Keyspace, argv: list[bytes]) -> Reply:
     return 1
 
 
-_FLUSH_TIPS: Final = "request_policy:all_shards response_policy:all_succeeded"
-
-
 @_server.command(
     "FLUSHALL",
     -1,
@@ -82,7 +79,6 @@ _FLUSH_TIPS: Final = "request_policy:all_shards response_policy:all_succeeded"
     "",
     "[ASYNC | SYNC]",
     categories="dangerous",
-    tips=_FLUSH_TIPS,
     level=PLAIN,
 )
 def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -102,13 +98,24 @@ def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
     "",
     "[ASYNC | SYNC]",
     categories="dangerous",
-    tips=_FLUSH_TIPS,
     level=PLAIN,
 )
 def flushdb(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove all keys of the selected database."""
     _check_flush(argv)
     space.clear_database()
+    return OK
+
+
+def flush_shard(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run one shard's part of FLUSHALL, if a client that calls all shards of database 0 reaches every key."""
+    if not space.features.flush_by_shard:
+        return SYNTAX_ERROR
+    _check_flush(argv)
+    shards = space.state.shards
+    if shards.fenced or any(0 not in shard.databases for shard in shards.map.shards):
+        return CROSSES_SHARDS
+    space.clear()
     return OK
 
 

@@ -90,7 +90,7 @@ class Family:
             level=level or self._level,
             unlogged=unlogged,
             prefetch=prefetch or Prefetch(),
-            is_for_all_slots=name == "SCAN" or name.encode() in COMBINED,
+            is_for_all_slots=name in ("SCAN", "FLUSHALL") or name.encode() in COMBINED,
             is_fast="fast" in flags.split(),
         )
         self.commands.append(command)

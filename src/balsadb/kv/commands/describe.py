@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from balsadb.kv.commands.routing import routing_tips
 from balsadb.kv.commands.spec import Command, Subcommand
 from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.reply import MapReply, Reply, SetReply, Status
@@ -19,7 +20,7 @@ def describe(command: Command) -> Reply:
         SetReply([Status(flag) for flag in command.flags]),
         *((0, 0, 0) if command.subcommands else (command.first_key, command.last_key, command.step)),
         SetReply([Status(b"@" + category) for category in command.categories]),
-        SetReply([*command.tips]),
+        SetReply([*command.tips, *routing_tips(command.name)]),
         SetReply([] if command.subcommands else [_key_specification(spec) for spec in command.specs]),
         _subcommands(command),
     ]
@@ -39,7 +40,7 @@ def describe_subcommand(container: Command, subcommand: Subcommand) -> Reply:
         SetReply([Status(flag) for flag in subcommand.flags]),
         *((container.first_key, container.last_key, container.step) if keyed else (0, 0, 0)),
         SetReply([Status(b"@" + category) for category in subcommand.categories]),
-        SetReply([]),
+        SetReply([*routing_tips(b"%b|%b" % (container.name, subcommand.name))]),
         SetReply([_key_specification(spec) for spec in container.specs if keyed]),
         SetReply([]),
     ]

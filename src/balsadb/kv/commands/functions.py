@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+from collections.abc import Iterator
 from typing import Final
 
 from balsadb.kv.commands.crossing import begin_catalog_change, end_catalog_change
@@ -11,6 +12,7 @@ from balsadb.kv.commands.scripting import COMPILING_STEPS, NOT_BUSY, Compiling, 
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown
+from balsadb.kv.protocol.features import Features
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply, Status
@@ -128,6 +130,21 @@ def _dump(space: Keyspace) -> Reply:
     return seal(body, _RDB_VERSION)
 
 
+def dumped_sources(payload: bytes, features: Features) -> Iterator[bytes | ErrorReply]:
+    """Yield the source of each library in a reply to FUNCTION DUMP, or an error that ends them."""
+    reader = Reader(unseal(payload, features.level), Limits(change_bytes=features.limits.libraries_bytes))
+    while not reader.at_end:
+        if reader.take(1) != _FUNCTION2:
+            yield _NO_FUNCTION
+            return
+        try:
+            source = reader.string()
+        except BadPayloadError:
+            yield _UNREADABLE
+            return
+        yield source
+
+
 def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run `FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE]`."""
     if len(argv) > 4:
@@ -136,16 +153,11 @@ def _restore(space: Keyspace, argv: list[bytes]) -> Reply:
     if policy not in (b"FLUSH", b"APPEND", b"REPLACE"):
         return _BAD_POLICY
     most = space.limits.libraries_bytes
-    reader = Reader(unseal(argv[2], space.features.level), Limits(change_bytes=most))
     found: list[Library] = []
     size = 0
-    while not reader.at_end:
-        if reader.take(1) != _FUNCTION2:
-            return _NO_FUNCTION
-        try:
-            source = reader.string()
-        except BadPayloadError:
-            return _UNREADABLE
+    for source in dumped_sources(argv[2], space.features):
+        if isinstance(source, ErrorReply):
+            return source
         size += len(source)
         _charge_loading(space, source)
         if size > most:

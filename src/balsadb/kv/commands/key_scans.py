@@ -64,7 +64,7 @@ also reads records past the last matching key."""
     "readonly",
     "",
     "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-    tips="nondeterministic_output request_policy:special",
+    tips="nondeterministic_output",
     unlogged=True,
 )
 def scan(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -113,7 +113,7 @@ def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
     "",
     "pattern",
     categories="dangerous",
-    tips="request_policy:all_shards nondeterministic_output_order",
+    tips="nondeterministic_output_order",
     unlogged=True,
 )
 def keys(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -230,7 +230,7 @@ _generic.command(
     "1.0.0",
     "readonly",
     summary="Return a random key, not uniformly chosen; nil when there is none",
-    tips="request_policy:all_shards nondeterministic_output",
+    tips="nondeterministic_output",
 )
 
 

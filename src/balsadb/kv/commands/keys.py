@@ -63,7 +63,6 @@ _generic.command(
     "key [key ...]",
     "Remove keys, as DEL does",
     handler=delete,
-    tips="request_policy:multi_shard response_policy:agg_sum",
     prefetch=Headers(),
 )
 
@@ -84,7 +83,6 @@ _generic.command(
     "key [key ...]",
     "Count the keys as used, and return how many of them are present",
     handler=touch,
-    tips="request_policy:multi_shard response_policy:agg_sum",
     prefetch=Headers(),
 )
 

@@ -158,7 +158,6 @@ _server.command(
     "Wait until numreplicas other nodes have the connection's writes on disk, and return how many do",
     group="generic",
     categories="connection -keyspace",
-    tips="request_policy:all_shards response_policy:agg_min",
 )
 _server.command(
     "WAITAOF",
@@ -170,7 +169,6 @@ _server.command(
     "Wait until the connection's writes are on disk locally and on other nodes, and return both counts",
     group="generic",
     categories="connection -keyspace",
-    tips="request_policy:all_shards response_policy:agg_min",
 )
 _server.command(
     "TIME", 1, "2.6.0", "loading stale fast", summary="Return the node's clock as seconds and microseconds"

@@ -1,7 +1,7 @@
 """The commands that concern a whole database, for one shard's part of a spread one (rule D9).
 
     SLOTS.READ slots DBSIZE | KEYS ... | RANDOMKEY | SCAN ...
-    SLOTS.WRITE slots FLUSHDB ... | SCRIPT ...
+    SLOTS.WRITE slots FLUSHALL ... | FLUSHDB ... | SCRIPT ...
 
 `slots` is `first-last`, or `own` for whichever the shard has. `kv.apply.foreign` refuses any other range than
 the shard's, so that a client never takes a part of the slots for all.
@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from balsadb.kv.commands import key_scans, scripting
-from balsadb.kv.commands.databases import flushdb
+from balsadb.kv.commands.databases import flush_shard, flushdb
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, wrong_arity
@@ -44,6 +44,7 @@ _READS: Final[Mapping[bytes, tuple[Handler, int, int]]] = {
     b"SCAN": (key_scans.scan_here, 2, _MANY),
 }
 _WRITES: Final[Mapping[bytes, tuple[Handler, int, int]]] = {
+    b"FLUSHALL": (flush_shard, 1, _MANY),
     b"FLUSHDB": (flushdb, 1, _MANY),
     b"SCRIPT": (scripting.script, 2, _MANY),
 }

@@ -178,7 +178,6 @@ def mset(space: Keyspace, argv: list[bytes]) -> Reply:
     "write denyoom",
     "1..-1/2:OW insert",
     "key value [key value ...]",
-    tips="request_policy:multi_shard response_policy:agg_min",
     prefetch=Headers(),
 )
 def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -199,7 +198,6 @@ def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
     "1#/2:OW update",
     "numkeys key value [key value ...] [NX | XX] "
     "[EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]",
-    tips="request_policy:multi_shard response_policy:all_succeeded",
     prefetch=Headers(),
     level=ROBUST,
 )

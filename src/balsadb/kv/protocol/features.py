@@ -148,6 +148,8 @@ class Features:
         """`script-max-memory` limits what a script holds. Before, its garbage counts too."""
         self.finish_permission = level >= LENIENT
         """Scripts and ACL DRYRUN know that RAFT FINISH needs a permission. Nodes check it at every level."""
+        self.flush_by_shard = level >= LENIENT
+        """A client for Redis Cluster can send FLUSHALL to each shard of database 0."""
         self.cbor_documents = level >= LENIENT
         """RESTORE accepts the JSON documents of Redis 8.8 and later, which are in CBOR."""
         self.work_steps = level >= LENIENT

@@ -101,6 +101,8 @@ class Ownership:
         self.guarded = (1 << DATABASES) - 1 if shards.newcomers else self.closed
         """A bit for each database whose commands `kv.apply.foreign` must see."""
         self.is_child = shards.own != HOME_KEY
+        self.relayed = self.spread if shards.itself.first_slot else 0
+        """A bit for the spread database whose channels are in another shard, if there is one."""
         self.holds_others = shards.fence is not None or not shards.is_swept
         """True while the store has keys that another shard may have too, so that none may expire."""
         kept = [(one.first, one.end) for one in self.slots if one is not None]

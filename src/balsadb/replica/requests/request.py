@@ -29,7 +29,7 @@ class RequestKind(IntEnum):
     STALE_READ = 3
     """Reads of a READONLY connection, answered from whatever this node has applied."""
     CHANGE = 4
-    """One RAFT ADD, FINISH, REMOVE, REPLACE or TRANSFER."""
+    """One RAFT ADD, FINISH, REMOVE, REPLACE or TRANSFER, or `relayed.AWAIT_SUBSCRIPTIONS`."""
     WAIT = 5
     """One WAIT or WAITAOF."""
     LONG_WRITE = 6
@@ -111,7 +111,7 @@ class Request:
         self.size = size
         """Bytes of all arguments."""
         self.asker: tuple[bytes, int, int] | None = None
-        """For a WRITE, the caller as (user name, log index at which the user was created, database).
+        """For a WRITE or a relayed request, the caller: user name, log index of its creation, database.
 
         None means user `default` in database 0 (rule S7).
         """
@@ -144,7 +144,7 @@ class Request:
         self.number = 0
         """Position among the requests of its connection, set on submission."""
         self.sent = False
-        """True once the request was proposed to Raft, after which it may have been applied."""
+        """True once the request was proposed to Raft or relayed, after which it may have been applied."""
         self.progress: Progress | None = None
         """None if the request is answered in one step, as almost all are."""
         self.replies: list[Reply] | None = None

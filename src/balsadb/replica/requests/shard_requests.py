@@ -17,6 +17,7 @@ from balsadb.raft.types import NodeId
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.refusals import HOME_REPLACED
+from balsadb.replica.requests.relayed import RelayedRequests, is_for_relay
 from balsadb.replica.requests.request import Command, Request, RequestKind
 
 HOME_SILENT: Final = ErrorReply(
@@ -65,6 +66,7 @@ class ShardRequests(RequestQueue):
         """Changes of the catalog at home, each with its replies and the version that all shards must have."""
         self.for_home: list[Request] = []
         """Changes of the catalog at another shard, which forwards them."""
+        self.relayed = RelayedRequests(requests)
         self.on_change: Callable[[], None] = _nothing
         """Called during a turn, when the map has changed or a request is to be forwarded."""
         self.ownership = machine.state.shards
@@ -101,12 +103,19 @@ class ShardRequests(RequestQueue):
         return shards
 
     def takes(self, request: Request) -> bool:
-        """Keep a new request if its database is `held` or it is for home; refuse it if home is replaced."""
+        """Keep a new request that is `held` or for another shard; refuse it if home is replaced."""
         if self.is_home_replaced and not _is_merge(request):
             self._requests.refuse(request, HOME_REPLACED)
             return True
-        if self.held >> database_of(request) & 1:
+        database = database_of(request)
+        if self.held >> database & 1:
             self._fenced.append(request)
+        elif is_for_relay(request) and self.ownership.relayed >> database & 1:
+            if self.relayed.add(request):
+                return True
+            self._put_back(request)
+        elif self.relayed.waiting and request.order in self.relayed.waiting:
+            self._put_back(request)
         elif request.kind is RequestKind.WRITE and self.ownership.is_child and self._is_for_home(request):
             self.for_home.append(request)
             self.on_change()
@@ -144,7 +153,7 @@ class ShardRequests(RequestQueue):
 
     def is_idle(self) -> bool:
         """Tell whether no request waits."""
-        return not (self._fenced or self._applied or self.for_home)
+        return not (self._fenced or self._applied or self.for_home or self.relayed.waiting)
 
     def has_work(self) -> bool:
         """Return False: an entry or another shard moves a request on."""
@@ -155,11 +164,12 @@ class ShardRequests(RequestQueue):
         if self.is_idle():
             return []
         unknown = _not_everywhere(self.ownership.behind) if self.ownership.behind else HOME_SILENT
-        return self.end(Ending(FENCED, unknown, lambda request: request.deadline_ms <= late_ms))
+        expired = self.relayed.expire(late_ms)
+        return expired + self.end(Ending(FENCED, unknown, lambda request: request.deadline_ms <= late_ms))
 
     def end(self, ending: Ending) -> Answers:
         """Remove and return the affected requests."""
-        ended = ending.refuse(self._fenced)
+        ended = ending.refuse(self._fenced) + self.relayed.end(ending)
         for request in [*self.for_home, *[one[0] for one in self._applied]]:
             if ending.affects(request):
                 ended.append((request, ending.unknown))

@@ -27,6 +27,7 @@ from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.reply_queue import ReplyQueue
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.telemetry.counters import CommandCounts
+from balsadb.shards.broadcasts import Broadcasts
 from balsadb.shards.reports import directory_of
 from balsadb.shards.surroundings import lineage_of
 from balsadb.sim.env.loop import ProcessLoop
@@ -60,7 +61,7 @@ class _View:
 
     @property
     def shards(self) -> SimpleNamespace:
-        return SimpleNamespace(ownership=self._replica.view.shards)
+        return SimpleNamespace(ownership=self._replica.view.shards, broadcasts=Broadcasts(self._replica))
 
     @property
     def is_crowded(self) -> bool:

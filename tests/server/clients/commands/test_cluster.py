@@ -101,6 +101,22 @@ def test_nodes_is_readable_by_a_real_client(ask, node):
     assert "10.0.0.1:7001@8001" in text
 
 
+def test_a_silent_follower_is_offered_only_to_our_own_clients(ask, node):
+    node.registry.subscribers.silent_peers = lambda: [3]
+    assert hosts(ask) == ["10.0.0.2", "10.0.0.1"]
+    assert b" slave,fail " in ask("CLUSTER", "NODES").splitlines()[2]
+    assert b" slave,fail " in ask("CLUSTER", "REPLICAS", node_entry(2)[2])[1]
+    assert ask("CLUSTER", "SHARDS")[0][b"nodes"][2][b"health"] == b"failed"
+    ask("HEARTBEAT")
+    assert len(hosts(ask)) == 3
+
+
+@pytest.mark.parametrize("silent", [[2], [2, 3]], ids=["the leader", "a majority"])
+def test_slots_keep_a_silent_leader_and_a_silent_majority(ask, node, silent):
+    node.registry.subscribers.silent_peers = lambda: silent
+    assert hosts(ask) == ["10.0.0.2", "10.0.0.1", "10.0.0.3"]
+
+
 def test_myid_is_the_id_in_the_other_replies(ask):
     assert ask("CLUSTER", "MYID") == node_entry(1)[2]
     assert len(ask("CLUSTER", "MYID")) == 40

@@ -37,24 +37,29 @@ def cluster(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 def _groups(client: ClientState, view: NodeView) -> list[Group]:
     shards = view.shards.ownership
-    return groups(view.status(), shards.map if shards.spread & 1 and not client.database else None)
+    silent = view.registry.subscribers.silent_peers()
+    if shards.spread & 1 and not client.database:
+        return groups(view.status(), shards.map, silent, view.shards.liveness.failed)
+    return groups(view.status(), None, silent)
 
 
 def _all_sites(client: ClientState, view: NodeView) -> list[Site]:
     return [site for group in _groups(client, view) for site in group.sites]
 
 
-def slot_ranges(shards: list[Group]) -> Reply:
+def slot_ranges(shards: list[Group], with_failed: bool = True) -> Reply:
     """Return the reply to CLUSTER SLOTS: each range with its members, the leader first."""
     ranges: list[Reply] = []
     for group in shards:
-        nodes: list[Reply] = [[site.host, site.port, site.redis_id, MapReply([])] for site in group.ranked]
+        listed = [site for site in group.ranked if with_failed or not site.failed or site == group.master]
+        nodes: list[Reply] = [[site.host, site.port, site.redis_id, MapReply([])] for site in listed]
         ranges.append([group.slots[0], group.slots[-1], *nodes])
     return ranges
 
 
 def _slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return slot_ranges(_groups(client, view))
+    # Our own clients learn the members here. Those of release 0.4.0 have heartbeats and no tag.
+    return slot_ranges(_groups(client, view), with_failed=bool(client.tag or client.heartbeat))
 
 
 def _shards(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -93,6 +98,8 @@ def _node_line(status: NodeStatus, group: Group, site: Site) -> bytes:
     is_master = site == group.master
     flags = [b"myself"] if site.id == status.id else []
     flags.append(b"master" if is_master else b"slave")
+    if site.failed:
+        flags.append(b"fail")
     if not site.port:
         flags.append(b"noaddr")
     return b"%b %b:%d@%d %b %b 0 0 %d %b%b" % (

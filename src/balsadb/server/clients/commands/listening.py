@@ -1,7 +1,8 @@
 """Which subscriptions and client-side caches a connection can have in a spread database.
 
-A client for Redis Cluster listens at each shard by itself. One of ours listens at a single shard, so all its
-channels must be in one slot, which no later spread divides.
+A client for Redis Cluster listens to shard channels at each shard, and to other channels at any node, which
+relays them. One of ours listens at a single shard, so all its channels must be in one slot, which no later
+spread divides.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from balsadb.kv.commands.pubsub import SENTINEL_CHANNELS
 from balsadb.kv.protocol.command_slots import CHANNELS_SLOT, MANY_SLOTS, NO_SLOT, joined, slot_of_keys
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.ownership import Ownership
@@ -26,14 +28,28 @@ _OF_EACH_SHARD: Final = b"__key", b"__redis__:"
 def refuse_channels(
     client: ClientState, shards: Ownership, kind: Kind, names: Iterable[bytes]
 ) -> ErrorReply | None:
-    """Return the error for a subscription, unless its messages are published in this shard."""
+    """Return the error for a subscription, unless its messages reach this node."""
     slots = shards.slots[client.database]
     if slots is None:
         return shards.moved(client.database)
+    if not client.tag and kind is not Kind.SHARD:
+        return None
     slot = _slot_of(kind, names)
     for held_kind, held in client.subscribed.items() if client.tag else ():
         slot = joined(slot, _slot_of(Kind(held_kind), held))
     return None if slot == NO_SLOT else _MANY_SLOTS if slot == MANY_SLOTS else slots.refuse(slot)
+
+
+def is_relayed(client: ClientState, shards: Ownership, kind: Kind, names: Iterable[bytes]) -> bool:
+    """Tell whether any of these subscriptions gets its messages from the shard of slot 0."""
+    if not shards.relayed >> client.database & 1 or client.tag or kind is Kind.SHARD:
+        return False
+    return not all(map(is_local_channel, names))
+
+
+def is_local_channel(name: bytes) -> bool:
+    """Tell whether a channel is about the keys or the nodes of the subscriber's own shard."""
+    return name.startswith(_OF_EACH_SHARD) or name in SENTINEL_CHANNELS
 
 
 def may_listen(client: ClientState, shards: Ownership) -> bool:

@@ -7,8 +7,8 @@ from typing import Final
 
 from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.glob import Glob
-from balsadb.kv.protocol.reply import MultiReply, Reply
-from balsadb.server.clients.commands.listening import refuse_channels
+from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
+from balsadb.server.clients.commands.listening import is_relayed, refuse_channels
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
@@ -35,6 +35,20 @@ SUBSCRIBING: Final = {
     b"PUNSUBSCRIBE": partial(_unsubscribe, Kind.PATTERN),
     b"SUNSUBSCRIBE": partial(_unsubscribe, Kind.SHARD),
 }
+
+
+def awaits_relay(client: ClientState, view: NodeView, argv: list[bytes]) -> bool:
+    """Tell whether one of `SUBSCRIBING` can be confirmed only when another shard knows of it."""
+    kind = {b"SUBSCRIBE": Kind.CHANNEL, b"PSUBSCRIBE": Kind.PATTERN}.get(argv[0].upper())
+    return kind is not None and is_relayed(client, view.shards.ownership, kind, argv[1:])
+
+
+def confirm_relayed(client: ClientState, view: NodeView, confirmation: Reply, outcome: Reply) -> Reply:
+    """Return the reply to such a command. An error also closes the connection, as some clients ignore it."""
+    if not isinstance(outcome, ErrorReply):
+        return confirmation
+    view.registry.kill([client], client)
+    return outcome
 
 
 def _channels(kind: Kind, client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

@@ -7,6 +7,7 @@ cluster-aware clients prefer the leader. It is only a preference: every node ser
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -40,6 +41,8 @@ class Site(msgspec.Struct, frozen=True):
     offset: Index
     """The replication offset shown to clients: the applied index for this node, the match index for another
     member, and 0 if the match index is unknown."""
+    failed: bool = False
+    """Whether the member has been silent for so long that clients should not try it."""
 
 
 def split_address(address: str) -> tuple[str, int]:
@@ -64,9 +67,21 @@ class Group(msgspec.Struct, frozen=True):
         return sorted([site for site in self.sites if site.port], key=lambda site: site != self.master)
 
 
-def groups(status: NodeStatus, shards: ShardMap | None = None) -> list[Group]:
-    """Return the shards that have database 0 by a map; without one, this cluster with all slots."""
-    members, first = sites(status), head(status)
+def groups(
+    status: NodeStatus,
+    shards: ShardMap | None = None,
+    silent: Collection[NodeId] = (),
+    failed: Collection[str] = (),
+) -> list[Group]:
+    """Return the shards that have database 0 by a map; without one, this cluster with all slots.
+
+    `silent` are the nodes of this shard that this one does not hear, and `failed` the addresses of others.
+    """
+    first = head(status)
+    voters = status.configuration.voters
+    if 2 * len([node for node in voters if node in silent]) >= len(voters):
+        silent = ()  # this node may be the one that is cut off, and then its clients need the others
+    members = [_failed(site) if site.id in silent else site for site in sites(status)]
     if shards is None:
         return [Group(range(SLOTS), next((one for one in members if one.id == first), members[0]), members)]
     found: list[Group] = []
@@ -74,14 +89,19 @@ def groups(status: NodeStatus, shards: ShardMap | None = None) -> list[Group]:
         if shard.key == shards.own:
             own = [_named(site, shards.family) for site in members]
             found.append(Group(slots, next((one for one in own if one.id == first), own[0]), own))
-        elif others := [_named(_other_site(address), shards.family) for address in shard.servers]:
+        elif others := [_named(_other_site(address, failed), shards.family) for address in shard.servers]:
             found.append(Group(slots, others[0], others))
     return found
 
 
-def _other_site(address: str) -> Site:
+def _other_site(address: str, failed: Collection[str]) -> Site:
     host, port = split_address(address)
-    return Site(NO_NODE, b"", host.encode(), port, 0, False, True, 0)
+    site = Site(NO_NODE, b"", host.encode(), port, 0, False, True, 0)
+    return _failed(site) if address in failed else site
+
+
+def _failed(site: Site) -> Site:
+    return msgspec.structs.replace(site, connected=False, failed=True)
 
 
 def _named(site: Site, family: str) -> Site:

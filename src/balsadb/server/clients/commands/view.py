@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from balsadb.server.clients.services.subscriptions import Subscriptions
     from balsadb.server.clients.services.tracking import Tracking
     from balsadb.server.telemetry.counters import CommandCounts
+    from balsadb.shards.broadcasts import Broadcasts
+    from balsadb.shards.liveness import Liveness
 
 
 class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -177,6 +179,9 @@ class RegistryView(Protocol):
 
 class ShardView(Protocol):
     """The part of `server.sharding.Sharding` that command handlers use."""
+
+    broadcasts: Broadcasts
+    liveness: Liveness
 
     @property
     def ownership(self) -> Ownership: ...

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from time import monotonic_ns
 from typing import Final
 
+from balsadb.kv.commands.crossing import changes_catalog
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
 from balsadb.kv.protocol.wrappers import (
     EXEC_READ,
@@ -17,6 +20,7 @@ from balsadb.kv.protocol.wrappers import (
     inner_name,
     wrap_transaction,
 )
+from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.commands.view import NodeView
@@ -28,6 +32,7 @@ from balsadb.server.telemetry.counters import CommandCounts
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = COMMANDS[b"ONCE"]
+_FLUSHALL: Final = COMMANDS[b"FLUSHALL"]
 _FUNCTION: Final = COMMANDS[b"FUNCTION"]
 _SLOTS_READ: Final = COMMANDS[SLOTS_READ]
 _SLOTS_WRITE: Final = COMMANDS[SLOTS_WRITE]
@@ -55,7 +60,7 @@ class ReadTransaction:
 
 
 class ClusterCommand:
-    """A membership change, leadership transfer or WAIT: a command for the replica, not the state machine."""
+    """A command for the replica and not the state machine, such as a membership change or WAIT."""
 
     __slots__ = ("argv",)
 
@@ -208,13 +213,13 @@ class CommandGroup:
         """Add a command that the replica answers."""
         inner = lookup(inner_name(argv)) if command is _ONCE else command
         if inner is not None and inner.group == _SCRIPTING:
-            if inner is _FUNCTION and view.shards.ownership.is_child and not self.stands_alone():
-                return  # a change of the functions is forwarded to home (rule D6)
+            if inner is _FUNCTION and not self._admits_function(argv, view):
+                return
             self.scripts = True
             if command.kind is not _WRITE or inner.subcommands or not view.may_batch(argv):
                 # The script may be slow, so end the group and let other clients be served first.
                 self.ended = True
-        if command.is_for_all_slots and self.is_for_one_shard(view):
+        if command.is_for_all_slots and self.is_for_one_shard(view) and _has_parts(command, view):
             command = _SLOTS_WRITE if command.kind is _WRITE else _SLOTS_READ
             argv = [command.name, OWN_SLOTS, *argv]
         if command.kind is _WRITE:
@@ -232,6 +237,16 @@ class CommandGroup:
         for argument in argv:  # in compiled code this loop is ten times as fast as `sum`
             size += len(argument)
         self.size = size
+
+    def _admits_function(self, argv: list[bytes], view: NodeView) -> bool:
+        """Tell whether FUNCTION can join. It is alone if it may go to home (rule D6), or to every master."""
+        shards = view.shards.ownership
+        is_broadcast = shards.spread & 1 != 0 and changes_catalog(argv)
+        if (shards.is_child or is_broadcast) and not self.stands_alone():
+            return False
+        if is_broadcast:
+            self.then = partial(view.shards.broadcasts.settle, argv)
+        return True
 
     def admits(self, is_write: bool, view: NodeView) -> bool:
         """Tell whether a write, or a read that may be long, can join. If not, it starts the next group."""
@@ -318,8 +333,14 @@ class CommandGroup:
         assert isinstance(special, ClusterCommand)
         kind = RequestKind.WAIT if self.waits else RequestKind.CHANGE
         request = Request(order, kind, [special.argv], (), 1, self.size)
+        request.asker = self.asker if special.argv[0] == AWAIT_SUBSCRIPTIONS else None
         request.waits = self.waits
         return request
+
+
+def _has_parts(command: Command, view: NodeView) -> bool:
+    """Tell whether a shard can run its part of a command for all slots."""
+    return command is not _FLUSHALL or features_at(view.level).flush_by_shard
 
 
 def names_of(request: Request) -> list[bytes]:

@@ -22,13 +22,14 @@ from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ, inner_name, unwrap_once
 from balsadb.raft.types import NO_NODE
+from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.parser import NO_MEMORY
 from balsadb.server.auth.passwords import DEFAULT
 from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.connection import read_login
-from balsadb.server.clients.commands.pubsub import SUBSCRIBING
+from balsadb.server.clients.commands.pubsub import SUBSCRIBING, awaits_relay, confirm_relayed
 from balsadb.server.clients.commands.shards import logged_change
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Replies, TrackingState
@@ -64,6 +65,7 @@ _WITH_PASSWORDS: Final = frozenset({b"ACL", b"AUTH", b"HELLO"})
 _ONCE: Final = COMMANDS[b"ONCE"]
 _MEMORY: Final = COMMANDS[b"MEMORY"]
 _OBJECT: Final = COMMANDS[b"OBJECT"]
+_PUBLISH: Final = COMMANDS[b"PUBLISH"]
 _ENDING: Final = frozenset({b"QUIT", b"RESET"})
 """Commands that run immediately even inside MULTI."""
 _COPIES: Final = frozenset({b"WAIT", b"WAITAOF"})
@@ -172,15 +174,14 @@ class Dispatcher:
             # The command counter is updated once for consecutive commands of the same name.
             if command is not running:
                 if counted < group.taken:
+                    if self._go_apart(running, command):
+                        break
                     self._counts.add(running, group.taken - counted)
                 running, counted = command, group.taken
             group.taken += 1
             self._state.last_command = argv[0]
             if command is None:
-                self._state.last_command = b""
-                transactions.refuse(group, unknown_command(argv), argv)
-                if argv[0] == NO_MEMORY:
-                    group.local_replies().retry = group.ended = True
+                self._refuse_unknown(group, argv)
             elif not command.check_arity(len(argv)):
                 transactions.refuse(group, wrong_arity(command.name), argv)
             elif command.kind is _TRANSACTION or (
@@ -214,6 +215,16 @@ class Dispatcher:
         if born or group.database:
             group.sign(user, born)
         return group
+
+    def _go_apart(self, one: Command | None, other: Command | None) -> bool:
+        """Tell whether two different commands need a request each, because one is relayed."""
+        return (one is _PUBLISH or other is _PUBLISH) and self._view.shards.ownership.relayed != 0
+
+    def _refuse_unknown(self, group: CommandGroup, argv: list[bytes]) -> None:
+        self._state.last_command = b""
+        self.transactions.refuse(group, unknown_command(argv), argv)
+        if argv[0] == NO_MEMORY:
+            group.local_replies().retry = group.ended = True
 
     def _admit_once(self, argv: list[bytes]) -> ErrorReply | None:
         """Count the command inside a ONCE, or return the error for a ONCE that can never run."""
@@ -295,7 +306,10 @@ class Dispatcher:
         state = self._state
         if command.subcommands:
             state.subcommand = b"%b|%b" % (command.name, word(argv[1]) if len(argv) > 1 else b"")
-        self._answer(group, command, argv)
+        if command.name in SUBSCRIBING and awaits_relay(state, self._view, argv):
+            self._subscribe_elsewhere(group, argv)
+        else:
+            self._answer(group, command, argv)
         if group.answers == 0:
             group.readonly, group.resp3, group.database = state.readonly, state.resp3, state.database
         elif (group.readonly, group.resp3, group.database) != (state.readonly, state.resp3, state.database):
@@ -307,6 +321,15 @@ class Dispatcher:
         if state.subscribed_since is None and any(state.subscribed.values()):
             group.local_replies().subscribes = True
         group.count_time()
+
+    def _subscribe_elsewhere(self, group: CommandGroup, argv: list[bytes]) -> None:
+        """Subscribe now, and confirm that once the messages of the shard of slot 0 arrive here."""
+        if group.stands_alone():
+            state = self._state
+            self._change(group, [AWAIT_SUBSCRIPTIONS])
+            group.sign(state.user, state.born)
+            group.silent = False
+            group.then = partial(confirm_relayed, state, self._view, run(state, self._view, argv))
 
     def _answer(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         if command.name == b"RAFT" and self._takes_raft(group, argv):

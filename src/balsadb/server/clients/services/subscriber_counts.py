@@ -45,6 +45,7 @@ class _Receiver:
         """True if the next report is the first of a complete set of counts."""
         self.is_behind = False
         """True if the last report was cut short."""
+        self.silent_steps = 0
 
 
 class _Sender:
@@ -103,6 +104,7 @@ class SubscriberCounts:
         known, self._receivers = self._receivers, {}
         for peer in self._peers():
             receiver = self._receivers[peer] = known.get(peer) or self._begin(_Receiver())
+            receiver.silent_steps += 1
             if receiver.unsent or receiver.is_fresh or self._steps % REPORT_STEPS == 0:
                 self._report(peer, receiver)
 
@@ -142,6 +144,8 @@ class SubscriberCounts:
         """Take in another node's report."""
         peer = report.source
         receiver = self._receivers.get(peer)
+        if receiver is not None:
+            receiver.silent_steps = 0
         if report.missed and receiver is not None and not receiver.is_behind:
             self._begin(receiver)
         sender = self._senders.get(peer)
@@ -154,6 +158,10 @@ class SubscriberCounts:
         sender.sequence, sender.silent_steps = report.sequence, 0
         for kind, name, count in report.counts:
             self._set(sender, (kind, name), count)
+
+    def silent_peers(self) -> list[NodeId]:
+        """Return the nodes whose reports are overdue. Raft tells a follower nothing about the others."""
+        return [peer for peer, one in self._receivers.items() if one.silent_steps > SILENT_STEPS_MAX]
 
     def _forget(self, peer: NodeId) -> None:
         sender = self._senders.pop(peer, None)

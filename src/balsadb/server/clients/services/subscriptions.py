@@ -79,6 +79,8 @@ class Subscriptions:
         """Memory of all subscriptions."""
         self.changed: dict[tuple[int, bytes], None] = {}
         """The kind and name of each subscription whose count has changed since `SubscriberCounts` looked."""
+        self.on_change: Callable[[ClientState, Kind, bytes, bool], None] = lambda *_: None
+        """Called with True when a client subscribes, and with False when that ends."""
         self.crossings: Crossings = {}
         """When a message last went from one database to a subscriber in another."""
         self.held: dict[ClientState, tuple[int, deque[tuple[int, bytes]]]] = {}
@@ -112,6 +114,7 @@ class Subscriptions:
             client.subscribed.setdefault(kind, {})[name] = None
             self._clients[kind].setdefault(name, {})[client] = None
             self.changed[int(kind), name] = None
+            self.on_change(client, kind, name, True)
             self._listen(True)
             replies.append(Push([WORDS[kind][0], name, count(client, kind)]))
         return replies
@@ -140,6 +143,7 @@ class Subscriptions:
     def _forget(self, client: ClientState, kind: Kind, name: bytes) -> None:
         clients = self._clients[kind][name]
         del clients[client]
+        self.on_change(client, kind, name, False)
         self.changed[int(kind), name] = None
         client.subscribed_bytes -= SUBSCRIPTION_BYTES + len(name)
         self._bytes -= SUBSCRIPTION_BYTES + len(name)
@@ -168,6 +172,16 @@ class Subscriptions:
                         listeners, [b"pmessage", pattern, message.channel, message.content], message.time_ms
                     )
                     message.receivers += len(listeners)
+
+    def pass_on(
+        self, clients: list[ClientState], kind: Kind, name: bytes, channel: bytes, content: bytes
+    ) -> None:
+        """Deliver a message from another shard to subscribers of one channel or pattern."""
+        if self.held:
+            self.release()
+        allowed = [client for client in clients if self._may_hear(client, [WORDS[kind][0], name])]
+        pattern = [name] if kind is Kind.PATTERN else []
+        self._send(allowed, [WORDS[kind][2], *pattern, channel, content], 0)
 
     def _listeners(self, kind: Kind, name: bytes, message: Publication) -> list[ClientState]:
         """Return the subscribers of a channel or pattern that may get a message."""

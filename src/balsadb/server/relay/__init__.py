@@ -1,0 +1,1 @@
+"""Pub/Sub between the shards of a spread database (docs/architecture/shards.md)."""
