@@ -1,4 +1,4 @@
-"""The commands `balsadb shard ...` and their flags. `listing.py`, `split.py` and `spread.py` do the work."""
+"""The commands `balsadb shard ...` and their flags. The other modules do the work."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def split(
 @app.command()
 @with_contact
 def spread(
-    name: Name,
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", show_default=False)],
     database: Annotated[
         int, typer.Option("--database", metavar="N", min=0, max=15, help="The database to spread.")
     ],
@@ -89,16 +89,49 @@ def spread(
     force: Force = False,
     timeout: Patience = 60.0,
 ) -> None:
-    """Move half of the hash slots of a database's largest shard to a new shard. This can't be undone.
+    """Spread a database's hash slots over new shards. This can't be undone.
 
-    First start the shard's nodes with `balsadb serve --join ADDRESS --shard NAME`. From then on, a command,
-    transaction or script in this database must stay in one slot. The command can be interrupted and repeated
-    at any time. See docs/shards.md.
+    Each new shard takes half of the slots of the largest one, so three names make four equal parts. First
+    start their nodes with `balsadb serve --shards NAME,...`. From then on, a command, transaction or script
+    in this database must stay in one slot. The command can be interrupted and repeated at any time. See
+    docs/shards.md.
 
     \b
-    balsadb shard spread cache2 --database 1 --divide --dry-run
-    balsadb shard spread cache2 --database 1 --divide
+    balsadb shard spread b c d --database 1 --divide --dry-run
+    balsadb shard spread b c d --database 1 --divide
     """
+    from balsadb.cli.shard.series import Series
     from balsadb.cli.shard.spread import Spread
 
-    Spread(contact, name, database, divide, nodes, timeout).run(dry_run=dry_run, force=force)
+    spreads = [Spread(contact, name, database, divide, nodes, timeout) for name in names]
+    work = spreads[0] if len(spreads) == 1 else Series(contact, database, spreads)
+    work.run(dry_run=dry_run, force=force)
+
+
+@app.command()
+@with_contact
+def limit(
+    database: Annotated[int, typer.Option("--database", metavar="N", min=0, max=15, help="The database.")],
+    contact: Contact,
+    maxmemory: Annotated[
+        str | None,
+        typer.Option(metavar="BYTES", help="Its limit over all shards, such as 400mb; 0 for none."),
+    ] = None,
+    policy: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Its eviction policy, such as allkeys-lru.")
+    ] = None,
+    timeout: Seconds = 5.0,
+    as_json: Json = False,
+) -> None:
+    """Set or show a database's memory limit and eviction policy over all its shards.
+
+    Each shard gets a share in proportion to its slots. The exit status is 0 only if every shard has answered
+    and has the new values. See docs/eviction.md.
+
+    \b
+    balsadb shard limit --database 1
+    balsadb shard limit --database 1 --maxmemory 400mb --policy allkeys-lru
+    """
+    from balsadb.cli.shard.limit import Limit
+
+    Limit(contact, database, maxmemory, policy, timeout).run(as_json)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from balsadb.cli.shard.breakage import find_breakage
@@ -28,6 +28,7 @@ RETRY_SECONDS: Final = 3.0
 """After an aborted split, clients are served for this long before the next attempt."""
 ATTEMPTS_MAX: Final = 5
 SAY_SECONDS: Final = 2.0
+HOME_IS_DOWN: Final = "the shard home does not serve, and must record every new shard; start its nodes"
 
 
 class Split:
@@ -41,7 +42,7 @@ class Split:
                 f"a shard's name has up to 40 lower-case letters, digits and hyphens, and is not {HOME}"
             )
         self._contact = contact
-        self._name = name
+        self.name = name
         self._databases = tuple(sorted(set(databases)))
         self._what = f"database{'s' * (len(self._databases) > 1)} {spell(self._databases)}"
         self._nodes = nodes
@@ -57,9 +58,27 @@ class Split:
         """Split, or only say what would happen. Raises BalsaError unless the new shard serves in the end."""
         shards = find_shards(self._contact, FIRST_SECONDS)
         if dry_run:
-            self._foretell(shards)
-            return
-        while not self._step(shards, force):
+            self.foretell(shards)
+        else:
+            self.complete(shards, force)
+
+    def complete(self, shards: list[Found], force: bool) -> list[Found]:
+        """Take all steps that are left, and return the shards afterwards."""
+        return self._repeat(shards, lambda now: self._step(now, force))
+
+    def await_nodes(self, shards: list[Found]) -> list[Found]:
+        """Wait until all new nodes have joined some shard, and return the shards then."""
+
+        def have_joined(now: list[Found]) -> bool:
+            if absent := self.find_absent(now):
+                self._note(absent, absent)
+            return not absent
+
+        return self._repeat(shards, have_joined)
+
+    def _repeat(self, shards: list[Found], step: Callable[[list[Found]], bool]) -> list[Found]:
+        self._progress_at = time.monotonic()
+        while not step(shards):
             if time.monotonic() > self._progress_at + self._timeout:
                 raise BalsaError(f"no progress for {self._timeout:g} s: {self._stage}; run the command again")
             time.sleep(PAUSE_SECONDS)
@@ -72,22 +91,30 @@ class Split:
                 raise
             except ClientError as error:
                 self._note(str(error))
+        return shards
 
-    def _foretell(self, shards: list[Found]) -> None:
-        if (child := self._find_child(shards)) is not None:
-            say(f"the shard {self._name} has {self._what_it_has(child)} already")
+    def foretell(self, shards: list[Found]) -> None:
+        """Say what would happen."""
+        if (child := self.find_child(shards)) is not None:
+            say(f"the shard {self.name} has {self._what_it_has(child)} already")
             return
         parent = self._find_parent(shards)
         host = self._find_stray(shards, parent) or parent
         waiting = [] if host is None else self._newcomers(host)
         if parent is None or host is None or not waiting:
-            raise BalsaError(self._how_to_start(parent))
+            raise BalsaError(self._why_no_nodes(shards, parent))
         what = self._what_moves(parent)
-        say(f"{what} would move from {parent.shard.name} to {self._name}: {','.join(waiting)}")
+        say(f"{what} would move from {parent.shard.name} to {self.name}: {','.join(waiting)}")
         if host is not parent:
             say(f"not yet: the new nodes have joined {host.shard.name}, and would start again")
         elif stage := self._find_missing(parent) or self._find_lagging(parent)[0]:
             say(f"not yet: {stage}")
+        self.foretell_obstacles(shards, parent)
+
+    def foretell_obstacles(self, shards: list[Found], parent: Found) -> None:
+        """Say whether home is down, and what the split would break."""
+        if not _serves(shards[0]):
+            say(f"not yet: {HOME_IS_DOWN}")
         broken = self._find_breakage(parent)
         for sentence in broken:
             say(f"breaks: {sentence}")
@@ -95,23 +122,24 @@ class Split:
 
     def _step(self, shards: list[Found], force: bool) -> bool:
         """Take the next step; tell whether the new shard serves."""
-        if (child := self._find_child(shards)) is not None:
-            return self._await_service(child)
+        if (child := self.find_child(shards)) is not None:
+            return self._await_service(shards, child)
         parent = self._find_parent(shards)
-        if parent is not None and self._refer(shards, parent):
+        if parent is not None and self.refer(shards, parent):
             self._note(
                 f"the new nodes have joined another shard, and now copy {parent.shard.name}", "referred"
             )
         elif parent is None or not self._newcomers(parent):
-            is_down = parent is not None and not parent.reports
-            self._note("no server of the database's shard answers" if is_down else self._how_to_start(parent))
+            self._note(self._why_no_nodes(shards, parent))
         elif (fence := parent.map.fence) is not None:
-            self._fence = fence.index if fence.shard == self._name else self._fence
+            self._fence = fence.index if fence.shard == self.name else self._fence
             self._note(
                 f"database {spell(fence.databases)} is fenced; the new nodes sync their copies", fence.index
             )
         elif self._fence:
             self._await_abort(parent)
+        elif not _serves(shards[0]):
+            self._note(HOME_IS_DOWN)
         elif stage := self._find_missing(parent):
             self._note(stage, len(self._newcomers(parent)))
         elif (lagging := self._find_lagging(parent))[0]:
@@ -144,7 +172,7 @@ class Split:
         return child.shard.databases == self._databases and not child.shard.first_slot
 
     def _fence_words(self) -> list[str]:
-        return ["FENCE", self._name, *map(str, self._databases)]
+        return ["FENCE", self.name, *map(str, self._databases)]
 
     def _find_breakage(self, parent: Found) -> list[str]:
         return find_breakage(parent, self._databases, ASK_SECONDS)
@@ -161,30 +189,53 @@ class Split:
 
     # ------------------------------------------------------------ before the fence
 
+    def host(self, shards: list[Found]) -> str:
+        """Return the name of the shard that the new nodes have joined or were sent to; empty if none."""
+        sent_to = {dict(found.map.referrals).get(self.name) for found in shards}
+        hosts = [found for found in shards if self._newcomers(found)]
+        hosts += [found for found in shards if found.shard.key in sent_to]
+        return hosts[0].shard.name if hosts else ""
+
+    def find_absent(self, shards: list[Found]) -> str:
+        """Say which new nodes have not joined any shard. Those that were sent on may be on their way."""
+        if self.find_child(shards) or any(self.name in dict(found.map.referrals) for found in shards):
+            return ""
+        parent = self._find_parent(shards)
+        joined = sum(len(self._newcomers(found)) for found in shards)
+        if parent is None or not joined:
+            return self._why_no_nodes(shards, parent)
+        missing = self._find_missing(parent, joined)
+        return missing and f"for {self.name}, {missing}"
+
+    def _why_no_nodes(self, shards: list[Found], parent: Found | None) -> str:
+        if shards and not shards[0].reports:
+            return HOME_IS_DOWN
+        if parent is not None and not parent.reports:
+            return "no server of the database's shard answers"
+        server = "ADDRESS" if parent is None else _first(parent)
+        flags = f"--join {server} --shard {self.name} --listen HOST:PORT --data-dir DIR"
+        return f"no node waits for the shard {self.name}; start them with: balsadb serve {flags}"
+
     def _find_stray(self, shards: list[Found], parent: Found | None) -> Found | None:
         """Return another shard than the parent that the new nodes have joined."""
         return next((found for found in shards if found is not parent and self._newcomers(found)), None)
 
-    def _refer(self, shards: list[Found], parent: Found) -> bool:
+    def refer(self, shards: list[Found], parent: Found) -> bool:
         """Send the new nodes to the parent, if any are elsewhere; tell whether that is in progress."""
         stray, key = self._find_stray(shards, parent), parent.shard.key
-        if self._name in dict(parent.map.referrals):
-            self._change(parent, "REFER", self._name, key)
+        if self.name in dict(parent.map.referrals):
+            self._change(parent, "REFER", self.name, key)
         elif stray is not None and parent.reports and stray.map.find(key) is not None:
-            self._change(stray, "REFER", self._name, key)
-        is_referred = any((self._name, key) in found.map.referrals for found in shards)
+            self._change(stray, "REFER", self.name, key)
+        is_referred = any((self.name, key) in found.map.referrals for found in shards)
         return stray is not None or (is_referred and not self._newcomers(parent))
 
     def _newcomers(self, parent: Found) -> list[str]:
-        return [one.client_address for one in parent.map.newcomers if one.shard == self._name]
+        return [one.client_address for one in parent.map.newcomers if one.shard == self.name]
 
-    def _how_to_start(self, parent: Found | None) -> str:
-        server = "ADDRESS" if parent is None else _first(parent)
-        flags = f"--join {server} --shard {self._name} --listen HOST:PORT --data-dir DIR"
-        return f"no node waits for the shard {self._name}; start them with: balsadb serve {flags}"
-
-    def _find_missing(self, parent: Found) -> str:
-        found, wanted = len(self._newcomers(parent)), self._nodes or len(parent.shard.servers)
+    def _find_missing(self, parent: Found, joined: int = 0) -> str:
+        found = joined or len(self._newcomers(parent))
+        wanted = self._nodes or len(parent.shard.servers)
         return f"only {found} of {wanted} new nodes have joined (see --nodes)" if found < wanted else ""
 
     def _find_lagging(self, parent: Found) -> tuple[str, object]:
@@ -251,21 +302,32 @@ class Split:
         self._note(f"the split was aborted, and {parent.shard.name} serves again: {why}", self._attempts)
         time.sleep(RETRY_SECONDS)
 
-    def _find_child(self, shards: list[Found]) -> Found | None:
-        child = next((found for found in shards if found.shard.name == self._name), None)
+    def find_child(self, shards: list[Found]) -> Found | None:
+        """Return the new shard if it exists. Raises UsageError if another one has its name."""
+        child = next((found for found in shards if found.shard.name == self.name), None)
         if child is not None and not self._has_made(child):
-            raise UsageError(f"the shard {self._name} exists, and has the databases {spell_share(child)}")
+            raise UsageError(f"the shard {self.name} exists, and has the databases {spell_share(child)}")
         return child
 
-    def _await_service(self, child: Found) -> bool:
-        replies = ask_all(self._contact, child.reports, ["RAFT", "STATUS"], ASK_SECONDS)
-        if any(pairs(reply).get("ready") for reply in replies.values()):
-            say(
-                f"the shard {self._name} serves {self._what_it_has(child)} at {','.join(child.shard.servers)}"
+    def _await_service(self, shards: list[Found], child: Found) -> bool:
+        """Home must know every shard, because it is all that is left of one whose disks are lost."""
+        home = shards[0]
+        if not _serves(child):
+            self._note(
+                f"the split is decided; {self.name} serves once a majority of its nodes runs", "decided"
             )
+        elif home.map.find(child.shard.key) is None:
+            why = "has not recorded it yet" if _serves(home) else "is down, and must be started to record it"
+            self._note(f"{self.name} serves, but the shard home {why}", "serves")
+        else:
+            say(f"the shard {self.name} serves {self._what_it_has(child)} at {','.join(child.shard.servers)}")
             return True
-        self._note(f"the split is decided; {self._name} serves once a majority of its nodes runs", "decided")
         return False
+
+
+def _serves(found: Found) -> bool:
+    replies = ask_all(found.contact, found.reports, ["RAFT", "STATUS"], ASK_SECONDS)
+    return any(pairs(reply).get("ready") for reply in replies.values())
 
 
 def _first(found: Found) -> str:

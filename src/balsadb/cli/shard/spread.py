@@ -34,7 +34,7 @@ class Spread(Split):
         return child.shard.databases == self._databases and child.shard.first_slot > 0
 
     def _fence_words(self) -> list[str]:
-        return ["SPREAD", self._name, str(self._database), str(int(self._divides))]
+        return ["SPREAD", self.name, str(self._database), str(int(self._divides))]
 
     def _find_breakage(self, parent: Found) -> list[str]:
         if self._database in parent.slots:
@@ -43,15 +43,15 @@ class Spread(Split):
 
     def _find_parent(self, shards: list[Found]) -> Found | None:
         """Of equally large shards, prefer the one that the new nodes have joined or were sent to."""
-        sent_to = {dict(found.map.referrals).get(self._name) for found in shards}
+        sent_to = {dict(found.map.referrals).get(self.name) for found in shards}
         return max(
             (found for found in shards if self._database in found.databases),
             key=lambda one: (len(self._slots(one)), bool(self._newcomers(one)), one.shard.key in sent_to),
             default=None,
         )
 
-    def _await_service(self, child: Found) -> bool:
+    def _await_service(self, shards: list[Found], child: Found) -> bool:
         if self._divides and self._database not in child.dividing and child.reports:
             self._change(child, "DIVIDE")
             return False
-        return super()._await_service(child)
+        return super()._await_service(shards, child)

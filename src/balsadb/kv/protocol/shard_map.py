@@ -139,6 +139,11 @@ class ShardMap(msgspec.Struct, frozen=True):
             return range(SLOTS)
         return next((slots for slots, one in self.ranges(database) if one.key == shard.key), range(0))
 
+    def stored_slots(self, database: int) -> int:
+        """Return the number of slots that this shard's memory limit is for, which falls when a sweep ends."""
+        pending = [one.slots for one in self.sweeps if one.database == database]
+        return pending[0] if pending else len(self.slots_of(self.itself, database))
+
     def owned_by(self, shard: Shard) -> tuple[int, ...]:
         """Return the databases of which a shard owns any slot now."""
         return tuple([number for number in shard.databases if self.slots_of(shard, number)])

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.setting_types import Choice, Number, Setting
 from balsadb.kv.store.databases import DATABASES, Databases
 
@@ -32,6 +33,11 @@ _CEILING_PERCENT: Final = 105
 def of_database(name: bytes, database: int) -> bytes:
     """Return the name of one database's `LIMIT` or `POLICY`, such as `maxmemory-db1`."""
     return b"%b-db%d" % (name, database)
+
+
+def share_of(limit: int, slots: int) -> int:
+    """Return the part of a database's limit for a number of slots. It is 0, no limit, only if `limit` is."""
+    return limit and max(1, limit * slots // SLOTS)
 
 
 DATABASE_SETTINGS: Final[Mapping[bytes, Setting]] = {
