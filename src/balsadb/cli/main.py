@@ -155,6 +155,12 @@ def shell(
         list[str] | None, typer.Argument(metavar="[COMMAND [ARGUMENT]...]", show_default=False)
     ] = None,
     db: Database = None,
+    shard: Annotated[
+        str | None,
+        typer.Option(
+            "--shard", metavar="NAME", help="The shard for CONFIG, INFO and other administrative commands."
+        ),
+    ] = None,
     errors: Annotated[
         bool,
         typer.Option(
@@ -175,7 +181,7 @@ def shell(
     """
     from balsadb.cli.shell.prompt import shell as run
 
-    if not run(contact, timeout, db, command or []) and errors:
+    if not run(contact, timeout, db, command or [], shard) and errors:
         raise typer.Exit(FAILED)
 
 

@@ -88,7 +88,10 @@ class Proxy:
             self.loop.time,
             self._drive,
             for_workers=config.for_workers,
-            cluster=ClusterMap(lambda text: event_log.say("cluster-changed", "warning", message=text)),
+            cluster=ClusterMap(
+                lambda text: event_log.say("cluster-changed", "warning", message=text),
+                lambda text: event_log.say("other-shard", "warning", message=text),
+            ),
         )
         self.clients = Clients(self.upstreams)
         self.connections: dict[ClientSocket, None] = {}

@@ -2,7 +2,8 @@
 
 Most go to a Clerk, so a node failure is only a pause and a write runs exactly once. Commands with connection
 state use a dedicated connection to one node: WATCH until EXEC, CLIENT, and SUBSCRIBE or MONITOR while they
-listen. MULTI only queues locally; EXEC sends everything at once.
+listen. MULTI only queues locally; EXEC sends everything at once. Administrative commands go to the shard
+that `shards.py` chooses.
 """
 
 from __future__ import annotations
@@ -12,17 +13,20 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from balsadb.cli.shell.shards import Destination, ShardChoice
 from balsadb.client.blocking import BlockingClerk
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.core.call import Address
 from balsadb.client.core.cluster.hello import read_members
 from balsadb.client.protocol import operations
+from balsadb.client.protocol.administration import changes_shard
 from balsadb.client.protocol.encoding import CONNECTION_STATE, transaction
 from balsadb.client.protocol.operations import Operation, as_it_is
 from balsadb.client.tools.ask import SyncConnection
 from balsadb.client.tools.contact import Contact, make_clerk
 from balsadb.errors import (
     AuthenticationError,
+    BalsaError,
     ClientError,
     CommandError,
     NoServer,
@@ -66,8 +70,12 @@ def _plain(argv: Sequence[bytes]) -> Operation[Reply]:
 class Conversation:
     """The state and the connections of one shell session."""
 
-    def __init__(self, contact: Contact, seconds: float, database: int = 0) -> None:
-        self.database = database
+    def __init__(
+        self, contact: Contact, seconds: float, database: int | None = None, shard: str | None = None
+    ) -> None:
+        self.database = database or 0
+        self._has_selected = database is not None
+        self._shards = ShardChoice(shard, seconds)
         self.queued: list[list[bytes]] | None = None
         """Commands since MULTI; None outside of a transaction."""
         self.watched: list[bytes] = []
@@ -79,7 +87,7 @@ class Conversation:
         self._in_transaction = False
         """Whether the dedicated connection is between MULTI and EXEC."""
         self._connection: SyncConnection | None = None
-        self._clerk = make_clerk(_PlainClerk, contact, self._seconds, database)
+        self._clerk = make_clerk(_PlainClerk, contact, self._seconds, self.database)
         self._own: Mapping[bytes, Callable[[list[bytes]], Reply]] = {
             b"AUTH": self._log_in,
             b"DISCARD": self._discard,
@@ -113,6 +121,10 @@ class Conversation:
             return self._own[name](argv)
         if self.queued is not None:
             return self._queue(argv)
+        shard = self._choose_shard(argv)
+        if shard is not None and (shard.is_named or name in CONNECTION_STATE):
+            with self._connect(shard)[1] as connection:
+                return connection.ask(argv, self._deadline())
         if name in CONNECTION_STATE:
             return self._ask_one_node(argv)
         return self._clerk.ask(argv)
@@ -125,8 +137,9 @@ class Conversation:
         """Run SUBSCRIBE, MONITOR or the like, and yield its messages, and a `Status` at each reconnect."""
         if self.queued is not None:
             raise CommandError(f"ERR {argv[0].decode(errors='replace')} is not allowed in a transaction")
+        shard = self._choose_shard(argv)
         while True:
-            where, connection = self._connect()
+            where, connection = self._connect(shard)
             with connection:
                 yield connection.ask(argv, self._deadline())
                 try:
@@ -155,6 +168,13 @@ class Conversation:
             self._is_spoiled = True
             refusal = unknown_command(argv) if command is None else wrong_arity(command.name)
             raise CommandError(refusal.text.decode(errors="replace"))
+        try:
+            shard = self._choose_shard(argv)
+            if shard is not None and (shard.is_named or changes_shard(argv)):
+                raise CommandError("ERR with shards, send this command outside a transaction")
+        except BalsaError:
+            self._is_spoiled = True
+            raise
         self.queued.append(argv)
         return QUEUED
 
@@ -202,10 +222,14 @@ class Conversation:
 
     # ------------------------------------------------------------------- who and where
 
+    def _choose_shard(self, argv: list[bytes]) -> Destination | None:
+        return self._shards.choose(self._contact, argv, self.database if self._has_selected else None)
+
     def _select(self, argv: list[bytes]) -> Reply:
         if len(argv) != 2 or not argv[1].isdigit():
             raise CommandError("ERR invalid DB index")
         self._move(self._contact, int(argv[1]))
+        self._has_selected = True
         return OK
 
     def _log_in(self, argv: list[bytes]) -> Reply:
@@ -247,21 +271,26 @@ class Conversation:
                 self._disconnect()
             raise
 
-    def _connect(self) -> tuple[str, SyncConnection]:
-        """Connect to the leader, or to the first member that answers."""
+    def _connect(self, shard: Destination | None = None) -> tuple[str, SyncConnection]:
+        """Connect to the leader, or to the first member that answers; with `shard`, to one of its nodes."""
         deadline = self._deadline()
         while True:
             errors: list[BaseException] = []
-            for address in self.members():
+            for address in self.members() if shard is None else shard.addresses:
                 try:
                     connection = SyncConnection(address, self._seconds, self._contact.credentials)
-                    if self.database:
+                    if self.database and shard is None:
                         connection.ask(["SELECT", self.database], deadline)
                     return format_address(*address), connection
                 except (NoServer, OutcomeUnknown) as error:
                     errors.append(error)
             if time.monotonic() >= deadline:
-                raise self._contact.no_server(errors)
+                servers = (
+                    self._contact.servers
+                    if shard is None
+                    else ",".join(format_address(*one) for one in shard.addresses)
+                )
+                raise replace(self._contact, servers=servers).no_server(errors)
             time.sleep(_RETRY_SECONDS)
 
     def _disconnect(self) -> None:

@@ -37,7 +37,7 @@ SECRETS: Final = frozenset(("AUTH", "HELLO", "ACL", "MIGRATE"))
 """Commands that are left out of the history, because they may contain a password."""
 UNBALANCED: Final = "a quote is not closed, or something follows a closing quote"
 AT_HOME: Final = (
-    "note: commands in database 0 go to the shard home; choose another shard by its database (--db)"
+    "note: commands for keys of database 0 go to the shard home; choose another database with --db"
 )
 KEYS_SHOWN: Final = 50
 """Maximum number of keys that completion offers."""
@@ -47,13 +47,15 @@ REFRESH_SECONDS: Final = 1.0
 """Interval at which the toolbar rereads the values of the keys under WATCH."""
 
 
-def shell(contact: Contact, seconds: float, database: int | None, command: list[str]) -> bool:
+def shell(
+    contact: Contact, seconds: float, database: int | None, command: list[str], shard: str | None = None
+) -> bool:
     """Run `command`, or else the commands from standard input or the prompt.
 
     Returns False if a command failed, except at the interactive prompt.
     """
-    number = find_target(contact.servers).database if database is None else database
-    with closing(Conversation(contact, seconds, number)) as conversation:
+    number = (find_target(contact.servers).database or None) if database is None else database
+    with closing(Conversation(contact, seconds, number, shard)) as conversation:
         if command:
             answers = [_run_plainly(conversation, [os.fsencode(word) for word in command])]
         elif sys.stdin.isatty():

@@ -38,6 +38,7 @@ from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.failover.state_commands import StateCommands, logs_in
 from balsadb.client.failover.transaction import OK
 from balsadb.client.failover.transaction_commands import TransactionCommands
+from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import CONNECTION_STATE, Kind, unchecked
 from balsadb.client.protocol.error_classes import is_wrong_password
 from balsadb.errors import AuthenticationError
@@ -369,7 +370,9 @@ class FailoverConnection:
         elif self.state.only_listens or name in (b"EXEC", b"DISCARD", b"MULTI"):
             self._pipeline.run(argv, ASK)  # it fails
         elif name == b"CLIENT" and len(argv) > 1 and name_of(argv[1]) in ON_OTHERS:
-            self.replies.expect(self._sender.submit(unchecked(Kind.PLAIN, argv)))
+            command = unchecked(Kind.PLAIN, argv)
+            command.pin = pin_for(argv)
+            self.replies.expect(self._sender.submit(command))
         elif name in CONNECTION_STATE:
             if logs_in(name, argv):
                 self._transactions.forget_user()

@@ -11,11 +11,14 @@ from balsadb.client.failover.role import TELL_ROLE, reply_as_primary
 from balsadb.client.failover.routes import ASK, QUICK_ASK, QUICK_READ, QUICK_WRITE, READ, WRITE, is_write_near
 from balsadb.client.failover.sender import Sender
 from balsadb.client.failover.state import ConnectionState
+from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
 from balsadb.kv.protocol.command_slots import NO_SLOT
 
 _READ: Final = Kind.READ
 _ONCE: Final = Kind.ONCE
+_CONFIG_OR_SCRIPT: Final = 6
+"""The length of the only names of administrative commands that come here."""
 
 
 class Pipeline:
@@ -48,6 +51,8 @@ class Pipeline:
                 return True
         elif route == QUICK_READ and self.queued and not (replies.reads or self.state.listens):
             once = is_write_near(self.queued)
+        elif route in (READ, WRITE) and len(argv[0]) == _CONFIG_OR_SCRIPT:
+            command.pin = pin_for(argv)
         call = self.sender.submit(self.cached(command) if self._caching else command, once)
         if route in (READ, ASK) and self.sender.remote is not None and command.name in TELL_ROLE:
             replies.expect(call, route == READ, reply_as_primary)

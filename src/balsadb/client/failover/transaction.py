@@ -12,6 +12,7 @@ from typing import Final
 from balsadb.client.core.call import Call
 from balsadb.client.failover import routes
 from balsadb.client.failover.replies import has_failed, last_reply, leading_replies
+from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import (
     MULTI,
     NOTHING,
@@ -45,6 +46,8 @@ class Transaction:
     def __init__(self, shows: bool, caching: bytes) -> None:
         """`shows` is False if the reply to MULTI is suppressed. `caching` is an encoded CLIENT CACHING."""
         self.commands: list[list[bytes]] = []
+        self.administrative: list[list[bytes]] = []
+        """Those of them whose shard the core must check."""
         self.select: list[bytes] | None = None
         """The last SELECT, which stays in effect after EXEC."""
         self.is_begun = False
@@ -85,10 +88,13 @@ class Transaction:
             self._writes = True
         if name == b"SELECT":
             self.select = argv
+        elif route in (routes.READ, routes.WRITE, routes.OTHER) and pin_for(argv) is not None:
+            self.administrative.append(argv)
 
     def fail(self) -> None:
         """Make EXEC fail, and free the commands, which must all be answered."""
         self.commands, self._bytes, self._has_failed = [], 0, True
+        self.administrative = []
 
     def dry_run(self, watched: dict[bytes, bytes]) -> Command:
         """Return a command that gets the replies which the client expects, and runs nothing."""

@@ -18,6 +18,7 @@ from balsadb.client.failover.routes import (
 )
 from balsadb.client.failover.state_commands import StateCommands
 from balsadb.client.failover.transaction import TOO_LARGE, Transaction, is_discard
+from balsadb.client.protocol.administration import ShardPin
 from balsadb.client.protocol.encoding import Kind, unchecked
 from balsadb.client.protocol.error_classes import is_aborted_exec, is_of_replaced_history
 
@@ -117,6 +118,8 @@ class TransactionCommands:
         command = transaction.whole(argv, self._state.watched)
         if self._state.watched:
             command.pin = self._state.pin_of_watches()
+        if transaction.administrative:
+            command.pin = ShardPin(transaction.administrative, command.pin)
         if self._sender.remote is not None:
             self._sender.remote.signs.note_transaction(transaction.commands)
         call = self._sender.submit(command)

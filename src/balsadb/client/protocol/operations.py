@@ -11,6 +11,7 @@ from datetime import timedelta
 from math import ceil, inf
 from typing import Any, Generic, TypeVar, cast
 
+from balsadb.client.protocol.administration import CHANGES, pin_for
 from balsadb.client.protocol.encoding import (
     READS,
     TIMEOUT_AFTER_BLOCK,
@@ -222,7 +223,10 @@ def _read_scan(reply: Any) -> tuple[int, Iterable[Any]]:
 
 def execute(*words: object) -> Operation[Any]:
     """Build the operation for any command that does not change connection state."""
-    return _operation(classify(words), list(words), to_python)
+    operation = _operation(classify(words), list(words), to_python)
+    if to_bytes(words[0]).upper() in CHANGES:
+        operation.command.pin = pin_for([to_bytes(word) for word in words])
+    return operation
 
 
 def ask(read: Callable[[Any], T], name: bytes, *words: object) -> Operation[T]:

@@ -104,8 +104,10 @@ class Spread(NamedTuple):
 class ClusterMap:
     """Which shard has which database or slot, where its members are, and which servers are silent."""
 
-    def __init__(self, log: Callable[[str], object] = lambda message: None) -> None:
-        """`log` reports a change of the cluster."""
+    def __init__(
+        self, log: Callable[[str], object] = lambda message: None, warn: Callable[[str], object] | None = None
+    ) -> None:
+        """`log` reports a change of the cluster, and without `warn` also a reply of an unexpected shard."""
         self.version = 0
         """Changes with all news of members or owners, so that clients look up their server again."""
         self.root = Shard()
@@ -117,6 +119,7 @@ class ClusterMap:
         self.silent: dict[Address, float] = {}
         """When each server was last found silent. Replaced, never modified."""
         self._log = log
+        self._warn: Callable[[str], object] | None = warn or log
         self._versions = count(1)
         self._shards: dict[bytes, Shard] = {}
         self._owners: dict[tuple[int, int], tuple[int, Shard]] = {}
@@ -141,6 +144,13 @@ class ClusterMap:
     def find(self, key: bytes) -> Shard:
         """Return the shard with a key."""
         return self._shards.get(key) or self._shards.setdefault(key, Shard())
+
+    def warn_once(self, message: str) -> None:
+        """Report the first reply that comes from another shard than the program may expect."""
+        warn = self._warn
+        self._warn = None
+        if warn is not None:
+            warn(message)
 
     def home_members(self) -> list[Address]:
         """Return the members of the first shard, at whose addresses a backup is restored."""

@@ -39,7 +39,7 @@ class Cursor:
         self.has_contact = False
         """True once a server has replied, or has named this shard."""
         self._context = context
-        self._configured = configured
+        self.configured = configured
         self._suits_any_shard = False
         self._enter(cluster.root, configured)
 
@@ -84,7 +84,7 @@ class Cursor:
         if wanted is self.shard:
             return False
         if wanted is cluster.root or not (wanted.members and self._context.options.discover):
-            self._enter(wanted, self._configured)
+            self._enter(wanted, self.configured)
         else:
             self._enter(wanted, wanted.members)
         self.has_contact = True  # the nodes of a new shard restart, and refuse connections meanwhile
@@ -232,7 +232,7 @@ class Cursor:
 
     def _choose_guide(self) -> None:
         """Ask a server of another shard next, which may know of new addresses, or of a restore."""
-        configured = [] if self.shard is self.cluster.root else self._configured
+        configured = [] if self.shard is self.cluster.root else self.configured
         home = self.cluster.home_members() if self._context.options.discover else []
         guides = [one for one in dict.fromkeys([*configured, *home]) if one not in self.servers]
         if guides:

@@ -20,6 +20,8 @@ from balsadb.client.core.connection.events import Refusal
 from balsadb.client.core.context import Context
 from balsadb.client.core.shard.call_queue import CallQueue
 from balsadb.client.core.shard.session_keeper import SessionKeeper
+from balsadb.client.core.shard.wrong_shard import check_shard
+from balsadb.client.protocol.administration import ShardPin
 from balsadb.client.protocol.encoding import Kind, command
 from balsadb.client.protocol.error_classes import ErrorClass, without_denial
 from balsadb.client.protocol.history import REPLACED, History
@@ -58,6 +60,10 @@ class RetryRule:
     def may_send(self, call: Call, history: History | None) -> bool:
         """Tell whether a call may go to a server of `history` now. If not, fail it."""
         pin = call.command.pin
+        refusal = ""
+        if isinstance(pin, ShardPin):
+            refusal = check_shard(pin.commands, self._cursor)
+            pin = pin.inner
         if pin is not None and not pin.is_broken:
             pin.follow(history, self._cursor.cluster.version)
         if call.send_by < self._context.now:
@@ -65,6 +71,9 @@ class RetryRule:
         elif pin is not None and pin.is_broken:
             call.refusal = REPLACED.encode()
             self._reject(call, CommandError(REPLACED))
+        elif refusal:
+            call.refusal = refusal.encode()
+            self._reject(call, CommandError(refusal))
         self._context.has_news |= call.done
         return not call.done
 

@@ -91,6 +91,12 @@ def _tallied(view: NodeView, *names: str) -> Fields:
     return [(name, tallies[name]) for name in names]
 
 
+def _shard(view: NodeView, field: str) -> Fields:
+    """Name the shard that the figures are of, which a client that follows its database does not know."""
+    shards = view.shards.ownership.map
+    return [(field, shards.itself.name)] if len(shards.shards) > 1 else []
+
+
 def _server(status: NodeStatus, view: NodeView, as_sentinel: bool = False) -> Fields:
     uptime_s = status.uptime_ms // 1000
     return [
@@ -106,6 +112,7 @@ def _server(status: NodeStatus, view: NodeView, as_sentinel: bool = False) -> Fi
         ("uptime_in_seconds", uptime_s),
         ("uptime_in_days", uptime_s // 86_400),
         ("io_threads_active", 0),
+        *_shard(view, "shard"),
     ]
 
 
@@ -141,6 +148,7 @@ def _memory(status: NodeStatus, view: NodeView) -> Fields:
         ("active_defrag_running", 0),
         *memory_fields(view),
         *_memory_limits(status, view),
+        *_shard(view, "maxmemory_shard"),
         ("number_of_cached_scripts", scripts),
         ("number_of_functions", functions),
         ("number_of_libraries", libraries),

@@ -33,6 +33,8 @@ export function pointer(databases, view) {
   drawers.get(span)();
   return span;
 }
+/** Return the name of this node's shard, if there are several. */
+export const ownShard = () => otherShards().length ? latest.shard : "";
 /** Return what to show for an error of a command in `database`. */
 export const explain = (error, database, view) => isElsewhere(error) && error.message.includes(` database ${database} `) ? pointer([database], view) : error.message;
 

@@ -2,12 +2,14 @@
 
 import {byId, make} from "./dom.js";
 import {Refused, Status, TooLong, binary, isElsewhere, roughly, run, settings, shown} from "./redis.js";
-import {explain} from "./shards.js";
+import {explain, ownShard} from "./shards.js";
 import {split} from "./words.js";
 
 const LINES_MAX = 200, OFFERED_MAX = 12, ELEMENTS_MAX = 500, HISTORY_MAX = 200;
 /** Commands that need a persistent connection; the dashboard opens a new connection for each line. */
 const LASTING = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR", "WATCH", "CLIENT TRACKING"];
+/** Commands that concern only the shard of this node. */
+const ADMINISTRATIVE = /^(CONFIG|INFO|LATENCY|RAFT|SLOWLOG|CLIENT (KILL|LIST|PAUSE|UNPAUSE)|SCRIPT (FLUSH|KILL))( |$)/i;
 
 let commands = null, history = [], position = 0, queued = null, asked = 0;
 
@@ -97,7 +99,15 @@ async function answer(words) {
   const refusal = replies.find(isElsewhere);
   if (refusal) return [explain(refusal, settings.database, `#commands/${settings.database}`), "bad"];
   const text = name === "INFO" && typeof reply === "string" || full === "CLIENT LIST" ? roughly(reply) : printed(reply);
-  return [text, reply instanceof Refused ? "bad" : ""];
+  return reply instanceof Refused ? [text, "bad"] : [text + shardNote(batch)];
+}
+
+/** Return a line that names the shard of administrative commands, if the cluster has several. */
+function shardNote(batch) {
+  const lines = batch.map((words) => words.join(" ")).filter((line) => ADMINISTRATIVE.test(line));
+  const shard = lines.length && ownShard();
+  const advice = lines.some((line) => /maxmemory/i.test(line)) ? "; balsadb shard limit sets and shows a database's limit over all its shards" : "";
+  return shard ? `\n(only the shard ${shard}${advice})` : "";
 }
 
 // ------------------------------------------------------------------------------------------ completion
