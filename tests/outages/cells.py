@@ -23,17 +23,14 @@ class Limit(NamedTuple):
 
 DOWN = ("majority", "frozen", "killed", "restore")
 PAST_TIMEOUTS = ("long", "session")
-RESENDERS = ("proxy-celery", "proxy-celery-busy")
+RESENDERS = ("proxy-celery",)
 
 LIMITS = (
     Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, DOWN, PAST_TIMEOUTS, ("during",)),
     # A frozen node accepts a write on an open connection, and runs it later.
     Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, ("frozen",), PAST_TIMEOUTS),
-    # A process of Celery's pool connects as a producer does. With --for-workers no limit applies.
-    Limit("B", (Fault.LOST,), ("proxy-celery-busy",), DOWN, PAST_TIMEOUTS),
-    Limit("B", (Fault.LOST,), ("proxy-celery-busy",), ("full",)),
-    # A restore ends a job in hand with an error, so the jobs that depend on it are not queued.
-    Limit("B", (Fault.LOST,), ("proxy-rq-busy",), ("restore",), beginnings=("during",)),
+    # Until its first message, a thread's connection looks like a producer's.
+    Limit("B", (Fault.LOST,), ("proxy-celery-threads",), DOWN, PAST_TIMEOUTS),
 )
 
 

@@ -94,8 +94,8 @@ def celery_chain(target: Target, results: bool = False, **settings: object) -> I
         yield send
 
 
-def celery_workers(target: Target, results: bool = False) -> list[list[str]]:
-    return [["outages.celery_app", json.dumps(_celery_settings(target, results))]]
+def celery_workers(target: Target, results: bool = False, **settings: object) -> list[list[str]]:
+    return [["outages.celery_app", json.dumps(_celery_settings(target, results) | settings)]]
 
 
 @contextmanager

@@ -67,6 +67,8 @@ PROXY_CELERY = Route(6, True, celery_workers)
 PROXY_RQ = Route(7, True, rq_workers)
 PROXY_BUSY_RQ = Route(8, True, busy_rq_workers)
 WORKER_PROXY_CELERY = Route(9, True, celery_workers, has_worker_proxy=True)
+# The proxy knows threads only by their commands, as it does the processes of another container.
+PROXY_THREADS = Route(10, True, partial(celery_workers, worker_pool="threads"))
 
 NO_RETRY = Retry(NoBackoff(), 0)
 Chain = partial(Row, steps=STEPS)
@@ -101,6 +103,7 @@ ROWS = MAIN_ROWS | {
     "proxy-celery-flag": Held(
         "proxy: Celery, busy worker, `--for-workers`", WORKER_PROXY_CELERY, celery_chain, 30
     ),
+    "proxy-celery-threads": Held("proxy: Celery, busy worker, threads", PROXY_THREADS, celery_chain, 30),
     "proxy-rq-busy": Held("proxy: RQ, busy worker", PROXY_BUSY_RQ, rq_jobs, 5),
     "proxy-node-redis": Row("proxy: node-redis", PROXY, partial(node_client, library="redis"), 30),
     "proxy-redis-once": Row("proxy: redis-py, no resend", PROXY, partial(redis_py, retry=NO_RETRY), 5),

@@ -14,7 +14,7 @@ TIMEOUT = 30.0
 
 
 class Node(Database):
-    """A list is a string with its only element. Every write but BLPOP and DEL can be refused."""
+    """A list or set is a string with its only element. Every write but BLPOP and DEL can be refused."""
 
     def __init__(self):
         super().__init__()
@@ -35,6 +35,8 @@ class Node(Database):
     def _plain(self, argv):
         if argv[0] == b"LPUSH":
             return super()._plain([b"APPEND", *argv[1:]])
+        if argv[0] == b"SISMEMBER":
+            return b":%d\r\n" % (self.data.get(argv[1]) == argv[2])
         if argv[0] == b"BLPOP":
             self.is_down = self.fails_after_pop
             return array(map(bulk, (argv[1], self.data.pop(argv[1])))) if argv[1] in self.data else b"*-1\r\n"

@@ -1,8 +1,11 @@
 """Workers wait for the end of an outage, and other clients get their error."""
 
+import json
+
 import pytest
 
 from balsadb.kv.protocol.errors import DISKS_FULL, OUT_OF_MEMORY
+from balsadb.resp.decode import encode_command
 from proxy.model_proxy import TIMEOUT, ModelProxy
 
 FULL = b"-%b\r\n" % DISKS_FULL.text
@@ -136,6 +139,143 @@ def test_an_idle_worker_is_known_by_its_long_wait(proxy, seconds, expected):
     program = proxy.connect()
     assert program.ask(f"BLPOP jobs {seconds}") == b"*-1\r\n"
     assert waits(proxy, program) == expected
+
+
+class Process:
+    def __init__(self, is_fork=False):
+        self.is_fork = is_fork
+        self.is_worker = False
+        self.searches = 0
+
+    def note_worker(self):
+        self.is_worker = True
+
+    def is_fork_of_worker(self):
+        self.searches += 1
+        return self.is_fork
+
+
+def connect_from(proxy, process):
+    program = proxy.connect()
+    program.client.set_process(process)
+    return program
+
+
+def task(id, parent=None):
+    return json.dumps({"body": MESSAGE, "headers": {"task": "add", "id": id, "parent_id": parent}})
+
+
+def take(proxy, message):
+    """Do as kombu does, and return its process."""
+    pop(proxy, message, timeout=1)
+    process = Process()
+    record = [[b"MULTI"], [b"HSET", b"unacked", b"tag", f"[{message}]".encode()], [b"EXEC"]]
+    connect_from(proxy, process).client.feed(b"".join(map(encode_command, record)))
+    proxy.run(0.5)
+    return process
+
+
+def test_only_a_process_that_takes_celery_tasks_has_a_pool(proxy):
+    assert take(proxy, task(ID)).is_worker
+    assert not take(proxy, MESSAGE).is_worker
+
+
+@pytest.mark.parametrize(("parent", "expected"), [(ID, True), ("eager", False), (None, False)])
+def test_the_successor_of_a_taken_task_waits(proxy, parent, expected):
+    take(proxy, task(ID))
+    proxy.node.refusal = FULL
+    successor = task("next", parent).encode()
+    sender = proxy.connect()
+    sender.client.feed(encode_command([b"LPUSH", b"jobs", successor]))
+    assert sender.read() == (b"" if expected else FULL)
+    proxy.node.refusal = b""
+    proxy.run(5)
+    assert proxy.node.data.get(b"jobs") == (successor if expected else None)
+
+
+@pytest.mark.parametrize(
+    ("id", "state", "expected"), [(ID, "SUCCESS", True), (ID, "SENT", False), ("eager", "SUCCESS", False)]
+)
+def test_the_result_of_a_taken_task_waits(proxy, id, state, expected):
+    take(proxy, task(ID))
+    proxy.node.refusal = FULL
+    store = [b"SET", f"celery-task-meta-{id}".encode(), json.dumps({"status": state}).encode()]
+    sender = proxy.connect()
+    sender.client.feed(b"".join(map(encode_command, [[b"MULTI"], store, [b"EXEC"]])))
+    assert (not sender.read()) == expected
+
+
+@pytest.mark.parametrize(
+    ("commands", "reply"),
+    [
+        (["SADD _kombu.binding.q old"], b":0\r\n"),
+        (["SADD _kombu.binding.q new"], FULL),
+        (["MULTI", "SADD _kombu.binding.q old", "EXEC"], b"+OK\r\n+QUEUED\r\n*1\r\n:0\r\n"),
+        (["MULTI", "SADD _kombu.binding.q old", "SADD _kombu.binding.r old", "EXEC"], FULL),
+        (["MULTI", "SADD _kombu.binding.q old", "SET a 1", "EXEC"], FULL),
+    ],
+)
+def test_an_existing_queue_can_be_declared_on_full_disks(proxy, commands, reply):
+    take(proxy, task(ID))
+    proxy.node.data[b"_kombu.binding.q"] = b"old"
+    proxy.node.refusal = FULL
+    assert proxy.connect().ask(*commands).endswith(reply)
+
+
+@pytest.mark.parametrize("is_fork", [False, True])
+@pytest.mark.parametrize(
+    ("is_down", "command", "reply"),
+    [
+        (True, "SELECT 1", b"+OK\r\n"),
+        (True, "GET n", b"$-1\r\n"),
+        (True, "INCRBY n 1", b":1\r\n"),
+        (False, "INCRBY n 1", b":1\r\n"),
+    ],
+)
+def test_a_workers_fork_waits_from_its_first_command(proxy, is_fork, is_down, command, reply):
+    proxy.node.is_down = is_down
+    proxy.node.refusal = FULL
+    program = connect_from(proxy, Process(is_fork))
+    assert program.ask(command, seconds=TIMEOUT + 1)[:1] == (b"" if is_fork else b"-")
+    assert not program.read(2 * TIMEOUT)
+    proxy.node.is_down = False
+    proxy.node.refusal = b""
+    assert program.read(5) == (reply if is_fork else b"")
+
+
+def test_a_forks_write_that_may_have_run_is_not_repeated(proxy):
+    program = connect_from(proxy, Process(is_fork=True))
+    proxy.node.refusal = b"-UNKNOWN the leader has changed\r\n"
+    assert program.ask("INCRBY n 1", seconds=TIMEOUT + 1).startswith(b"-UNKNOWN")
+
+
+@pytest.mark.parametrize(("key", "searches"), [("a", 0), ("celery-task-meta-1", 1)])
+def test_without_an_outage_only_celerys_writes_cause_a_search(proxy, key, searches):
+    take(proxy, task(ID))
+    process = Process()
+    connect_from(proxy, process).ask("GET a", "MULTI", f"SET {key} 1", "EXEC")
+    assert process.searches == searches
+
+
+@pytest.mark.parametrize(
+    ("commands", "is_repeated"),
+    [
+        (["HSET rq:job:1 last_heartbeat now"], True),
+        (["MULTI", "HSET rq:worker:1 state busy", "LREM rq:taken 1 1", "EXEC"], True),
+        (["HSET device last_heartbeat now"], False),
+        (["MULTI", "HSET rq:job:2 status scheduled", "ZADD rq:scheduled:q 1 2", "EXEC"], False),
+        (["MULTI", "HSET rq:worker:1 state busy", "LPUSH rq:queue:q 2", "EXEC"], False),
+        (["MULTI", "HSET rq:worker:1 state busy", "DEL rq:job:1 own", "EXEC"], False),
+    ],
+)
+def test_only_rqs_idempotent_records_are_repeated_after_their_session(proxy, commands, is_repeated):
+    worker = pop(proxy)
+    worker.ask("SET a 1")
+    proxy.node.refusal = b"-UNKNOWN the leader has changed\r\n"
+    assert not worker.ask(*commands)
+    proxy.node.refusal = b""
+    proxy.node.sessions.clear()
+    assert worker.read().splitlines()[-1].startswith(b"+OK" if is_repeated else b"-UNKNOWN")
 
 
 def test_a_proxy_for_workers_needs_no_sign():

@@ -3,8 +3,9 @@
     upstreams.py    the connections to the cluster, each a `Router`: shared, or dedicated to one client
     client.py       one client: parses its input, and runs it on a `client.failover` connection
     server.py       the listener, client sockets and memory limits
+    forks.py        finds the clients that a Celery worker has forked
     http.py         health and metrics
     process.py      the event loop and signals
 
-Only the last three do I/O. Sessions, retries and moves are decided by `client/core/`, as for the Clerk.
+Only the last four do I/O. Sessions, retries and moves are decided by `client/core/`, as for the Clerk.
 """

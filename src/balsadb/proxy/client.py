@@ -8,6 +8,7 @@ from typing import Final, Protocol
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.routes import NEAR_COMMANDS
 from balsadb.client.failover.state import ConnectionState
+from balsadb.client.failover.workers import Process
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.resp.parser import CommandParser
 
@@ -70,6 +71,11 @@ class ProxyClient:
         """Approximate memory of the client's commands, from the unfinished one to those in flight."""
         waiting = self.input_bytes + (self._parsed_bytes if self.connection.queued else 0)
         return self._parser.memory_bytes + waiting + self.connection.memory_bytes
+
+    def set_process(self, process: Process) -> None:
+        """Say how to ask the system about the client."""
+        if self.connection.remote is not None:
+            self.connection.remote.signs.set_process(process)
 
     def feed(self, data: bytes) -> None:
         """Take input from the client."""

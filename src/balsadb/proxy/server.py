@@ -9,6 +9,7 @@ import os
 import random
 import resource
 import socket
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -22,6 +23,7 @@ from balsadb.client.core.router import Router
 from balsadb.client.transport.aio_sockets import AsyncSockets
 from balsadb.errors import ClientError, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
+from balsadb.proxy.forks import ClientProcess, Forks
 from balsadb.proxy.probe import PROBE_SECONDS, probe
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.server import sockets
@@ -94,6 +96,7 @@ class Proxy:
             ),
         )
         self.clients = Clients(self.upstreams)
+        self.forks = Forks(time.monotonic)
         self.connections: dict[ClientSocket, None] = {}
         self.dropped = 0
         """Number of clients that were refused or closed because of a limit."""
@@ -284,6 +287,7 @@ class ClientSocket(asyncio.Protocol):
         self._read_at = proxy.loop.time()
         if len(proxy.connections) < proxy.clients_max:
             proxy.connections[self] = None
+            self.client.set_process(ClientProcess(proxy.forks, transport))
         else:
             proxy.dropped += 1
             self.write(b"-ERR max number of clients reached\r\n")

@@ -9,6 +9,8 @@ from __future__ import annotations
 import inspect
 from typing import Final
 
+from balsadb.client.failover.job_formats import RQ_IDEMPOTENT
+
 _WORKERS: Final = ["rq", "worker"], ["rq", "scheduler"]
 _LIBRARIES: Final = [
     "balsadb",
@@ -22,10 +24,6 @@ _LIBRARIES: Final = [
     "wrapt",
 ]
 """What may lie between a worker and its connection. Monitoring libraries wrap the methods of redis-py."""
-_REPEATABLE: Final = frozenset(
-    b"MULTI EXEC DEL EXPIRE PERSIST HDEL HMSET HSET SADD SREM ZADD ZREM LREM".split()
-)
-"""RQ stores states and heartbeats with these, which leave the same data if they run again."""
 
 
 def is_calling() -> bool:
@@ -43,4 +41,4 @@ def is_calling() -> bool:
 
 def may_repeat(commands: list[list[bytes]]) -> bool:
     """Tell whether commands are a worker's own, and idempotent."""
-    return all(argv[0].upper() in _REPEATABLE for argv in commands) and is_calling()
+    return all(argv[0].upper() in RQ_IDEMPOTENT for argv in commands) and is_calling()

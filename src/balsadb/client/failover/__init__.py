@@ -12,7 +12,9 @@ transaction.py           the commands between MULTI and EXEC, which are sent as 
 replies.py               the replies, in the order of their commands
 outages.py               a client of the proxy that gives up, leaves or reconnects
 workers.py               which clients of the proxy are job workers
-full_disks.py            repeats a worker's write until the disks have room
+job_formats.py           what the commands of Celery and RQ tell about their sender
+held_call.py             repeats a worker's call, for example until the disks have room
+declarations.py          lets Celery declare an existing queue on full disks
 resends.py               the writes that clients have abandoned
 pushes.py                which replies answer no command
 """

@@ -2,7 +2,8 @@
 
 Reads and writes are pipelined. A command that blocks or changes the connection's state runs alone, so that
 the state to restore after a move is always known. Apart from sessions and CLERK, which need no permission, a
-node gets only commands that the client has sent, and the push that returns an undelivered job.
+node gets only commands that the client has sent, the push that returns an undelivered job, and the read that
+checks the declaration of a queue.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from typing import Any, Final
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.failover.blocking import BlockingCommands
-from balsadb.client.failover.full_disks import HeldWrite
+from balsadb.client.failover.declarations import check_declaration
+from balsadb.client.failover.held_call import HeldCall
 from balsadb.client.failover.outages import RemoteClient
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
@@ -86,7 +88,7 @@ class FailoverConnection:
         self._state_commands = StateCommands(self._pipeline, self._follow_client)
         self._blocking = BlockingCommands(self._pipeline)
         self._transactions = TransactionCommands(self._pipeline, self._state_commands)
-        self._held_write = HeldWrite(
+        self._held_call = HeldCall(
             self._pipeline, is_worker if self.remote is None else self.remote.is_worker
         )
         self._by_id = by_id
@@ -106,7 +108,7 @@ class FailoverConnection:
     @property
     def repeat_at(self) -> float:
         """When `advance` is due although the core has no event; infinity for never."""
-        return self._held_write.repeat_at if self.replies.due else inf
+        return self._held_call.repeat_at if self.replies.due else inf
 
     @property
     def is_idle(self) -> bool:
@@ -127,6 +129,8 @@ class FailoverConnection:
     def enqueue(self, commands: list[list[bytes]]) -> None:
         """Take further commands, unless the connection has ended."""
         if not self._pipeline.has_ended:
+            if self.remote is not None and self.remote.signs.tasks and self.is_idle:
+                self.remote.signs.note_commands(commands)
             self.queued.extend(commands)
 
     def take_ready(self) -> list[bytes]:
@@ -162,7 +166,7 @@ class FailoverConnection:
                     self._note_finished(calls, has_more)
                 elif replies.is_shared and isinstance(call.error, AuthenticationError):
                     self.stop_sharing()  # that connection's login is stale, which this client's may not be
-                elif call.error is None or not self._held_write.holds(call, now):
+                elif call.error is None or not self._held_call.holds(call, now):
                     self._finish(has_more)
                 elif due[0].call is call:
                     return  # its next attempt is not due yet
@@ -182,7 +186,7 @@ class FailoverConnection:
 
     def end(self, now: float) -> None:
         """Note the end of the client's input. As at a node, its commands still run, but none blocks."""
-        self._held_write.give_up()
+        self._held_call.give_up()
         if self.remote is not None and self.remote.leave(now):
             self.drop_queued()
         # The client may be gone, so a late pop would lose its element. A node tries for about as long.
@@ -190,7 +194,7 @@ class FailoverConnection:
 
     def stop(self) -> None:
         """Like `end`, for a client that still reads. A command that would block ends it without a reply."""
-        self._held_write.give_up()
+        self._held_call.give_up()
         self._blocking.end_waits(inf)
 
     def drop_queued(self) -> None:
@@ -308,7 +312,8 @@ class FailoverConnection:
         else:
             if was_alone:
                 self._sender.pin(False)
-            ready += pending.reply() if pending.then is None else pending.then(pending)
+            output = pending.reply() if pending.then is None else pending.then(pending)
+            ready += output if call.error is None else check_declaration(self._pipeline, pending, output)
             if isinstance(call.error, AuthenticationError):
                 self._not_logged_in(call)
         if call.is_open and call.session is not None and self.state.caches:

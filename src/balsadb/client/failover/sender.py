@@ -98,7 +98,7 @@ class Sender:
             self.end_session()
 
     def repeat(self, command: Command) -> Call:
-        """Send a write again that had no effect."""
+        """Send a command again, as a new call."""
         if command.older is not None and self.core.status.user is None:
             self.disconnect("an EXEC has used up its watches")  # an older node gets no revisions with it
         return self.submit(command)

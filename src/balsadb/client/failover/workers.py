@@ -6,11 +6,13 @@ command waits in an outage.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from itertools import islice
 from math import inf
-from typing import Final, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from balsadb.client.core.call import Call
+from balsadb.client.failover.job_formats import names_result, reporting_task, sending_task, stored_task
 from balsadb.client.failover.routes import name_of
 from balsadb.client.failover.state import ConnectionState, Login
 
@@ -24,9 +26,23 @@ PATIENCE_SECONDS: Final = 3600.0
 """The longest wait of a client that is taken for a worker."""
 SEARCHED_JOBS: Final = 16
 """A transaction is compared with this many of the latest jobs."""
+TASKS_MAX: Final = 16_384
+"""How many of the latest Celery tasks are remembered."""
 
 _Place: TypeAlias = tuple[Login, int]
 """A login and a database."""
+
+
+class Process(Protocol):
+    """The process of a client."""
+
+    def note_worker(self) -> None:
+        """Record that it takes Celery's tasks."""
+        ...
+
+    def is_fork_of_worker(self) -> bool:
+        """Tell whether such a process has forked it. This may take milliseconds."""
+        ...
 
 
 class Workers:
@@ -36,6 +52,8 @@ class Workers:
         self.are_all = are_all
         """True if every client is taken for a worker."""
         self.pops = 0
+        self.tasks: OrderedDict[int, None] = OrderedDict()
+        """The hashes of the ids of the Celery tasks that workers have taken."""
         self._jobs: dict[WorkerSigns, tuple[_Place, bytes, int]] = {}
         """The tail and number of the job that each connection has popped, until it blocks again."""
         self._names: dict[bytes, WorkerSigns] = {}
@@ -44,6 +62,12 @@ class Workers:
         """Record a popped job."""
         self.pops += 1
         self._jobs[holder] = place, tail, self.pops
+
+    def add_task(self, task: bytes) -> None:
+        """Record the id of a Celery task that a worker has taken."""
+        self.tasks[hash(task)] = None
+        if len(self.tasks) > TASKS_MAX:
+            self.tasks.popitem(last=False)
 
     def drop_job(self, holder: WorkerSigns) -> None:
         """Forget a connection's job."""
@@ -87,11 +111,39 @@ class WorkerSigns:
     def __init__(self, workers: Workers, state: ConnectionState) -> None:
         self.patience = inf if workers.are_all else 0.0
         """How long its commands wait in an outage; 0 unless it is a worker's."""
+        self.tasks = workers.tasks
+        self._process: Process | None = None
         self._workers = workers
         self._state = state
         self._name = b""
         self._forked_after = workers.pops
         """The number of the last job before the connection was made; 0 after its first transaction."""
+
+    def set_process(self, process: Process) -> None:
+        """Say how to ask the system about the client."""
+        self._process = process
+
+    def recognize_fork(self) -> bool:
+        """Tell whether a client that was not known as a worker turns out to be a process of Celery's pool."""
+        if self.patience or self._process is None or not self._process.is_fork_of_worker():
+            return False
+        self._wait_for(PATIENCE_SECONDS)
+        return True
+
+    def note_commands(self, commands: list[list[bytes]]) -> None:
+        """Record the start of a pipeline. Celery sends a task alone, or right after MULTI."""
+        if self.patience:
+            return
+        for argv in commands[:2]:
+            if task := sending_task(argv):
+                self._note_write_of(task)
+
+    def _note_write_of(self, task: bytes) -> None:
+        """Recognize a task before its write is sent, since a timeout may leave the outcome unknown."""
+        if hash(task) in self.tasks:
+            self._wait_for(PATIENCE_SECONDS)
+        else:
+            self.recognize_fork()
 
     def note_blocking(self) -> None:
         """Record that the client blocks, and so is done with its job."""
@@ -116,6 +168,15 @@ class WorkerSigns:
             if holder is not None and holder is not self:
                 self._wait_for(PATIENCE_SECONDS)
                 holder._wait_for(PATIENCE_SECONDS)
+                self._note_task(stored_task(commands[-1]))
+            elif commands and names_result(commands[0]):
+                self._note_write_of(reporting_task(commands[0]))
+
+    def _note_task(self, task: bytes) -> None:
+        if task and not self._workers.are_all:
+            self._workers.add_task(task)
+            if self._process is not None:
+                self._process.note_worker()
 
     def _wait_for(self, seconds: float) -> None:
         self.patience = max(self.patience, seconds)

@@ -1,4 +1,8 @@
-"""Holds a worker's write that full disks have refused, and repeats it until there is room."""
+"""Keeps an error from a worker, and repeats its call where that can't double anything.
+
+Those are a write that full disks have refused, a call that has timed out without an effect before its client
+was known as a worker, and a record of RQ whose outcome a restore has left unknown.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +11,10 @@ from math import inf
 from typing import Final
 
 from balsadb.client.core.call import Call
+from balsadb.client.failover.job_formats import is_rq_record
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.replies import has_met_full_disks
+from balsadb.errors import NotApplied, SessionExpired
 
 PAUSE_SECONDS_MIN: Final = 0.25
 PAUSE_SECONDS_MAX: Final = 4.0
@@ -16,8 +22,8 @@ BYTES_PER_SECOND: Final = 16 * 1024
 """A large write is repeated less often, since each attempt enters the log."""
 
 
-class HeldWrite:
-    """The write of one connection that waits for room. Its refused call stays in `Replies.due` meanwhile."""
+class HeldCall:
+    """One connection's call that is to be repeated. Its failed attempt stays in `Replies.due` meanwhile."""
 
     def __init__(self, pipeline: Pipeline, is_worker: Callable[[], bool] | None) -> None:
         self.repeat_at = inf
@@ -53,7 +59,8 @@ class HeldWrite:
         # A later command in flight may have run. And messages would pile up behind the held reply.
         if self._is_worker is None or len(pipeline.replies.due) > 1 or pipeline.state.listens:
             return False
-        if pipeline.has_ended or not has_met_full_disks(call):
+        is_held = call is self._attempt and self.repeat_at < inf
+        if pipeline.has_ended or not (is_held or self._is_repeatable(call)):
             return False
         if call is not self._attempt:
             if not self._is_worker():
@@ -64,3 +71,14 @@ class HeldWrite:
         if now >= self._deadline and pipeline.sender.remote is not None:
             self.give_up()  # the client may be one that handles the error, and goes on to free space
         return now < self._deadline
+
+    def _is_repeatable(self, call: Call) -> bool:
+        remote = self._pipeline.sender.remote
+        if remote is None:
+            return has_met_full_disks(call)
+        if has_met_full_disks(call):
+            return remote.is_worker() or remote.signs.recognize_fork()
+        if isinstance(call.error, SessionExpired):  # so the first attempt can't run after the second
+            return is_rq_record(call.command)
+        blocks = call.wait is not None or call.command.seconds > 0
+        return isinstance(call.error, NotApplied) and not blocks and remote.signs.recognize_fork()
