@@ -2,17 +2,18 @@
 
 import json
 import shutil
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import msgspec
 import pytest
 from fake_node import FakeNode, bulk
 from shard_kit import FAMILY, Group
-from state_kit import NodeDirectory, fingerprint, start
+from state_kit import NodeDirectory, command, fingerprint, start
 
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.kv.protocol.shard_map import decode_map
+from balsadb.kv.state.ownership import Ownership
 from balsadb.shards.reports import Report
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.io.files import OsFiles
@@ -80,8 +81,8 @@ def put(group: Group, node: NodeDirectory, name: str = "group-0") -> None:
     open_log(OsFiles(), wal, node.store_id, options, group.store.metadata, index)[0].close()
 
 
-def stopped(group: Group, id: int = 1) -> NodeDirectory:
-    node = NodeDirectory(group.path.with_name("node"), node=id)
+def stopped(group: Group, id: int = 1, name: str = "node") -> NodeDirectory:
+    node = NodeDirectory(group.path.parent / name, node=id)
     put(group, node)
     return node
 
@@ -198,6 +199,126 @@ def test_the_data_of_one_shard_is_restored_only_on_request_and_as_no_more_than_i
     assert run("inspect", new, "--keys") == (0, "")
     assert run("inspect", new, "--get", "k", "--db", 1) == (0, "of cache\n")
     assert start(new, 1, "1=a:1").shards == b""
+
+
+@pytest.fixture
+def restore(run, tmp_path, monkeypatch):
+    """Restore into `new`, with paths that are relative to the test's directory."""
+    monkeypatch.chdir(tmp_path)
+
+    def restore(*words):
+        shutil.rmtree("new", ignore_errors=True)
+        status, said = run("restore", *words, "--id", 1, "--cluster", "1=a:1", "--data-dir", "new")
+        assert (tmp_path / "new/META").exists() == (status == 0)
+        return status, said
+
+    return restore
+
+
+@pytest.fixture
+def cache(home):
+    """The services `db1` and `db2`, of which the first has the only node of the shard that is returned."""
+    child = home.split("cache", 1)
+    for id in 1, 2:
+        stopped(home, id, f"db{id}")
+    stopped(child, 4, "db1/shards/cache")
+    return child
+
+
+def values(run) -> list[str]:
+    return [run("inspect", "new", "--get", "k", "--db", number)[1].strip() for number in (0, 1)]
+
+
+def refusal(outcome: tuple[int, str]) -> str:
+    assert outcome[0] == 2, outcome
+    return outcome[1]
+
+
+def test_stopped_shards_become_one_cluster_with_the_tail_of_the_best_log(run, restore, home, cache, tmp_path):
+    index = home.machine.applied_index
+    overwritten = [command(index + at, 1, b"SET", b"k", b"never committed", node=2) for at in (1, 2)]
+    stopped(home, 2, "deposed").write(*overwritten)
+    stopped(home, 3, "db3").write(command(index + 1, 2, b"SET", b"k", b"in the tail", node=3))
+    before = [fingerprint(tmp_path / name) for name in ("db1", "db3")]
+    assert "every write" in restore("db1", "deposed", "db3", "--save", "one")[1]
+    assert values(run) == ["in the tail", "of cache"]
+    assert restore("db3", "db1/shards/cache", "db1", "--save", "two")[0] == 0
+    assert (tmp_path / "one").read_bytes() == (tmp_path / "two").read_bytes()
+    assert [fingerprint(tmp_path / name) for name in ("db1", "db3")] == before
+
+
+def test_the_directories_of_a_minority_need_force(run, restore, cache, tmp_path):
+    assert "without these directories: node 2 at b:2, node 3 at c:3" in refusal(restore("db1"))
+    shutil.copytree("db1", "copy")
+    assert "are both of node" in refusal(restore("db1", "copy"))
+    (tmp_path / "db2/META").write_bytes(b"damaged")
+    assert "db2 is not used" in refusal(restore("db1", "db2"))
+    assert "MAY BE LOST" in restore("db1", "--force")[1]
+    assert values(run) == ["of home", "of cache"]
+
+
+def test_a_missing_shard_needs_consent_at_each_step(run, restore, cache):
+    shutil.rmtree("db1/shards")
+    assert "--without cache" in refusal(restore("db1", "db2", "--force"))
+    assert "PARTIAL" in restore("db1", "db2", "--without", "cache", "--save", "rest.balsa")[1]
+    assert "PARTIAL" in run("backup", "--verify", "rest.balsa")[1]
+    facts = json.loads(run("backup", "--verify", "rest.balsa", "--json")[1])
+    assert facts["missing"] == [{"name": "cache", "databases": [1]}]
+    assert "PARTIAL, without cache (1)" in run("restore", ".", "--list")[1]
+    assert "give --without cache" in refusal(restore("rest.balsa"))
+    assert "lacks no such shard" in refusal(restore("rest.balsa", "--without", "cache", "--without", "home"))
+    assert "lacks the keys of cache (1)" in restore("rest.balsa", "--without", "cache")[1]
+
+
+def test_running_and_foreign_directories_and_wrong_flags_are_refused(restore, home, cache):
+    with closing(OsFiles().lock("db1/shards/cache/LOCK")):
+        assert "a node uses db1/shards/cache" in refusal(restore("db1", "db2", "--force"))
+    assert "typo has none" in refusal(restore("db1", "typo"))
+    assert "take one directory" in refusal(restore("db1", "db2", "--at", "2026-01-01"))
+    assert "db2 is only read" in refusal(restore("db1", "db2", "--save", "db2/file"))
+    home.machine.state.shards = Ownership(msgspec.structs.replace(home.machine.state.shards.map, family="22"))
+    stopped(home, 3, "db3")
+    assert "different clusters" in refusal(restore("db1", "db3", "--force"))
+
+
+def test_an_old_copy_of_a_shard_is_noticed_by_what_home_knows(restore, home, cache):
+    cache.do(0, "RAFT.SHARD", "SERVERS", "moved:1")
+    home.do(0, "RAFT.SHARD", "MERGE", cache.machine.state.shards.data)
+    stopped(home, 3, "db3")
+    assert "db1/shards/cache is older than what the shard home knows" in refusal(restore("db1", "db3"))
+
+
+def test_a_directory_from_before_its_shard_was_abandoned_is_not_used(run, restore, home, cache):
+    for group, database in (home, 0), (cache, 1):
+        group.note_abandoned("cache")
+        group.do(database, "SET", "k", "anew")
+    stopped(home, 3, "db3")
+    assert "before its shard was abandoned" in refusal(restore("db1", "db3", "--force"))
+    stopped(cache, 4, "db3/shards/cache")
+    restore("db1", "db3")
+    assert values(run) == ["anew", "anew"]
+
+
+@pytest.mark.parametrize("is_decided", [False, True])
+def test_the_copy_of_a_newcomer_counts_only_if_its_split_was_decided(run, restore, home, is_decided):
+    child = home.fence("cache", 1)
+    put(child, stopped(home, 4, "newcomer"), "split")
+    if is_decided:
+        home.decide()
+    else:
+        home.do(0, "RAFT.SHARD", "ABORT", child.machine.applied_index)
+        home.do(1, "SET", "k", "later")
+    for id in 1, 2:
+        stopped(home, id, f"db{id}")
+    assert "MAY BE LOST" in refusal(restore("db1", "newcomer"))
+    assert "every write" in restore("db1", "db2", "newcomer")[1]
+    assert values(run) == ["of home", "of cache" if is_decided else "later"]
+
+
+def test_a_parent_from_before_the_decision_does_not_hide_its_child(restore, home):
+    stopped(home.fence("cache", 1), 4, "child")
+    stopped(home, 1, "db1")
+    assert "home and cache both have database 1" in refusal(restore("db1", "child", "--force"))
 
 
 def test_a_report_on_running_servers_leaves_out_learners_that_have_become_a_shard(run):

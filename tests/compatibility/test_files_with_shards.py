@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.storage.backup.file import verify_backup
+from balsadb.storage.backup.file import verify_backup, write_backup
 from balsadb.storage.backup.restore import restore
 from balsadb.storage.io.files import OsFiles
+from balsadb.storage.backup.of_directories import join_directories
 from compatibility.make_shards import at_a_shard, back_up_all, make_shards, start, through_a_clerk
 from compatibility.named_shards import HOME, address_of, named_shards
 from compatibility.recording import LOG_BYTES, MEMBER, expected_of, serving
@@ -61,6 +62,17 @@ def test_the_data_directories_serve_together(fixture, tmp_path):
 def test_the_backup_is_restored_as_one_cluster(fixture, tmp_path):
     expected = expected_of(fixture)
     check_backup(fixture / "backup.balsa", tmp_path / "data", expected["answers"] + expected["restored"])
+
+
+@each_fixture
+def test_the_data_directories_are_restored_as_one_cluster(fixture, tmp_path):
+    expected = expected_of(fixture)
+    unpack(fixture / "nodes.tar.xz", tmp_path)
+    directories = [str(meta.parent) for meta in tmp_path.rglob("META")]
+    with join_directories(directories, (), str(tmp_path), pytest.fail) as joined:
+        assert joined.doubts == []
+        write_backup(str(tmp_path / "backup"), joined.state, 0)
+    check_backup(tmp_path / "backup", tmp_path / "data", expected["answers"] + expected["restored"])
 
 
 @pytest.mark.extra

@@ -19,6 +19,7 @@ from certificates import client_tls, server_settings
 from e2e.load import wait_until
 from e2e.splits import all_data, fill, restored, split
 from e2e.test_backup import balsadb, succeed
+from spreads import await_sweeps
 
 LIBRARY = "#!lua name=l\nredis.register_function('f', function() return 7 end)"
 
@@ -49,6 +50,49 @@ def test_one_backup_has_all_shards_or_there_is_none(tmp_path):
         assert done.returncode == 1
         assert "the shard cache gave no backup" in done.stderr
         assert sorted(path.name for path in tmp_path.iterdir()) == ["file", "new"]
+        assert "--without cache" in done.stderr
+        assert "balsadb shard abandon cache" in done.stderr
+        said = succeed("backup", tmp_path / "part", "--servers", both, "--without", "cache")
+        assert "missing  cache (1)" in said
+
+
+@pytest.mark.long
+def test_the_directories_of_two_machines_have_every_write_although_one_stopped_early(tmp_path):
+    with ExitStack() as stack:
+        home = stack.enter_context(LocalCluster(3))
+        fill(home.servers, 0, 1)
+        cache = split(home, "cache", 1, nodes=3)
+        for shard in home, cache:
+            shard.stop(1)
+        fill(home.servers, 0, 1)
+        expected = all_data(home, cache)
+        for shard in home, cache:
+            shard.kill()
+        for id in 1, 2:
+            shutil.copytree(home.nodes[id].data_dir, tmp_path / f"db{id}")
+            shutil.copytree(cache.nodes[id].data_dir, tmp_path / f"db{id}/shards/cache")
+        target = "--id", 1, "--cluster", "1=a:1", "--data-dir", tmp_path / "first"
+        assert "MAY BE LOST" in balsadb("restore", tmp_path / "db1", *target).stderr
+        succeed("restore", tmp_path / "db1", tmp_path / "db2", "--save", tmp_path / "file", *target)
+        assert all_data(restored(stack, tmp_path / "file", tmp_path / "new")) == expected
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("lost", "kept"), [("cache", b"a"), ("more", b"b")])
+def test_an_export_does_without_a_lost_part_of_a_spread_database(tmp_path, lost, kept):
+    with LocalCluster(1) as home:
+        with BlockingClerk(home.servers, db=1) as clerk:
+            clerk.execute("MSET", "a", "value of a", "b", "value of b")
+        cache = split(home, "cache", 1)
+        more = cache.start_shard("more", 1)
+        succeed("shard", "spread", "more", "--database", 1, "--force", "--servers", home.servers[0])
+        await_sweeps(home, 3)
+        (cache if lost == "cache" else more).kill()
+        words = "export", tmp_path / "dump", "--servers", home.servers[0]
+        assert "--without SHARD" in balsadb(*words, "--timeout", 1).stderr
+        done = balsadb(*words, "--without", lost, "--timeout", 20)
+        assert (done.returncode, "PARTIAL" in done.stderr, "has 1 keys" in done.stdout) == (1, True, True)
+        assert b"value of " + kept in (tmp_path / "dump").read_bytes()
 
 
 @pytest.mark.long
@@ -155,7 +199,9 @@ def test_home_takes_the_scheduled_backups_with_its_password_and_certificate(
         cache.kill()
         failure = b'balsadb_backup_problem{reason="the shard cache gave no backup'
         wait_until(lambda: failure in get(home.nodes[1], "/metrics"), 120, "a failure")
-        assert are_whole()
+        infos = [one.info for one in find_saved(str(directory)) if one.info]
+        assert [shard.name for shard in infos[0].missing] == ["cache"]
+        assert len(infos[-1].shards) == 2
 
 
 def recover(node, *flags) -> str:

@@ -14,6 +14,8 @@ from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.shard_map import INDEX_GAP
+from balsadb.kv.state.ownership import Ownership
 from balsadb.kv.store.metadata import encode_metadata
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.types import Member
@@ -92,6 +94,11 @@ class Group:
         store.write(batch)
         store.close()
         return Group(path, self._groups)
+
+    def note_abandoned(self, name: str) -> None:
+        """Make the map say that a shard's log has started anew."""
+        shards = self.machine.state.shards.map
+        self.machine.state.shards = Ownership(shards.having(replace(shards.named(name), restarted=INDEX_GAP)))
 
     def decide(self) -> None:
         fence = self.machine.state.shards.map.fence

@@ -43,6 +43,10 @@ Database = Annotated[
         help="The database.  [default: that of a URL, or 0]",
     ),
 ]
+Without = Annotated[
+    list[str] | None,
+    typer.Option(metavar="SHARD", help="Do without the keys of this shard. May be repeated.", show_default=False),
+]
 Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print JSON.")]
 
 

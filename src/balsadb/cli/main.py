@@ -17,7 +17,7 @@ from balsadb.cli.bench.command import bench
 from balsadb.cli.certs import command as certs
 from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
-from balsadb.cli.flags import Database, Json, Seconds
+from balsadb.cli.flags import Database, Json, Seconds, Without
 from balsadb.cli.member import command as member
 from balsadb.cli.migration import export, import_
 from balsadb.cli.proxy import proxy
@@ -331,6 +331,7 @@ def backup(
     verify: Annotated[
         bool, typer.Option("--verify", envvar="BALSADB_VERIFY", help="Check a file that is there, instead.")
     ] = False,
+    without: Without = None,
     as_json: Json = False,
 ) -> None:
     """Write all data of a running cluster into a new file.
@@ -342,6 +343,7 @@ def backup(
     balsadb backup monday.balsa
     balsadb backup monday.balsa --servers db1:7001,db2:7001,db3:7001
     balsadb backup s3://backups/db/monday.balsa
+    balsadb backup rest.balsa --without cache
     balsadb backup --verify monday.balsa
     """
     from balsadb.cli.backup import taking as commands
@@ -349,12 +351,12 @@ def backup(
     if verify:
         commands.verify(file, timeout, as_json)
     else:
-        commands.backup(file, source, contact, timeout, as_json)
+        commands.backup(file, source, contact, timeout, as_json, without or ())
 
 
 @app.command()
 def restore(
-    file: Annotated[str, typer.Argument(metavar="FILE|DIR|s3://BUCKET/PREFIX", show_default=False)],
+    paths: Annotated[list[str], typer.Argument(metavar="FILE|DIR...|s3://BUCKET/PREFIX", show_default=False)],
     id: Annotated[
         int | None, typer.Option(metavar="ID", envvar="BALSADB_ID", help="The new node's id.")
     ] = None,
@@ -401,6 +403,14 @@ def restore(
             "--one-shard", envvar="BALSADB_ONE_SHARD", help="Accept that a node's data lacks other shards."
         ),
     ] = False,
+    without: Without = None,
+    save: Annotated[
+        str | None,
+        typer.Option(metavar="FILE", help="Also write the directories' data as a backup, for the other nodes."),
+    ] = None,
+    force: Annotated[
+        bool, typer.Option("--force", help="Accept that the directories may lack acknowledged writes.")
+    ] = False,
     timeout: Silence = 90.0,
 ) -> None:
     """Create the data directory for one node of a new cluster from a backup.
@@ -414,20 +424,25 @@ def restore(
     Given the data directory of a stopped node, restore can recover any point in time that the log still
     covers, and leaves that directory unchanged. The time of the restored data is printed.
 
+    Given the directories of stopped shards, restore makes one cluster of them. To lose no write, it needs
+    those of two out of three machines. The directory of a service stands for its shards too.
+
     \b
     balsadb restore monday.balsa --config balsadb.toml
     balsadb restore /mnt/backups --list
     balsadb restore /mnt/backups --at 2026-12-21T16:05 --config balsadb.toml
     balsadb restore /var/lib/balsadb.before --at 2026-12-21T16:05:30 --config balsadb.toml
+    balsadb restore /mnt/db1 /mnt/db2 --save merged.balsa --config balsadb.toml
     balsadb restore s3://backups/db --config balsadb.toml
     """
     from balsadb.cli.backup import restore as commands
 
     if only_list:
-        commands.list_saved(file, timeout)
+        for path in paths:
+            commands.list_saved(path, timeout)
         return
     settings = {"id": id, "name": name, "data_dir": data_dir, "cluster": cluster}
-    commands.restore(file, settings, config, at, timeout, one_shard)
+    commands.restore(commands.Source(paths, at, one_shard, without or (), force, save), settings, config, timeout)
 
 
 app.command("import")(import_)

@@ -10,7 +10,7 @@ import typer
 
 from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED
-from balsadb.cli.flags import Seconds
+from balsadb.cli.flags import Without, Seconds
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.config.resolution import find_target
 from balsadb.client.tools.contact import Contact
@@ -129,6 +129,7 @@ def export(
             help="The server that is to load the file, such as redis-6.2, redis-8.8 or valkey-9.1.",
         ),
     ] = None,
+    without: Without = None,
     timeout: Seconds = 60.0,
 ) -> None:
     """Write all keys and functions to an RDB file that Redis or Valkey can load.
@@ -142,7 +143,7 @@ def export(
     from balsadb.migration.files import export as run
 
     with stopped_like_ctrl_c():
-        is_whole = run(file, contact, timeout, server)
+        is_whole = run(file, contact, timeout, server, without or ())
     if not is_whole:
         raise typer.Exit(FAILED)
 

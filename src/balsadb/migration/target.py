@@ -13,6 +13,7 @@ from balsadb.client.tools.contact import Contact, MissingFlags, make_clerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
+from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.modules import CBOR_HEAD, MODULE
@@ -39,6 +40,12 @@ class Stored(NamedTuple):
     """The expiry time in Unix milliseconds; 0 for none."""
     payload: bytes
     """The value, serialized as by DUMP."""
+
+
+def _read_shard(row: Sequence[Any]) -> Shard:
+    """Parse a shard's row in the reply to CLERK HELLO."""
+    name, _, born = row[0].decode().partition("@")
+    return Shard(name, int(born), tuple(row[1]), first_slot=row[3])
 
 
 class Target:
@@ -80,25 +87,25 @@ class Target:
     def databases_with_keys(self) -> set[int]:
         """Return the databases that are not empty, of all shards."""
         keyspace = parse_info(self.clerk(0).execute("INFO", "keyspace"))
-        split_off = self._split_off()
+        split_off = {number for shard in self.shards().shards[1:] for number in shard.databases}
         found = {int(name.removeprefix("db")) for name in keyspace} - split_off
         for number in split_off:
             if (count := self.run(number, [["DBSIZE"]])[0]) and isinstance(count, int):
                 found.add(number)
         return found
 
-    def _split_off(self) -> set[int]:
-        """Return the databases that are in other shards than home, at least in part."""
+    def shards(self) -> ShardMap:
+        """Return the shards with their databases and slots; an empty map if no server names any."""
         for address in self._contact.addresses:
             try:
                 hello = self._contact.ask(address, ["CLERK", "HELLO"], min(self._seconds, _HELLO_SECONDS))
             except ClientError:
                 continue
             match hello:
-                case [_, _, _, [_, _, [_, *children]], *_]:
-                    return {number for _, databases, *_ in children for number in databases}
+                case [_, _, _, [_, _, [*rows]], *_]:
+                    return ShardMap(shards=tuple(map(_read_shard, rows)))
             break
-        return set()
+        return ShardMap()
 
     def clerk(self, database: int) -> BlockingClerk:
         """Return the Clerk for a database."""

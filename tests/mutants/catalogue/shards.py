@@ -194,10 +194,9 @@ SHARD_BUGS = (
         "D7",
         "storage/backup/test_shards.py::test_a_split_that_home_has_not_heard_of_is_followed",
         (
-            "storage.backup.gathering:_Gathering._find_lack",
-            "if lack := _judge(known, number, slots.start, owners):",
-            "lack = _judge(known, number, slots.start, owners)\n"
-            "            if lack and (owners or parts[0].map.owner(number).key not in self._parts):",
+            "storage.backup.coverage:Coverage.__init__",
+            "[part.map for part in current]",
+            "[current[0].map]",
         ),
     ),
     mutant(

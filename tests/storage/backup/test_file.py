@@ -225,8 +225,8 @@ def test_the_forged_file_of_the_test_above_would_be_good():
 
 
 def test_another_version_is_named(sound):
-    error = refuse(sound[:8] + struct.pack("<I", 2) + sound[12:])
-    assert "format version 2, and this program knows 1" in error.problem
+    error = refuse(sound[:8] + struct.pack("<I", 3) + sound[12:])
+    assert "format version 3, and this program knows 2" in error.problem
 
 
 def test_another_kind_of_file_is_named():

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from shard_kit import NOW_MS, Group
 
-from balsadb.cli.backup.choice import choose
-from balsadb.errors import StorageError, UsageError
-from balsadb.kv.protocol.shard_map import ShardMap
+from balsadb.cli.backup.choice import check_consent, choose
+from balsadb.errors import DataError, StorageError, UsageError
+from balsadb.kv.protocol.shard_map import INDEX_GAP, ShardMap
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.key_encoding import is_page
-from balsadb.storage.backup import gathering
+from balsadb.storage.backup import gathering, saved
 from balsadb.storage.backup.fetching import NoState
 from balsadb.storage.backup.file import verify_backup, write_backup
 from balsadb.storage.backup.gathering import Incomplete, gather
@@ -41,10 +44,10 @@ class Family:
         self.asked.append(shard.name)
         return next(group for group in self.groups if group.path.name == shard.name).copy(directory)
 
-    def back_up(self, first: Group, name: str = "file", created_ms: int = 5, fetch=None, seconds: float = 0):
+    def back_up(self, first: Group, name: str = "file", created_ms: int = 5, fetch=None, seconds: float = 0, **options):
         with (
             closing(StateStore(first.copy(self.path), read_only=True)) as store,
-            gather(store, fetch or self.fetch, str(self.path), seconds) as state,
+            gather(store, fetch or self.fetch, str(self.path), seconds, **options) as state,
         ):
             write_backup(str(self.path / name), state, created_ms)
         return verify_backup(str(self.path / name)).info
@@ -177,6 +180,86 @@ def test_there_is_no_backup_without_one_of_the_shards(family):
     with pytest.raises(StorageError, match="the state of one shard"):
         write_backup(str(family.path / "file"), family.home.state(), 5)
     assert not (family.path / "file").exists()
+
+
+def test_a_partial_backup_is_marked_and_continues_beyond_the_log_of_the_missing_shard(family):
+    home = family.home
+    home.do(1, "MSET", "a", "moved", "b", "kept")
+    lost = home.spread("lost", 1)
+    home.split("queue", 2).do(2, "SET", "k", "v")
+    info = family.back_up(home, without=["lost"])
+    assert family.asked == ["queue"]
+    assert [(one.name, one.databases) for one in info.missing] == [("lost", (1,))]
+    assert family.back_up(lost, "again", without=["lost"]) == info
+    new = family.restored()
+    assert (new.read(1, "KEYS", "*"), new.read(2, "GET", "k")) == ([b"b"], b"v")
+    assert new.machine.applied_index == lost.machine.applied_index + INDEX_GAP
+
+    family.back_up(home, "whole")
+    partial = (family.path / "file").read_bytes()
+    whole = (family.path / "whole").read_bytes()
+    assert (partial[8], whole[8], b"missing" in whole) == (2, 1, False)
+    (family.path / "forged").write_bytes(whole[:12] + partial[12:])
+    with pytest.raises(DataError, match="format version 1 does not fit"):
+        verify_backup(str(family.path / "forged"))
+
+
+@pytest.mark.parametrize(("names", "error"), [(["cahce"], "are home, cache"), (["home", "cache"], "no shard")])
+def test_only_some_existing_shards_can_be_left_out(family, names, error):
+    family.home.split("cache", 1)
+    with pytest.raises(UsageError, match=error):
+        family.back_up(family.home, without=names)
+
+
+def test_a_state_from_before_its_shard_was_abandoned_is_never_taken(family):
+    cache = family.home.split("cache", 1)
+    cache.do(1, "SET", "k", "stale")
+    stale = Group(Path(cache.copy(family.path)), family.groups)
+    family.home.note_abandoned("cache")
+    for first in family.home, stale:
+        with pytest.raises(Incomplete, match="cache is from before it was abandoned"):
+            family.back_up(first)
+    cache.note_abandoned("cache")
+    cache.do(1, "SET", "k", "new")
+    family.back_up(stale)
+    assert family.restored().read(1, "GET", "k") == b"new"
+
+
+def test_scheduled_backups_go_on_without_lost_shards_and_keep_the_last_one_of_each(family, monkeypatch):
+    (directory := family.path / "backups").mkdir()
+    family.home.split("cache", 1)
+    family.home.split("queue", 2)
+    copy = family.home.copy(family.path)
+
+    def save(second: int, *lost: str, every_ms: int = 2_000):
+        def fetch(shard, work):
+            if shard.name in lost:
+                raise NoState("refused", answered=False)
+            return family.fetch(shard, work)
+
+        def complete(store, may_be_partial):
+            return gather(store, fetch, str(family.path), 0, may_be_partial=may_be_partial)
+
+        monkeypatch.setattr(saved, "time", SimpleNamespace(time_ns=lambda: second * 10**9))
+        return saved.save(copy, str(directory), "11111111", 1, 1, every_ms, complete=complete)
+
+    whole = save(10)
+    with pytest.raises(Incomplete):
+        save(11, "cache", every_ms=0)  # a download
+    assert "balsadb shard abandon cache" in save(12, "cache").problem
+    with pytest.raises(Incomplete):
+        save(13, "cache")
+    with_queue = save(14, "cache")
+    save(16, "cache", "queue")
+    newest = save(18, "cache", "queue")
+    assert saved.check(str(directory), "11111111", 0).newest_ms == whole.newest_ms
+
+    found = choose("here", find_saved(str(directory)), None, None)
+    assert [one.path for one in found] == [newest.path, with_queue.path, whole.path]
+    with pytest.raises(UsageError, match="give --without cache --without queue") as refusal:
+        check_consent(newest.path, found[0].info, ["cache"], found)
+    assert whole.path in str(refusal.value)
+    assert [os.path.basename(save(20).path)] == os.listdir(directory)
 
 
 def test_a_parent_that_has_lost_a_split_is_asked_until_it_knows_of_it(family):

@@ -9,12 +9,13 @@ from __future__ import annotations
 import os
 import shlex
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
-from balsadb.cli.backup.text import show_keys, show_time
+from balsadb.cli.backup.text import show_consent, show_keys, show_missing, show_time
 from balsadb.cli.output import say_columns
 from balsadb.errors import BalsaError, DataError, StorageError, UsageError
 from balsadb.kv.store.databases import keys_among
+from balsadb.storage.backup.file import BackupInfo
 from balsadb.storage.backup.listing import Saved
 
 
@@ -29,7 +30,8 @@ def show_saved(found: Sequence[Saved]) -> None:
             )
         else:
             keys = f"{keys_among(info.keys, info.databases):,}"
-            rows.append((show_time(info.created_ms), str(info.index), keys, cluster, name))
+            mark = f"  PARTIAL, without {show_missing(info)}" if info.missing else ""
+            rows.append((show_time(info.created_ms), str(info.last_entry), keys, cluster, name + mark))
     say_columns(rows)
 
 
@@ -39,7 +41,8 @@ def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str
     # Sort by log index, since a clock may have been set back between two backups.
     labelled.sort(key=lambda pair: pair[0].created_ms, reverse=True)
     if all(one.info for one in found):
-        labelled.sort(key=lambda pair: _entries(pair[1]), reverse=True)
+        missing = {shard.name for one in found if one.info for shard in one.info.missing}
+        labelled.sort(key=lambda pair: _entries(pair[1], missing), reverse=True)
     labelled.sort(key=lambda pair: pair[0].entry, reverse=True)
     candidates = [one for label, one in labelled if moment is None or label.created_ms < moment.stop]
     for one in found:
@@ -63,9 +66,22 @@ def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str
     return candidates
 
 
-def _entries(one: Saved) -> int:
-    """Return the log entries of all shards, which orders backups between which home was idle."""
-    return 0 if one.info is None else sum(part.index for part in one.info.shards)
+def _entries(one: Saved, missing: Collection[str]) -> int:
+    """Return the log entries of the shards that no backup lacks, which orders backups while home is idle."""
+    return 0 if one.info is None else sum(part.index for part in one.info.shards if part.name not in missing)
+
+
+def check_consent(path: str, info: BackupInfo, without: Collection[str], others: Sequence[Saved]) -> None:
+    """Raise UsageError unless `without` names exactly the shards that a backup lacks."""
+    missing = {shard.name for shard in info.missing}
+    if missing - set(without):
+        complete = _offer([one for one in others if one.info and not one.info.missing][:1])
+        raise UsageError(
+            f"{path} is a PARTIAL backup, without {show_missing(info)}. To restore it and lose those keys, "
+            f"give{show_consent(info)}{'. The newest complete backup is:' * bool(complete)}{complete}"
+        )
+    if surplus := set(without) - missing:
+        raise UsageError(f"--without {min(surplus)}: {path} lacks no such shard, and is restored as a whole")
 
 
 def unsound(error: DataError, others: Sequence[Saved], role: str = "It is the newest backup") -> DataError:
@@ -86,6 +102,7 @@ def _offer(candidates: Sequence[Saved]) -> str:
     for one in candidates:
         if (info := one.info) and one.label:
             facts = f"cluster {one.label.cluster}, {show_keys(info)}, {show_time(info.created_ms)} UTC"
+            facts += f", PARTIAL, without {show_missing(info)}" if info.missing else ""
             ids = frozenset([info.cluster_id, *[part.cluster_id for part in info.shards]])
             lines.setdefault(ids, f"\nbalsadb restore {shlex.quote(one.path)} ...   # {facts}")
     return "".join(lines.values())

@@ -1,24 +1,27 @@
-"""restore: create a new node's directory from a backup, or from a stopped node's data at a point in time."""
+"""restore: create a new node's directory from a backup, or from the data of stopped nodes."""
 
 from __future__ import annotations
 
 import os
 import shlex
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
 from balsadb.cli.alone import complete
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
-from balsadb.cli.backup.choice import choose, show_saved, unsound
-from balsadb.cli.backup.text import show_keys, show_parts, show_time
+from balsadb.cli.backup.choice import check_consent, choose, show_saved, unsound
+from balsadb.cli.backup.directories import all_of, moment_of
+from balsadb.cli.backup.text import show_keys, show_missing, show_parts, show_time
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.config import Identity, format_members, make_identity, read_config_file
 from balsadb.storage.backup.bucket import is_in_bucket
-from balsadb.storage.backup.file import SUFFIX, BackupInfo
+from balsadb.storage.backup.file import SUFFIX, BackupInfo, BackupReader, open_backup
+from balsadb.storage.backup.stopped_nodes import nodes_in
 from balsadb.storage.backup.listing import Saved, find_saved
 from balsadb.storage.backup.moment import is_data_directory, write_moment
 from balsadb.storage.backup.restore import restore as make_node
@@ -40,36 +43,82 @@ def list_saved(path: str, seconds: float) -> None:
             raise UsageError(f"no sound backup in {path} is there")
 
 
-def restore(
-    path: str,
-    settings: Mapping[str, object],
-    config_file: str | None,
-    at: str | None,
-    seconds: float,
-    one_shard: bool = False,
-) -> None:
-    """Create a data directory for one node of a new cluster, from a backup or a stopped node's data."""
+@dataclass(frozen=True)
+class Source:
+    """What to restore: the arguments and flags of `balsadb restore`."""
+
+    paths: Sequence[str]
+    at: str | None = None
+    one_shard: bool = False
+    without: Sequence[str] = ()
+    force: bool = False
+    save: str | None = None
+
+    @property
+    def is_joined(self) -> bool:
+        """True for the whole logs of stopped nodes; False for a backup, or for a moment of one node."""
+        if len(self.paths) > 1 or self.force or self.save is not None:
+            return True
+        nodes = nodes_in(self.paths[0])
+        is_service = nodes != [self.paths[0]] and self.at is None and not self.one_shard
+        return bool(nodes) and (is_service or bool(self.without))
+
+    def check(self) -> None:
+        """Raise UsageError if the flags don't fit the paths."""
+        for path in self.paths:
+            if self.is_joined and not nodes_in(path):
+                raise UsageError(
+                    f"several paths, --save and --force are for the data of stopped nodes, and {path} has none"
+                )
+            if self.at is not None and not _has_several(path):
+                raise UsageError(f"--at chooses among the backups in a directory or bucket, and {path} is none")
+            if self.one_shard and not is_data_directory(path):
+                raise UsageError(f"--one-shard is for the data directory of a node, and {path} is none")
+        if self.is_joined and (self.at is not None or self.one_shard):
+            raise UsageError("--at and --one-shard take one directory, and none of --without, --save and --force")
+
+    def check_outside(self, data_dir: str) -> None:
+        """Raise UsageError if a restore would write into a directory that it reads, or fill its target."""
+        written = [Path(path).resolve() for path in (data_dir, self.save) if path is not None]
+        for directory in filter(nodes_in, self.paths):
+            if any(path.is_relative_to(Path(directory).resolve()) for path in written):
+                raise UsageError(f"{directory} is only read; restore into a directory outside of it")
+        if self.save is not None and written[1].is_relative_to(written[0]):
+            raise UsageError(f"--save: name a file outside of {data_dir}")
+
+
+def restore(source: Source, settings: Mapping[str, object], config_file: str | None, seconds: float) -> None:
+    """Create a data directory for one node of a new cluster, from a backup or the data of stopped nodes."""
     os.umask(0o077)
+    path = source.paths[0]
     with all_or_nothing("Nothing was restored", seconds) as done, ExitStack() as stack:
-        if at is not None and not _has_several(path):
-            raise UsageError(f"--at chooses among the backups in a directory or bucket, and {path} is none")
-        moment = None if at is None else _moment(at)
-        of_node = is_data_directory(path)
-        if one_shard and not of_node:
-            raise UsageError(f"--one-shard is for the data directory of a node, and {path} is none")
+        source.check()
+        moment = None if source.at is None else _moment(source.at)
+        of_node = source.is_joined or is_data_directory(path)
         candidates: list[Saved] = []
         if _has_several(path) and not of_node:
-            candidates = choose(path, _find_and_show(path, seconds), moment, at)
+            candidates = choose(path, _find_and_show(path, seconds), moment, source.at)
             path = candidates[0].path
         from_file = read_config_file(config_file) if config_file else {}
         given = {name: value for name, value in settings.items() if value is not None}
         identity = make_identity(complete({**from_file, **given}))
-        file = (
-            stack.enter_context(_moment_of(path, moment, identity.data_dir, one_shard)) if of_node else path
-        )
-        text, members = format_members(identity.cluster), list(identity.cluster)
+        source.check_outside(identity.data_dir)
+        if source.is_joined:
+            file = stack.enter_context(all_of(source.paths, source.without, source.force, source.save))
+            path = source.save or ", ".join(source.paths)
+            same = "file" if source.save else "directories, or copies of them,"
+        elif of_node:
+            file = stack.enter_context(moment_of(path, moment, source.one_shard))
+            same = "moment of this directory, or of a copy of it,"
+        else:
+            file = path
+            same = "file"
+        text = format_members(identity.cluster)
         try:
-            summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, members, seconds)
+            if not of_node:
+                with open_backup(file, seconds) as opened:
+                    check_consent(file, BackupReader(opened, file).info, source.without, candidates)
+            summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, list(identity.cluster), seconds)
         except DataError as error:
             # When restoring from a node's data directory, the corrupt file is a temporary backup that was
             # just written, so report a disk fault.
@@ -79,46 +128,30 @@ def restore(
                 ) from error
             raise unsound(error, candidates[1:]) if candidates and error.path == path else error from None
         done()
-    _show(path, summary.info, identity, of_node)
+    _show(path, summary.info, identity, same)
 
 
-def _show(path: str, info: BackupInfo, identity: Identity, of_node: bool) -> None:
+def _show(path: str, info: BackupInfo, identity: Identity, same: str) -> None:
+    """Print the result. `same` is what the other nodes must be restored from."""
     directory = identity.data_dir
     say(
         f"{directory} is node {identity.id} of a new cluster, with the {show_keys(info)} of {path} "
-        f"as of entry {info.index}, which is of {show_time(info.log_time_ms)}."
+        f"as of entry {info.last_entry}, which is of {show_time(info.log_time_ms)}."
         f"{info.log_time_ms % 1000:03} UTC. What was written later is not in it."
     )
     if info.shards:
         only = "only " * (sum(len(part.databases) for part in info.shards) < DATABASES)
         say(f"The new cluster has no shards. It has {only}the databases of: {'; '.join(show_parts(info))}.")
         say("If it replaces the old cluster, stop the nodes of all old shards before you start it.")
+    if info.missing:
+        say(f"The data is PARTIAL: it lacks the keys of {show_missing(info)}.")
     if os.stat(f"{directory}/META").st_uid == 0:
         say(f"It belongs to root. For a server of another user: chown -R USER: {shlex.quote(directory)}")
     if others := [str(member) for member in identity.cluster if member != identity.id]:
-        same = "moment of this directory, or of a copy of it," if of_node else "file"
         say(
             f"Restore the same {same} for node{'s' * (len(others) > 1)} {', '.join(others)}, then start all "
             "of them with the same --peers or --cluster; the first start needs all of them."
         )
-
-
-@contextmanager
-def _moment_of(directory: str, moment: range | None, data_dir: str, one_shard: bool) -> Iterator[str]:
-    """Yield the path of a temporary backup of a stopped node's data as of `moment` (None: the latest)."""
-    if Path(data_dir).resolve().is_relative_to(Path(directory).resolve()):
-        raise UsageError(f"{directory} is only read; restore into a directory outside of it")
-    with workspace(tempfile.gettempdir(), "restore") as work:
-        with tempfile.TemporaryDirectory(dir=work) as state:
-            left_out = write_moment(directory, moment, f"{work}/backup", state, one_shard)
-        if left_out:
-            say(
-                f"The last {left_out:,} of the log's entries with commands are left out: this node does not "
-                "know that they are committed, though their writes may have been acknowledged. "
-                "Another node's directory may know it, and balsadb recover keeps them.",
-                error=True,
-            )
-        yield f"{work}/backup"
 
 
 def _has_several(path: str) -> bool:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import tempfile
 import time
+from collections.abc import Collection
 from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import Final
 
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
 from balsadb.cli.backup.source import Sources
-from balsadb.cli.backup.text import show_keys, show_parts, show_time
+from balsadb.cli.backup.text import show_keys, show_missing, show_parts, show_time
 from balsadb.cli.output import print_json
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import DataError, ProtocolError, StorageError, UsageError
@@ -18,7 +19,8 @@ from balsadb.kv.store.databases import keys_among
 from balsadb.storage.backup.bucket import is_in_bucket
 from balsadb.storage.backup.file import SUFFIX, State, Summary, verify_backup, write_backup
 from balsadb.storage.backup.gathering import PATIENCE_SECONDS, gather
-from balsadb.storage.backup.parts import is_part
+from balsadb.storage.backup.parts import is_part, map_of
+from balsadb.storage.backup.coverage import check_names
 from balsadb.storage.backup.places import BucketPlace
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.workspace import workspace
@@ -29,18 +31,18 @@ from balsadb.util.printable import say
 _EXISTS: Final = "{} exists already; a backup gets a new file"
 
 
-def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_json: bool) -> None:
+def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_json: bool, without: Collection[str] = ()) -> None:
     """Write a new backup file, from the snapshot of the first server of each shard that provides one."""
     addresses = [] if sources is None else parse_addresses(sources, "--from")
     with all_or_nothing("No backup was made", seconds) as done:
-        target = _NewObject(path, seconds) if is_in_bucket(path) else _NewFile(path)
+        target = _NewObject(path, seconds) if is_in_bucket(path) else NewFile(path)
         servers, patience = Sources(addresses, contact, seconds), min(seconds, PATIENCE_SECONDS)
         with workspace(target.beside, "backup") as work:
             files = servers.fetch_first(work)
             try:
                 with (
                     closing(StateStore(files, read_only=True)) as first,
-                    _complete(first, servers, work, patience) as state,
+                    _complete(first, servers, work, patience, without) as state,
                 ):
                     summary = target.put(state, work)
                     done()
@@ -52,13 +54,16 @@ def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_
 
 
 def _complete(
-    first: StateStore, servers: Sources, work: str, seconds: float
+    first: StateStore, servers: Sources, work: str, seconds: float, without: Collection[str]
 ) -> AbstractContextManager[State]:
-    return gather(first, servers.fetch_shard, work, seconds) if is_part(first) else nullcontext(first)
+    if is_part(first):
+        return gather(first, servers.fetch_shard, work, seconds, without)
+    check_names(without, map_of(first))
+    return nullcontext(first)
 
 
-class _NewFile:
-    """A backup in a directory. It is written under a temporary name and renamed, so it is never partial."""
+class NewFile:
+    """A backup in a directory. It is written under a temporary name and renamed, so it is never cut off."""
 
     def __init__(self, path: str) -> None:
         self._path, self.beside = path, os.path.dirname(os.path.abspath(path))
@@ -68,15 +73,17 @@ class _NewFile:
             raise UsageError(f"{self.beside} is not a directory; make it before the backup")
 
     def put(self, state: State, work: str) -> Summary:
+        """Write the backup in the directory `work`, verify it, and give it its name."""
         made = f"{work}/backup"
         summary = write_backup(made, state, int(time.time() * 1000))
         with suppress(DataError):
             if verify_backup(made) == summary:
-                self._name(made)
+                self.name(made)
                 return summary
         raise StorageError(f"{self._path}: what was written is not what is there; check the disk")
 
-    def _name(self, made: str) -> None:
+    def name(self, made: str) -> None:
+        """Rename a finished file to this backup, durably."""
         if os.path.lexists(self._path):
             raise StorageError(f"{self._path} was made by someone else meanwhile")
         try:
@@ -145,13 +152,16 @@ def _show(path: str, summary: Summary, as_json: bool, source: str = "") -> None:
             }
             for one in info.shards
         ]
-        print_json(facts | ({"shards": shards} if shards else {}))
+        missing = [{"name": one.name, "databases": one.databases} for one in info.missing]
+        print_json(facts | ({"shards": shards} if shards else {}) | ({"missing": missing} if missing else {}))
         return
     created = f"{show_time(info.created_ms)} UTC"
-    say(f"{path}: a sound backup{source}")
-    say(f"  state    as of entry {info.index} of term {info.term}, {show_keys(info)}")
+    say(f"{path}: a sound{' but PARTIAL' * bool(info.missing)} backup{source}")
+    say(f"  state    as of entry {info.last_entry} of term {info.term}, {show_keys(info)}")
     say(f"  cluster  {info.cluster_id.hex() or 'not named yet'}")
     for part in show_parts(info):
         say(f"  shard    {part}")
+    if info.missing:
+        say(f"  missing  {show_missing(info)}")
     say(f"  file     {summary.length:,} bytes, made {created}")
     say(f"  sha256   {checksum}")

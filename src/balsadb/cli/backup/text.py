@@ -20,6 +20,22 @@ def show_keys(info: BackupInfo) -> str:
     return f"{number:,} key{'s' * (number != 1)}"
 
 
+def show_missing(info: BackupInfo) -> str:
+    """Format the shards that a partial backup lacks, as in "queue (2-3), cache (part of 1)"."""
+    present = {number for part in info.shards for number in part.databases}
+    texts = []
+    for shard in info.missing:
+        whole = [number for number in shard.databases if number not in present]
+        spread = [f"part of {number}" for number in shard.databases if number in present]
+        texts.append(f"{shard.name} ({', '.join([spell(whole), *spread] if whole else spread)})")
+    return ", ".join(texts)
+
+
+def show_consent(info: BackupInfo) -> str:
+    """Return the flags that a restore of a backup needs, each after a space."""
+    return "".join(f" --without {shard.name}" for shard in info.missing)
+
+
 def show_parts(info: BackupInfo) -> list[str]:
     """Format the shards of a backup, as in "cache (1-3) as of entry 207"."""
     return [f"{part.name} ({spell(part.databases)}) as of entry {part.index}" for part in info.shards]

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import closing
 from functools import partial
 from operator import itemgetter
 from typing import Any, Final
 
 from balsadb.client.tools.contact import Contact
-from balsadb.errors import CommandError, ProtocolError, StorageError, UsageError
+from balsadb.errors import ClientError, CommandError, ProtocolError, StorageError, UsageError
 from balsadb.kv.commands.key_scans import SCAN_KEYS_MAX
 from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.rdb import dumping
@@ -21,6 +21,8 @@ from balsadb.migration import slices
 from balsadb.migration.batches import Command, batches
 from balsadb.migration.failures import NAME_BYTES_SHOWN, SHOWN
 from balsadb.migration.files.destinations import Destination, Encoded, parse_destination
+from balsadb.kv.protocol.shard_map import HOME
+from balsadb.migration.files.left_out import LeftOut
 from balsadb.migration.files.rdb_writing import Writer, new_file
 from balsadb.migration.progress import show_progress
 from balsadb.migration.target import BATCH_BYTES, BATCH_COMMANDS, Target
@@ -39,14 +41,16 @@ _NO_KEY: Final = -2
 """What PEXPIRETIME returns when there is no such key."""
 
 
-def export(path: str, contact: Contact, seconds: float, server: str | None = None) -> bool:
+def export(path: str, contact: Contact, seconds: float, server: str | None = None, without: Collection[str] = ()) -> bool:
     """Export a cluster's keys and functions to an RDB file; return whether nothing was lost."""
     destination = parse_destination(server)
     with closing(Target(contact, seconds)) as cluster:
         cluster.check_login()
+        shards = cluster.shards()
+        left_out = LeftOut(shards, without)
         try:
             with new_file(path) as writer:
-                work = _Export(cluster, destination, writer)
+                work = _Export(cluster, destination, writer, left_out)
                 work.run()
         except OSError as error:
             raise StorageError(
@@ -55,6 +59,8 @@ def export(path: str, contact: Contact, seconds: float, server: str | None = Non
         except (Exception, KeyboardInterrupt) as error:
             if not isinstance(error, UsageError):
                 say(f"{path} was not written. Remove the cause, then export again.", error=True)
+            if isinstance(error, ClientError) and len(shards.shards) > 1:
+                say("If a shard is lost, --without SHARD exports the others.", error=True)
             raise
     say(
         f"{path} has {work.count:,} keys. {server or _LOADED_BY[writer.version]} loads it as its dump.rdb.\n"
@@ -67,11 +73,14 @@ def export(path: str, contact: Contact, seconds: float, server: str | None = Non
     if work.lost:
         more = f" The first {SHOWN} of {work.lost:,} losses are named above." if work.lost > SHOWN else ""
         say(f"The file is incomplete.{more} Remove the cause or change --for, then export again.", error=True)
-    return not work.lost
+    for name in left_out.names:
+        say(f"The file is PARTIAL: it lacks the keys of the shard {name}.", error=True)
+    return not work.lost and not left_out.names
 
 
 class _Export:
-    def __init__(self, cluster: Target, destination: Destination, writer: Writer) -> None:
+    def __init__(self, cluster: Target, destination: Destination, writer: Writer, left_out: LeftOut) -> None:
+        self._left_out = left_out
         self._cluster = cluster
         self._destination = destination
         self._writer = writer
@@ -79,10 +88,15 @@ class _Export:
         self.losses: list[str] = []
 
     def run(self) -> None:
-        self._add_functions()
+        if HOME in self._left_out.names:
+            self._record_loss("the functions", "they are read from the shard home")
+        else:
+            self._add_functions()
         with show_progress() as progress:
             for database in range(DATABASES):
-                if total := self._cluster.clerk(database).execute("DBSIZE"):
+                is_partial = self._left_out.touches(database)
+                total = None if is_partial else self._cluster.clerk(database).execute("DBSIZE")
+                if total != 0:
                     task = progress.add_task(f"database {database}", total=total)
                     self._add_database(database, partial(progress.advance, task))
 
@@ -133,7 +147,7 @@ class _Export:
         """
         cursor: Any = 0
         last: dict[int, bytes] = {}
-        while True:
+        while (cursor := self._left_out.skip(database, int(cursor))) is not None:
             cursor, found = self._cluster.clerk(database).execute("SCAN", cursor, "COUNT", SCAN_KEYS_MAX)
             if found != sorted(found):
                 raise ProtocolError("the server is no BalsaDB: SCAN does not return its keys in order")

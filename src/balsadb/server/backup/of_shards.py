@@ -35,7 +35,7 @@ SILENCE_SECONDS: Final = 1.5 * CHECKPOINT_SECONDS_MAX
 
 
 @contextmanager
-def with_other_shards(login: NodeLogin, where: str, store: StateStore) -> Iterator[State]:
+def with_other_shards(login: NodeLogin, where: str, store: StateStore, may_be_partial: bool) -> Iterator[State]:
     """Yield the state of all shards. The others' are kept in the backup directory, or else beside `store`."""
     certificates = None
     if login.tls is not None:
@@ -59,7 +59,7 @@ def with_other_shards(login: NodeLogin, where: str, store: StateStore) -> Iterat
     def fetch(shard: Shard, directory: str) -> str:
         return fetcher.fetch(asyncio.run(_find_http_ports(shard, ports)), directory, shard.key)[1]
 
-    with workspace(beside, "backup") as work, gather(store, fetch, work) as state:
+    with workspace(beside, "backup") as work, gather(store, fetch, work, may_be_partial=may_be_partial) as state:
         yield state
 
 
@@ -84,7 +84,7 @@ async def _ask(server: str, ports: ClientPorts) -> Server | str:
 
 
 def main(words: Sequence[str]) -> None:
-    """Run `save COPY PLACE CLUSTER KEEP NODE`, with a `NodeLogin` on standard input."""
+    """Run `save COPY PLACE CLUSTER KEEP NODE [EVERY_MS]`, with a `NodeLogin` on standard input."""
     login = msgspec.json.decode(sys.stdin.buffer.read(), type=NodeLogin)
     saved.main(words, partial(with_other_shards, login, words[2]))
 

@@ -10,7 +10,8 @@ A subprocess (`storage.backup.saved`) writes the file from a hard-linked snapsho
 log, /status and /metrics, and the node keeps running. A hung subprocess is killed. After any failure the node
 backs off, so that another node takes over.
 
-With shards, only home's nodes take backups, and each covers all shards (`of_shards`).
+With shards, only home's nodes take backups, and each covers all shards (`of_shards`). While a shard gives no
+state, the subprocess writes partial backups, which count as failures here, so that the alarms stay on.
 """
 
 from __future__ import annotations
@@ -215,7 +216,7 @@ class BackupSchedule:
         began_ms = self._clock.monotonic_ms()
         try:
             async with self._backups.copy() as copy:
-                where = self._directory, cluster, str(self._keep), str(node)
+                where = self._directory, cluster, str(self._keep), str(node), str(self._every_ms)
                 saved = await self._process("save", copy.path, *where, login=self._backups.login_at_shards())
         finally:
             self.busy = False

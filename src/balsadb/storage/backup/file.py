@@ -43,7 +43,7 @@ from balsadb.raft.types import Index, Millis, Term
 from balsadb.storage.backup import bucket
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
 from balsadb.storage.backup.merged import MergedState
-from balsadb.storage.backup.parts import Part, PartInfo, is_part
+from balsadb.storage.backup.parts import MissingShard, Part, PartInfo, is_part
 from balsadb.storage.state.reading import is_record
 from balsadb.storage.state.rocksdb import StateStore
 from balsadb.util import crc32c
@@ -53,6 +53,8 @@ SUFFIX: Final = ".balsa"
 """The suffix that distinguishes backups from other files in the same location."""
 MAGIC: Final = b"BALSBACK"
 FORMAT_VERSION: Final = 1
+PARTIAL_VERSION: Final = 2
+"""The format version of a backup that lacks shards. Releases that would ignore `missing` refuse it."""
 INFO_BYTES_MAX: Final = 8 << 20
 """Maximum size of the encoded `BackupInfo`. A header that announces more is rejected as corrupt."""
 BLOCK_BYTES: Final = 256 * 1024
@@ -115,6 +117,18 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     """The shards whose states were merged, the oldest first; empty if the cluster had none."""
     ancestors: tuple[bytes, ...] = ()
     """Ids of the clusters that this one, or one of its shards, was restored or recovered from."""
+    missing: tuple[MissingShard, ...] = ()
+    """The shards that a partial backup lacks. Its `index` is then beyond the end of their logs."""
+
+    @property
+    def format_version(self) -> int:
+        """The version in the file's header."""
+        return PARTIAL_VERSION if self.missing else FORMAT_VERSION
+
+    @property
+    def last_entry(self) -> Index:
+        """The highest index of an entry that the backup includes."""
+        return max([part.index for part in self.shards], default=self.index)
 
     @property
     def lineage(self) -> tuple[bytes, ...]:
@@ -218,6 +232,7 @@ def describe(store: State, created_ms: Millis) -> BackupInfo:
         events=metadata.events if has_settings else 0,
         shards=tuple(part.info for part in store.parts) if isinstance(store, MergedState) else (),
         ancestors=limit_ancestors(one for part in parts for one in part.ancestors),
+        missing=store.missing if isinstance(store, MergedState) else (),
     )
 
 
@@ -243,7 +258,7 @@ class _Writer:
     def write(self, store: State) -> Summary:
         content = _ENCODER.encode(self._info)
         self._seed = crc32c.value(content)
-        self._put(_HEADER.pack(MAGIC, FORMAT_VERSION, len(content), self._seed), content)
+        self._put(_HEADER.pack(MAGIC, self._info.format_version, len(content), self._seed), content)
         keys = 0
         pairs: list[Pair] = []
         size = 0
@@ -303,8 +318,8 @@ class BackupReader:
         magic, version, length, self._seed = _HEADER.unpack(self._take(_HEADER.size, "its header"))
         if magic != MAGIC:
             raise self._damage(0, "this is not a backup of BalsaDB")
-        if version != FORMAT_VERSION:
-            problem = f"the backup has format version {version}, and this program knows {FORMAT_VERSION}"
+        if version not in (FORMAT_VERSION, PARTIAL_VERSION):
+            problem = f"the backup has format version {version}, and this program knows {PARTIAL_VERSION}"
             raise DataError(self._path, 8, problem, "Use the version of BalsaDB that wrote it")
         if length > INFO_BYTES_MAX:
             raise self._damage(12, f"a description of {length} bytes is announced")
@@ -315,6 +330,8 @@ class BackupReader:
             info = _INFO_DECODER.decode(content)
         except msgspec.MsgspecError as error:
             raise self._damage(_HEADER.size, f"the description makes no sense: {error}") from error
+        if version != info.format_version:
+            raise self._damage(8, f"format version {version} does not fit the description")
         if not 1 <= info.state_version <= RECORDS_VERSION:
             problem = (
                 f"its records have version {info.state_version}, and this program knows {RECORDS_VERSION}"

@@ -10,14 +10,15 @@ from __future__ import annotations
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import reduce
 from typing import Final, TypeAlias
 
 from balsadb.errors import BalsaError
-from balsadb.kv.protocol.shard_map import Shard, ShardMap
+from balsadb.kv.protocol.shard_map import HOME, Shard
 from balsadb.kv.store.databases import DATABASES
+from balsadb.storage.backup.coverage import Coverage, check_names
 from balsadb.storage.backup.fetching import NoState
 from balsadb.storage.backup.merged import MergedState
 from balsadb.storage.backup.parts import Part
@@ -36,14 +37,30 @@ class Incomplete(BalsaError):
     """A shard gave no usable state, so there is no backup."""
 
 
+def ways_out(name: str) -> str:
+    """Return the advice for a shard that gives no state."""
+    advice = f"balsadb backup FILE --without {name} saves the other shards"
+    if name == HOME:
+        return advice
+    return f"{advice}, and if its data is lost forever, balsadb shard abandon {name} starts it anew"
+
+
 @contextmanager
 def gather(
-    first: StateStore, fetch: Fetch, work: str, patience_seconds: float = PATIENCE_SECONDS
+    first: StateStore,
+    fetch: Fetch,
+    work: str,
+    patience_seconds: float = PATIENCE_SECONDS,
+    without: Collection[str] = (),
+    may_be_partial: bool = False,
 ) -> Iterator[MergedState]:
-    """Yield the state of all shards. The others' are stored in `work`. Raises Incomplete."""
+    """Yield the state of all shards but those named in `without`. The others' are stored in `work`.
+
+    A shard that gives no usable state raises Incomplete, or with `may_be_partial` is left out too.
+    """
     gathering = _Gathering(Part(first), fetch, work)
     try:
-        yield gathering.complete(patience_seconds)
+        yield gathering.complete(patience_seconds, dict.fromkeys(without, ""), may_be_partial)
     finally:
         gathering.close()
 
@@ -56,32 +73,26 @@ class _Gathering:
         self._directories: dict[str, str] = {}
         """Where the fetched parts are, by their shard's key."""
 
-    def complete(self, patience_seconds: float) -> MergedState:
+    def complete(self, patience_seconds: float, without: dict[str, str], may_be_partial: bool) -> MergedState:
         failures: dict[str, str] = {}
         deadlines: dict[str, float] = {}
-        while (lack := self._find_lack()) is not None:
+        while lack := (coverage := Coverage(self._parts.values(), without)).find_lack():
             shard, problem = lack
             if shard.key in failures:
                 if time.monotonic() >= deadlines.setdefault(shard.key, time.monotonic() + patience_seconds):
-                    raise Incomplete(failures[shard.key] or problem)
+                    check_names(without, coverage.known)
+                    reason = failures[shard.key] or problem
+                    if not may_be_partial or shard.name == HOME:
+                        raise Incomplete(f"{reason}; {ways_out(shard.name)}")
+                    without[shard.name] = reason
+                    continue
                 time.sleep(PAUSE_SECONDS)
             try:
                 self._take(shard)
                 failures[shard.key] = ""
             except NoState as error:
                 failures[shard.key] = f"the shard {shard.name} gave no backup ({error})"
-        return MergedState(self._parts.values())
-
-    def _find_lack(self) -> tuple[Shard, str] | None:
-        """Return the next shard to fetch, and why; None once each slot has one owner."""
-        parts = sorted(self._parts.values(), key=lambda part: part.shard.born)
-        known = reduce(ShardMap.merged, [part.map for part in parts])
-        for number in range(DATABASES):
-            for slots, _ in known.ranges(number):
-                owners = [part.shard for part in parts if slots.start in part.slots(number)]
-                if lack := _judge(known, number, slots.start, owners):
-                    return lack
-        return None
+        return coverage.merge()
 
     def _take(self, shard: Shard) -> None:
         self._drop(shard.key)
@@ -107,14 +118,3 @@ class _Gathering:
     def close(self) -> None:
         for key in list(self._directories):
             self._drop(key)
-
-
-def _judge(known: ShardMap, number: int, slot: int, owners: list[Shard]) -> tuple[Shard, str] | None:
-    what = f"slot {slot} of " * known.is_spread(number) + f"database {number}"
-    if len(owners) > 1:
-        # `balsadb recover` has lost a split, of which the parent soon learns again.
-        both = f"the shards {owners[0].name} and {owners[1].name}"
-        return known.find(owners[0].key) or owners[0], f"{both} both have {what}"
-    if not owners:
-        return known.owner(number, slot) or known.itself, f"no shard has {what}"
-    return None

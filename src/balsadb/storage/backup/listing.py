@@ -72,4 +72,5 @@ def _look(place: Place, name: str) -> Saved | None:
         return Saved(path, read_name(name), failure=error)
     except OSError as error:
         return Saved(path, None, failure=StorageError(f"{path}: could not read: {error.strerror or error}"))
-    return Saved(path, Label(info.created_ms, info.cluster_id.hex()[:CLUSTER_DIGITS], info.own_index), info)
+    cluster = info.cluster_id.hex()[:CLUSTER_DIGITS]
+    return Saved(path, Label(info.created_ms, cluster, info.own_index, bool(info.missing)), info)

@@ -5,6 +5,7 @@
 | a database | its owners' records. It gets a new generation if an earlier database uses its own |
 | collection ids | those of a spread database's further shards are raised, to differ within its generation |
 | log index, term, last allocated id | the greatest, so that no revision or fencing token goes back |
+| log index, if a shard is missing | beyond any that its log can have reached |
 | log times | converted to the wall clock |
 | users, functions, cluster id | those of the oldest shard, which is home |
 """
@@ -19,10 +20,11 @@ from operator import itemgetter, or_
 
 from msgspec.structs import replace
 
+from balsadb.kv.protocol.shard_map import INDEX_GAP
 from balsadb.kv.store.databases import DATABASES, Databases
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.storage.backup.merged_settings import merge_settings
-from balsadb.storage.backup.parts import Part
+from balsadb.storage.backup.parts import MissingShard, Part
 from balsadb.storage.backup.shares import Share
 from balsadb.storage.state.checkpoint_batch import stored_key
 
@@ -30,9 +32,10 @@ from balsadb.storage.state.checkpoint_batch import stored_key
 class MergedState:
     """Has what a backup needs of a `StateStore`. A database that no part owns is empty."""
 
-    def __init__(self, parts: Iterable[Part]) -> None:
+    def __init__(self, parts: Iterable[Part], missing: Iterable[MissingShard] = ()) -> None:
         """No two of `parts` may own the same slot of a database."""
         self.parts = sorted(parts, key=lambda part: part.shard.born)
+        self.missing = tuple(missing)
         self.path = self.parts[0].store.path
         self._shares: dict[int, list[Share]] = {}
         """By the generation in the merged state."""
@@ -47,7 +50,7 @@ class MergedState:
         settings = merge_settings([(part.settings, part.owned) for part in parts])
         return replace(
             states[0],
-            index=max(state.index for state in states),
+            index=max([state.index for state in states] + [one.log_start + INDEX_GAP for one in self.missing]),
             term=max(state.term for state in states),
             log_time_ms=max(state.log_time_ms - state.ahead_ms for state in states),
             ahead_ms=0,

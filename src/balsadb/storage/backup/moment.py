@@ -18,10 +18,10 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.types import EntryKind, Millis
 from balsadb.replica.recovery.appliers import verdicts_in
 from balsadb.storage.backup.file import State, write_backup
-from balsadb.storage.backup.merged import MergedState
+from balsadb.storage.backup.coverage import Coverage
 from balsadb.storage.backup.parts import Part, is_part
 from balsadb.storage.directory.datadir import SPLIT_WON
-from balsadb.storage.repair.inspect import at_rest, inspect
+from balsadb.storage.repair.inspect import Report, at_rest, inspect
 from balsadb.storage.repair.sole_voter import configuration_in_force
 from balsadb.storage.repair.view import apply_stored, first_members, read_entries, replay_log
 from balsadb.storage.state.links import link_state
@@ -88,6 +88,23 @@ def write_moment(directory: str, moment: range | None, path: str, work: str, one
         )
 
 
+def replay_whole_log(report: Report, work: str) -> None:
+    """Copy a stopped node's state into the empty directory `work`, and apply all of its log there."""
+    assert report.meta is not None
+    assert report.start is not None
+    wal = f"{report.group}/wal"
+    index = LogIndex()
+    recovered = replay_log(wal, report.meta.store_id, index)
+    if report.state is not None and report.state.bookkeeping is not None:
+        link_state(report.state.path, work, _copy)
+    with closing(StateStore(work)) as state:
+        machine = StateMachine(first_members(report.meta, recovered), state, state.metadata)
+        skips = verdicts_in(recovered.appliers)
+        for entry in read_entries(wal, index, machine.applied_index + 1, report.start.last_index):
+            apply_stored(machine, entry, skips)
+        _write_changes(machine, state)
+
+
 def _own_databases(directory: str, state: StateStore, one_shard: bool) -> State:
     """Return what is backed up of a state. Raises UsageError if that is less than the operator expects."""
     if not is_part(state):
@@ -95,10 +112,11 @@ def _own_databases(directory: str, state: StateStore, one_shard: bool) -> State:
     part = Part(state)
     if not one_shard:
         raise UsageError(
-            f"{directory} has only the databases of the shard {part.shard.name}. Restore a backup to get "
-            "all, or give --one-shard for a new cluster with only those"
+            f"{directory} has only the databases of the shard {part.shard.name}. Add the other shards' "
+            "directories or restore a backup to get all, or give --one-shard for a new cluster with only those"
         )
-    return MergedState([part])
+    others = {shard.name: "" for shard in part.map.shards if shard.name != part.shard.name}
+    return Coverage([part], others).merge()
 
 
 def _copy(source: str, target: str) -> None:

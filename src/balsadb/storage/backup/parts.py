@@ -27,6 +27,17 @@ class PartInfo(msgspec.Struct, frozen=True):
     databases: tuple[int, ...]
 
 
+class MissingShard(msgspec.Struct, frozen=True):
+    """What a partial backup's header says of a shard that it lacks."""
+
+    name: str
+    databases: tuple[int, ...]
+    """Of a spread one, the backup lacks only this shard's slots."""
+    log_start: Index
+    reason: str
+    """Why the shard gave no state; empty if the operator has left it out."""
+
+
 def map_of(store: StateStore) -> ShardMap:
     """Return the shard map of a state. Raises DataError if it is malformed."""
     metadata = store.metadata
