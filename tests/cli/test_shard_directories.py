@@ -12,6 +12,7 @@ from state_kit import NodeDirectory, command, fingerprint, start
 
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
+from balsadb.kv.apply.splitting import encode_catalog
 from balsadb.kv.protocol.shard_map import decode_map
 from balsadb.kv.state.ownership import Ownership
 from balsadb.shards.reports import Report
@@ -41,11 +42,15 @@ def run(capsys, monkeypatch):
 
 
 class NewNode(FakeNode):
-    """Answers RAFT SHARDS with the map of `group`."""
+    """Answers RAFT SHARDS and ACL LIST for `group`."""
 
     group: Group | None = None
+    serves = True
 
     def answer(self, command):
+        if command == [b"ACL", b"LIST"]:
+            lines = self.group.read(0, "ACL.LIST")
+            return b"*%d\r\n%b" % (len(lines), b"".join(map(bulk, lines))) if self.serves else b"-CLUSTERDOWN\r\n"
         if command != [b"RAFT", b"SHARDS"]:
             return super().answer(command)
         if self.group is None:
@@ -159,6 +164,33 @@ def test_a_recovered_child_stays_in_its_family_and_its_addresses_replace_all_tha
     shards, _ = recovered(run, node, id=4)
     assert (shards.family, shards.own) == (FAMILY, lost.own)
     assert shards.itself.servers_version > lost.itself.servers_version
+
+
+def test_a_recovery_names_the_changes_of_users_that_it_undoes(run, home, new_nodes):
+    other = new_nodes[0]
+    for name in "fired", "leaked", "demoted", "unchanged":
+        home.do(0, "ACL.SETUSER", "", name, "on", "nopass", "~*", "+@all")
+    home.join("cache", other.server)
+    cache = home.split("cache", 1)
+    node = stopped(home)
+    assert "If a user was deleted" in advice(run, node)[0]
+    other.group = cache
+    assert "user" not in advice(run, node)[0].replace(str(node.path), "").lower()
+
+    home.do(0, "ACL.DELUSER", "fired")
+    for change in ("leaked", "resetpass"), ("demoted", "-@write"), ("hired", "on"):
+        home.do(0, "ACL.SETUSER", "", *change)
+    cache.do(0, "RAFT.SHARD", "MERGE", home.machine.state.shards.data, encode_catalog(home.machine.state))
+    other.serves = False
+    assert "USERS OR FUNCTIONS HAVE CHANGED" in advice(run, node)[0]
+    other.serves = True
+    for said in advice(run, node)[0], recovered(run, node)[1]:
+        assert [line.strip() for line in said.splitlines() if line.startswith("  the ")] == [
+            "the user demoted gets its old permissions back",
+            "the deleted user fired comes back",
+            "the new user hired is lost",
+            "the user leaked gets its old passwords back",
+        ]
 
 
 def test_a_newcomer_is_not_recovered_as_its_parent_once_it_belongs_to_the_child(run, home):

@@ -217,6 +217,9 @@ def test_a_parent_that_is_recovered_from_before_a_split_leaves_the_database_to_t
     with LocalCluster(1) as home:
         fill(home.servers, 0, 1)
         node = home.nodes[1]
+        with BlockingClerk(home.servers) as clerk:
+            for user in "fired", "stays":
+                clerk.execute("ACL", "SETUSER", user, "on", ">a long enough password", "~*", "+@read")
         if knows_newcomer:
             home.start_shard("cache", 1).wait_ready()
         home.stop()
@@ -227,13 +230,17 @@ def test_a_parent_that_is_recovered_from_before_a_split_leaves_the_database_to_t
         with BlockingClerk(home.servers, db=1) as clerk:
             clerk.put("text", "newer")
             clerk.execute("FUNCTION", "LOAD", LIBRARY)
+            clerk.execute("ACL", "DELUSER", "fired")
         expected = {key: value for key, value in all_data(home, cache).items() if key[0] != "function"}
         home.kill()
         shutil.rmtree(node.data_dir)
         (tmp_path / "old").rename(node.data_dir)
 
         flags = [] if knows_newcomer else ["--servers", cache.servers[0]]
-        assert "leaves database 1 to it" in recover(node, "--force", *flags)
+        said = recover(node, "--force", *flags)
+        assert "leaves database 1 to it" in said
+        assert "the deleted user fired comes back" in said
+        assert "user stays" not in said
         home.start()
         home.wait_ready()
         with BlockingClerk(home.servers, db=1) as clerk:

@@ -18,6 +18,7 @@ from balsadb.cli.diagnosis import MANUAL
 from balsadb.cli.output import print_json, say_columns
 from balsadb.cli.recover.splits import Splits, find_splits, without_children
 from balsadb.cli.survey import answers_of
+from balsadb.cli.recover.users import Users, find_undone, read_users
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageError
 from balsadb.kv.protocol.shard_map import ShardMap
@@ -55,16 +56,20 @@ def from_directories(
     reports = {place: inspect(place) for place in places}
     judgement = judge([survivor(report) for report in reports.values()])
 
-    def try_log(chosen: Survivor) -> Splits:
+    def try_log(chosen: Survivor) -> tuple[Splits, list[str]]:
+        """Return the splits that the log lacks, and the lines that tell of those and of lost users."""
         report = reports[chosen.place]
-        return find_splits(chosen, report, _try_log(report), contact, seconds)
+        shards, users = _try_log(report)
+        splits = find_splits(chosen, report, shards, contact, seconds)
+        undone = find_undone(users, shards, splits.others, judgement.lossless, contact, seconds)
+        return splits, [*splits.findings(), *undone]
 
     if confirm is None:
         command = shlex.join(["balsadb", "recover", *places, *(["--force"] if force else [])])
         return _report(judgement, as_json, lambda: _next_step(judgement, try_log, command, force))
     chosen = _possible(judgement, force)
     try:
-        splits = try_log(chosen)
+        splits, findings = try_log(chosen)
         _check_confirmed(judgement, chosen, splits, confirm, force)
         cluster_id = secrets.token_bytes(ID_BYTES)
         new = make_sole_voter(OsFiles(), chosen, judgement.term + 1, cluster_id, splits.lost)
@@ -79,7 +84,7 @@ def from_directories(
         f"this is recovery {len(new.former)}."
     )
     say(f"The cluster has the id {new.cluster_id.hex()} now, and was {chosen.cluster_id.hex()}.")
-    for line in splits.findings():
+    for line in findings:
         say(line)
     say(
         f"Start node {chosen.node} with the command line that it always had, and let new nodes join it: on "
@@ -211,19 +216,19 @@ def _needless(judgement: Judgement) -> str:
     )
 
 
-def _try_log(report: Report) -> ShardMap:
-    """Apply a node's whole log in memory, as a dry run; return its shard map. Raises StoredEntryFailed."""
+def _try_log(report: Report) -> tuple[ShardMap, Users]:
+    """Apply a node's whole log in memory; return its shard map and users. Raises StoredEntryFailed."""
     assert report.meta is not None
     current = None if report.state is None else Current(report.state.path, report.state.installed)
     try:
         with committed_machine(report.group, report.meta, current, whole_log=True) as machine:
-            return machine.state.shards.map
+            return machine.state.shards.map, read_users(machine.read([b"ACL.LIST"]))
     except (DataError, FileNotFoundError):
         # Ignore a corrupt or missing file if the node is running: the node may have replaced its files while
         # they were being read.
         if report.process is None:
             raise
-        return ShardMap()
+        return ShardMap(), {}
 
 
 def _raises(chosen: Survivor, failure: StoredEntryFailed) -> str:
@@ -241,7 +246,7 @@ def _raises(chosen: Survivor, failure: StoredEntryFailed) -> str:
 
 
 def _next_step(
-    judgement: Judgement, try_log: Callable[[Survivor], Splits], command: str, force: bool
+    judgement: Judgement, try_log: Callable[[Survivor], tuple[Splits, list[str]]], command: str, force: bool
 ) -> tuple[str, str]:
     """Return what an operator should do now, and the word for --confirm if there is something to confirm."""
     chosen = judgement.chosen
@@ -252,14 +257,14 @@ def _next_step(
     if judgement.majority and not force:
         return f"A recovery is not needed: {_needless(judgement)}.", ""
     try:
-        splits = try_log(chosen)
+        splits, findings = try_log(chosen)
     except StoredEntryFailed as failure:
         return f"Nothing has been changed, and this log can't be recovered: {_raises(chosen, failure)}", ""
     if refusal := splits.refusal(force):
         return f"Nothing has been changed, and this log is not recovered: {refusal}.", ""
     word = word_for(chosen, splits)
     lines = [
-        *splits.findings(),
+        *findings,
         "Nothing has been changed, and what comes now can't be undone. The newest backup may be the better "
         "choice.",
         "To go on from that log: stop every node of the cluster that still runs, make sure that no other one "

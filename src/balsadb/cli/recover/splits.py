@@ -35,6 +35,8 @@ class Splits:
     """The shard of which the log's own node is a member without knowing it yet."""
     were_asked: bool = False
     """True if the result depends on servers that run."""
+    others: Mapping[str, ShardMap] = field(default_factory=dict)
+    """The maps of the servers of other shards that have answered."""
 
     def findings(self) -> list[str]:
         """Return the lines for the report."""
@@ -84,6 +86,7 @@ def find_splits(
         moved=frozenset(one.id for one in newcomers if known.named(one.shard)),
         belongs_to=copy.itself.name if copy and known.find(copy.own) else "",
         were_asked=bool(lost or newcomers),
+        others=inquiry.others,
     )
 
 
@@ -105,6 +108,7 @@ class _Inquiry:
         )
         self._asked: set[str] = set()
         self.known = shards
+        self.others: dict[str, ShardMap] = {}
         self.failures: dict[str, str] = {}
         self.newcomers: dict[int, Newcomer] = {}
         self._note(shards.newcomers)
@@ -122,6 +126,8 @@ class _Inquiry:
             self.failures[server] = reason(reply) if isinstance(reply, Exception) else "it knows no shards"
         elif report.map.family in self._families:
             self._learn(report)
+            if report.map.own != self._own:
+                self.others[server] = report.map
         elif report.cluster_id != self._chosen.cluster_id.hex():
             self.failures[server] = "it belongs to another cluster"
 
