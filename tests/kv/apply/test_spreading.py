@@ -1,6 +1,7 @@
 """A spread database in the state machine: slots, sessions, the sweep and memory limits (rules D8 to D10)."""
 
 import pytest
+from balsadb.kv.store.key_encoding import key_prefix
 
 from balsadb.client.protocol import command_table
 from balsadb.kv.commands.table import COMMANDS
@@ -143,6 +144,7 @@ def test_foreign_keys_are_hidden_at_once_and_deleted_in_batches(parent):
         assert parent.read_in(1, "SLOTS.READ own DBSIZE") == len(KEPT)
         assert parent.read_in(1, "SCAN 0 COUNT 100") == [b"%d" % first_cursor(8192), KEPT]
         assert parent.read_in(1, "SLOTS.READ own RANDOMKEY") in KEPT
+        assert list(parent.machine.statistics.keys(1)) == KEPT
         if not parent.map.sweeps:
             break
         batches += parent.do("RAFT.SHARD SWEEP") == "+OK"
@@ -155,6 +157,15 @@ def test_a_hidden_key_expires_without_a_notification(parent):
     parent.spread().batch("PING")
     parent.batch("PING")
     assert {one.content for one in parent.machine.observed.messages} == {b"expired", b"b"}
+    assert parent.machine.databases.keys[1] == len(KEYS) + 1
+
+
+def test_a_hidden_key_is_evicted_without_a_notification(parent):
+    parent.inside(1, "SET a x", "SET b x")
+    parent.spread().batch("CONFIG.EVENTS Ee", "CONFIG.SET maxmemory-policy allkeys-lru maxmemory 1")
+    prefix = key_prefix(parent.machine.databases.generations[1])
+    parent.batch([b"RAFT.EVICT", b"0", prefix + b"a", prefix + b"b"])
+    assert [one.content for one in parent.machine.observed.messages] == [b"b"]
     assert parent.machine.databases.keys[1] == len(KEYS) + 1
 
 

@@ -264,7 +264,7 @@ SHARD_BUGS = (
         "a scan returns the keys of other shards",
         "D10",
         200,
-        ("kv.state.key_ranges:slice_keys", "if shards.spread and", "if False and"),
+        ("kv.state.own_keys:slice_keys", "if space.state.shards.spread and", "if False and"),
         focus=SPREADS | {"scaled_limits": True},
     ),
     scripted(

@@ -15,6 +15,7 @@ from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.search.upkeep import measure_indexes, update_indexes
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.observations import GONE
+from balsadb.kv.state.own_keys import reclaim
 from balsadb.kv.state.steps import Step
 from balsadb.kv.store.key_encoding import generation_of, is_key, keys_of
 
@@ -113,13 +114,11 @@ def _evict(space: Keyspace, names: list[bytes], chosen_at: int) -> int:
         ):
             if space.database != number:
                 space.select(number)
-            space.remove(name, cell.stored())
+            reclaim(space, name, cell.stored(), EVICTED, b"evicted")
             if databases.stale is not None:
                 step.work += update_indexes(space)
             step.work += _EVICTION_WORK
             count += 1
-            if space.state.events and not space.state.shards.hides(number, space.key(name)):
-                space.notify(EVICTED, b"evicted", space.key(name))
         else:
             # So that the leader does not choose the key again at once.
             space.observed.wrote(name, GONE if cell is None else cell.deadline_ms)

@@ -8,6 +8,7 @@ from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
 from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.search.upkeep import update_indexes
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.own_keys import reclaim, sweep_key
 from balsadb.kv.state.steps import EXPIRY_WORK, FIELD_WORK, Step
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
@@ -85,11 +86,9 @@ class ExpiringKeys:
         if cell is not None and database is not None:
             space.select(database)
             header = cell.stored()
-            if space.state.shards.hides(database, space.key(name)):
-                space.remove(name, header)  # its owner tells whether it has expired
-            elif not self._expire_key(name, header, deadline_ms, now_ms) and isinstance(
-                header[VALUE], Collection
-            ):
+            # Sweeping a key as soon as its entry is due is part of the replicated effect.
+            is_gone = sweep_key(space, name) is not None or self._expire_key(name, header, deadline_ms, now_ms)
+            if not is_gone and isinstance(header[VALUE], Collection):
                 self._look_at_fields(name, now_ms, step)
             space.select(0)
 
@@ -98,9 +97,8 @@ class ExpiringKeys:
         space, own_ms = self._space, deadline_of(record)
         is_later = own_ms > deadline_ms and space.features.lazy_expiry_index
         if own_ms == deadline_ms or (is_later and own_ms <= now_ms):
-            space.remove(name, record)
+            reclaim(space, name, record, EXPIRED, b"expired")
             space.observed.expired += 1
-            space.notify(EXPIRED, b"expired", space.key(name))
             return True
         if is_later:
             self._store.set_expiry_entry(make_expiry_entry(own_ms, name), True)
@@ -125,8 +123,7 @@ class ExpiringKeys:
             space.notify(HASH, b"hexpired", space.key(name))
         record = self._store.get(name)
         if record is not None and not collection.count:
-            space.remove(name, record)
-            space.notify(GENERIC, b"del", space.key(name))
+            reclaim(space, name, record, GENERIC, b"del")
         elif then:
             next_ms = then if space.features.work_steps else max(then, now_ms + 1)
             self._store.set_expiry_entry(make_expiry_entry(next_ms, name), True)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import takewhile
 
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.own_keys import all_keys
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import NAMED, key_prefix, unquoted
 from balsadb.kv.store.pages import SEARCH_INDEX
@@ -63,12 +64,4 @@ class Statistics:
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
         """Yield all keys of a database in byte order."""
-        generation = self._space.databases.generations[database]
-        if not generation:
-            for name in takewhile(lambda name: name < NAMED, self._space.store):
-                yield unquoted(name)
-            return
-        prefix = key_prefix(generation)
-        for name in self._space.store:
-            if name.startswith(prefix):
-                yield name[len(prefix) :]
+        return all_keys(self._space, database)

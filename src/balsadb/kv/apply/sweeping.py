@@ -10,6 +10,7 @@ from balsadb.kv.protocol.shard_map import ShardMap, Sweep
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.memory_limits import LIMIT, of_database
+from balsadb.kv.state.own_keys import sweep_key
 from balsadb.kv.state.steps import REMOVAL_WORK, Step
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import keys_of
@@ -36,7 +37,7 @@ def sweep(space: Keyspace, step: Step) -> None:
 
 def _delete_from(space: Keyspace, first: bytes, step: Step) -> bytes | None:
     """Delete some hidden keys from a storage key on; return the first that was not visited, if any."""
-    shards, end = space.state.shards, keys_of(space.generation)[1]
+    end = keys_of(space.generation)[1]
     keys = space.limits.measured_keys
     start: bytes | None = first
     while start is not None and start < end:
@@ -47,12 +48,10 @@ def _delete_from(space: Keyspace, first: bytes, step: Step) -> bytes | None:
                 return None
             if step.ends_scan(SWEPT_PER_MEASURED * keys, MEASURED_BYTES_MAX):
                 return name
-            size = 0
-            if shards.hides(space.database, space.key(name)) and (cell := space.records.peek(name)):
-                size = space.bytes_of(name)
-                space.remove(name, cell.stored())
+            size = sweep_key(space, name)
+            if size is not None:
                 step.work += REMOVAL_WORK
-            step.visit(size)
+            step.visit(size or 0)
     return None
 
 

@@ -19,7 +19,7 @@ from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, wrong_arity
 from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.kv.state.key_ranges import count_hidden
+from balsadb.kv.state.own_keys import count_keys
 from balsadb.kv.state.keyspace import Keyspace
 
 _generic = Family("generic", level=TRANSPARENT)
@@ -29,7 +29,7 @@ _MANY: Final = 2**31
 
 
 def _count(space: Keyspace, argv: list[bytes]) -> Reply:
-    return len(space) - count_hidden(space)
+    return count_keys(space)
 
 
 def _random_key(space: Keyspace, argv: list[bytes]) -> Reply:

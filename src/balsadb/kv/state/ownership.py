@@ -51,6 +51,10 @@ class Slots:
         self._database = database
         self._map = shards
 
+    def has(self, name: bytes) -> bool:
+        """Tell whether the slot of a key or shard channel is one of these."""
+        return self.first <= key_slot(name) < self.end
+
     def refuse(self, slot: int) -> ErrorReply | None:
         """Return the error for a command in a slot, unless this shard has that."""
         if self.first <= slot < self.end:
@@ -116,11 +120,6 @@ class Ownership:
         """Return a bit for each database of which this shard has lost some slots, and kept others."""
         ends = [[one and one.end for one in ownership.slots] for ownership in (self, before)]
         return sum([1 << at for at in range(DATABASES) if ends[0][at] != ends[1][at]]) & self.spread
-
-    def hides(self, database: int, key: bytes) -> bool:
-        """Tell whether a key that this shard stores is in a slot of another."""
-        slots = self.slots[database]
-        return slots is not None and not slots.first <= key_slot(key) < slots.end
 
     def moved(self, database: int) -> ErrorReply | None:
         """Return the error for a command that concerns a whole shard, such as SUBSCRIBE or CONFIG SET.

@@ -403,10 +403,10 @@ def _check_keys(reference: Reference) -> None:
     shards = reference.state.shards
     stored = reference.databases.keys[1]
     owned = 0 if shards.foreign & 2 else stored
-    if shards.spread:
+    if (slots := shards.slots[1]) is not None:
         keys = reference.read(signed([b"SLOTS.READ", b"own", b"KEYS", b"*"], 1))
         assert isinstance(keys, list)
-        owned = sum(isinstance(key, bytes) and not shards.hides(1, key) for key in keys)
+        owned = sum(isinstance(key, bytes) and slots.has(key) for key in keys)
     if stored != owned or (shards.is_child and len(reference) != stored):
         raise SafetyViolation("ownership", f"{shards.map.own} has kept keys of another shard")
 

@@ -182,8 +182,7 @@ def _get_keys(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _keys_in(slot: int, view: NodeView) -> list[bytes]:
-    keys, shards = view.keys(), view.shards.ownership
-    return [key for key in keys if key_slot(key) == slot and not shards.hides(0, key)]
+    return [key for key in view.keys() if key_slot(key) == slot]
 
 
 def _refuse_scan(subcommand: bytes, view: NodeView) -> ErrorReply | None:

@@ -56,7 +56,8 @@ def may_listen(client: ClientState, shards: Ownership) -> bool:
     """Tell whether a connection still gets all that it listens to, after a spread."""
     if client.tag:
         return client.tracking is None and refuse_channels(client, shards, Kind.SHARD, ()) is None
-    return not any(shards.hides(client.database, name) for name in client.subscribed.get(Kind.SHARD, ()))
+    slots = shards.slots[client.database]
+    return slots is None or all(slots.has(name) for name in client.subscribed.get(Kind.SHARD, ()))
 
 
 def _slot_of(kind: Kind, names: Iterable[bytes]) -> int:
