@@ -72,7 +72,12 @@ def test_the_help_of_serve_begins_with_a_dozen_flags_and_has_each_flag_in_one_gr
     )
 
 
-NEVER_BY_ACCIDENT = {"recover": {"--confirm", "--force"}}
+NEVER_BY_ACCIDENT = {
+    "backup": {"--without"},
+    "export": {"--without"},
+    "restore": {"--without", "--force"},
+    "recover": {"--confirm", "--force"},
+}
 
 
 @pytest.mark.parametrize("command", COMMANDS)

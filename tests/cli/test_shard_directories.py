@@ -8,13 +8,12 @@ import msgspec
 import pytest
 from fake_node import FakeNode, bulk
 from shard_kit import FAMILY, Group
-from state_kit import NodeDirectory, command, fingerprint, start
+from state_kit import NodeDirectory, fingerprint, start
 
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.kv.apply.splitting import encode_catalog
 from balsadb.kv.protocol.shard_map import decode_map
-from balsadb.kv.state.ownership import Ownership
 from balsadb.shards.reports import Report
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.io.files import OsFiles
@@ -50,7 +49,11 @@ class NewNode(FakeNode):
     def answer(self, command):
         if command == [b"ACL", b"LIST"]:
             lines = self.group.read(0, "ACL.LIST")
-            return b"*%d\r\n%b" % (len(lines), b"".join(map(bulk, lines))) if self.serves else b"-CLUSTERDOWN\r\n"
+            return (
+                b"*%d\r\n%b" % (len(lines), b"".join(map(bulk, lines)))
+                if self.serves
+                else b"-CLUSTERDOWN\r\n"
+            )
         if command != [b"RAFT", b"SHARDS"]:
             return super().answer(command)
         if self.group is None:
@@ -267,10 +270,9 @@ def refusal(outcome: tuple[int, str]) -> str:
 
 
 def test_stopped_shards_become_one_cluster_with_the_tail_of_the_best_log(run, restore, home, cache, tmp_path):
-    index = home.machine.applied_index
-    overwritten = [command(index + at, 1, b"SET", b"k", b"never committed", node=2) for at in (1, 2)]
+    overwritten = [home.entry(at, 1, "SET", "k", "never committed") for at in (1, 2)]
     stopped(home, 2, "deposed").write(*overwritten)
-    stopped(home, 3, "db3").write(command(index + 1, 2, b"SET", b"k", b"in the tail", node=3))
+    stopped(home, 3, "db3").write(home.entry(1, 2, "SET", "k", "in the tail"))
     before = [fingerprint(tmp_path / name) for name in ("db1", "db3")]
     assert "every write" in restore("db1", "deposed", "db3", "--save", "one")[1]
     assert values(run) == ["in the tail", "of cache"]
@@ -308,7 +310,7 @@ def test_running_and_foreign_directories_and_wrong_flags_are_refused(restore, ho
     assert "typo has none" in refusal(restore("db1", "typo"))
     assert "take one directory" in refusal(restore("db1", "db2", "--at", "2026-01-01"))
     assert "db2 is only read" in refusal(restore("db1", "db2", "--save", "db2/file"))
-    home.machine.state.shards = Ownership(msgspec.structs.replace(home.machine.state.shards.map, family="22"))
+    home.set_map(msgspec.structs.replace(home.machine.state.shards.map, family="22"))
     stopped(home, 3, "db3")
     assert "different clusters" in refusal(restore("db1", "db3", "--force"))
 

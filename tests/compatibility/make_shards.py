@@ -16,6 +16,8 @@ from balsadb.cli.shard.split import Split
 from balsadb.cli.shard.spread import Spread
 from balsadb.client.tools.ask import SyncConnection
 from balsadb.client.tools.contact import Contact
+from balsadb.storage.backup.file import write_backup
+from balsadb.storage.backup.of_directories import join_directories
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from compatibility.named_shards import HOME, address_of, named_shards
@@ -98,6 +100,16 @@ def back_up_all(file: Path, shards: dict[str, LocalCluster]) -> None:
     back_up(file, ports, Contact(address_of(HOME)))
 
 
+def back_up_partly(nodes: Path, file: Path) -> None:
+    """Write a backup of the stopped shards in a directory, without the shard `split`."""
+    directories = [str(nodes / name) for name in SHARDS]
+    with (
+        tempfile.TemporaryDirectory() as work,
+        join_directories(directories, ["split"], work, print) as joined,
+    ):
+        write_backup(str(file), joined.state, 0)
+
+
 def make_shards(target: Path) -> None:
     """Make the fixture in a new directory."""
     target.mkdir()
@@ -122,6 +134,7 @@ def make_shards(target: Path) -> None:
         for shard in shards.values():
             shard.stop()
         pack(target / "nodes.tar.xz", {name: Path(scratch, name) for name in SHARDS})
+        back_up_partly(Path(scratch), target / "partial.balsa")
         start(*shards.values())
         back_up_all(target / "backup.balsa", shards)
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from balsadb.storage.backup.file import verify_backup, write_backup
+from balsadb.storage.backup.of_directories import join_directories
 from balsadb.storage.backup.restore import restore
 from balsadb.storage.io.files import OsFiles
-from balsadb.storage.backup.of_directories import join_directories
 from compatibility.make_shards import at_a_shard, back_up_all, make_shards, start, through_a_clerk
 from compatibility.named_shards import HOME, address_of, named_shards
 from compatibility.recording import LOG_BYTES, MEMBER, expected_of, serving
@@ -73,6 +73,14 @@ def test_the_data_directories_are_restored_as_one_cluster(fixture, tmp_path):
         assert joined.doubts == []
         write_backup(str(tmp_path / "backup"), joined.state, 0)
     check_backup(tmp_path / "backup", tmp_path / "data", expected["answers"] + expected["restored"])
+
+
+@pytest.mark.parametrize("fixture", [path for path in FIXTURES if path.parent.name != "v0.5.0"])
+def test_the_partial_backup_has_the_other_shards(fixture, tmp_path):
+    file = fixture / "partial.balsa"
+    assert [shard.name for shard in verify_backup(str(file)).info.missing] == ["split"]
+    rows = [row for row in expected_of(fixture)["answers"] if row[0] != 1]
+    check_backup(file, tmp_path / "data", [*rows, [1, "DBSIZE", 0]])
 
 
 @pytest.mark.extra

@@ -18,7 +18,8 @@ from balsadb.kv.protocol.shard_map import INDEX_GAP
 from balsadb.kv.state.ownership import Ownership
 from balsadb.kv.store.metadata import encode_metadata
 from balsadb.raft.configuration import decode_configuration, encode_configuration
-from balsadb.raft.types import Member
+from balsadb.raft.entry import encode_entry
+from balsadb.raft.types import EntryKind, Member
 from balsadb.shards.birth import make_child
 from balsadb.storage.repair.sole_voter import _bring
 from balsadb.storage.state.rocksdb import StateStore
@@ -58,6 +59,14 @@ class Group:
         assert not isinstance(reply, ErrorReply), reply
         return reply
 
+    def entry(self, ahead: int, term: int, *words):
+        """Return an entry that follows the applied ones by `ahead`, without applying it."""
+        machine = self.machine
+        payload = encode_batch(
+            min(machine.members), self._boot, self._sequence + ahead, [_argv(words)], [], machine.level
+        )
+        return encode_entry(term, machine.applied_index + ahead, self.time_ms, EntryKind.COMMANDS, payload)
+
     def read(self, database: int, *words):
         return self.machine.read([RUN_AS, b"default", b"0", b"%d" % database, *_argv(words)])
 
@@ -95,10 +104,13 @@ class Group:
         store.close()
         return Group(path, self._groups)
 
+    def set_map(self, shards) -> None:
+        self.machine._space.change_state(shards=Ownership(shards))
+
     def note_abandoned(self, name: str) -> None:
         """Make the map say that a shard's log has started anew."""
         shards = self.machine.state.shards.map
-        self.machine.state.shards = Ownership(shards.having(replace(shards.named(name), restarted=INDEX_GAP)))
+        self.set_map(shards.having(replace(shards.named(name), restarted=INDEX_GAP)))
 
     def decide(self) -> None:
         fence = self.machine.state.shards.map.fence

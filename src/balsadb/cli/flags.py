@@ -45,7 +45,9 @@ Database = Annotated[
 ]
 Without = Annotated[
     list[str] | None,
-    typer.Option(metavar="SHARD", help="Do without the keys of this shard. May be repeated.", show_default=False),
+    typer.Option(
+        metavar="SHARD", help="Do without the keys of this shard. May be repeated.", show_default=False
+    ),
 ]
 Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print JSON.")]
 

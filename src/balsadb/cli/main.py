@@ -406,7 +406,11 @@ def restore(
     without: Without = None,
     save: Annotated[
         str | None,
-        typer.Option(metavar="FILE", help="Also write the directories' data as a backup, for the other nodes."),
+        typer.Option(
+            metavar="FILE",
+            envvar="BALSADB_SAVE",
+            help="Also write the directories' data as a backup, for the other nodes.",
+        ),
     ] = None,
     force: Annotated[
         bool, typer.Option("--force", help="Accept that the directories may lack acknowledged writes.")
@@ -442,7 +446,9 @@ def restore(
             commands.list_saved(path, timeout)
         return
     settings = {"id": id, "name": name, "data_dir": data_dir, "cluster": cluster}
-    commands.restore(commands.Source(paths, at, one_shard, without or (), force, save), settings, config, timeout)
+    commands.restore(
+        commands.Source(paths, at, one_shard, without or (), force, save), settings, config, timeout
+    )
 
 
 app.command("import")(import_)

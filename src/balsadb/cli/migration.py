@@ -10,7 +10,7 @@ import typer
 
 from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED
-from balsadb.cli.flags import Without, Seconds
+from balsadb.cli.flags import Seconds, Without
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.config.resolution import find_target
 from balsadb.client.tools.contact import Contact

@@ -1,7 +1,6 @@
 """A spread database in the state machine: slots, sessions, the sweep and memory limits (rules D8 to D10)."""
 
 import pytest
-from balsadb.kv.store.key_encoding import key_prefix
 
 from balsadb.client.protocol import command_table
 from balsadb.kv.commands.table import COMMANDS
@@ -10,6 +9,7 @@ from balsadb.kv.protocol.command_slots import MANY_SLOTS, NO_SLOT, first_cursor,
 from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.state.scan_cursors import Cursors
+from balsadb.kv.store.key_encoding import key_prefix
 from kv.apply.test_splitting import Parent
 from kv.conftest import words
 

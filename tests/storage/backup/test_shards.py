@@ -44,7 +44,9 @@ class Family:
         self.asked.append(shard.name)
         return next(group for group in self.groups if group.path.name == shard.name).copy(directory)
 
-    def back_up(self, first: Group, name: str = "file", created_ms: int = 5, fetch=None, seconds: float = 0, **options):
+    def back_up(
+        self, first: Group, name: str = "file", created_ms: int = 5, fetch=None, seconds: float = 0, **options
+    ):
         with (
             closing(StateStore(first.copy(self.path), read_only=True)) as store,
             gather(store, fetch or self.fetch, str(self.path), seconds, **options) as state,
@@ -204,7 +206,9 @@ def test_a_partial_backup_is_marked_and_continues_beyond_the_log_of_the_missing_
         verify_backup(str(family.path / "forged"))
 
 
-@pytest.mark.parametrize(("names", "error"), [(["cahce"], "are home, cache"), (["home", "cache"], "no shard")])
+@pytest.mark.parametrize(
+    ("names", "error"), [(["cahce"], "are home, cache"), (["home", "cache"], "no shard")]
+)
 def test_only_some_existing_shards_can_be_left_out(family, names, error):
     family.home.split("cache", 1)
     with pytest.raises(UsageError, match=error):

@@ -35,7 +35,9 @@ def moment_of(directory: str, moment: range | None, one_shard: bool) -> Iterator
 
 
 @contextmanager
-def all_of(directories: Sequence[str], without: Collection[str], force: bool, save: str | None) -> Iterator[str]:
+def all_of(
+    directories: Sequence[str], without: Collection[str], force: bool, save: str | None
+) -> Iterator[str]:
     """Yield the path of a backup of all that stopped nodes have. It is `save`, which a failure removes."""
     target = None if save is None else NewFile(save)
     with workspace(tempfile.gettempdir() if target is None else target.beside, "restore") as work:

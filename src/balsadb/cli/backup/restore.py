@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import os
 import shlex
-import tempfile
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -21,12 +20,11 @@ from balsadb.kv.store.databases import DATABASES
 from balsadb.server.config import Identity, format_members, make_identity, read_config_file
 from balsadb.storage.backup.bucket import is_in_bucket
 from balsadb.storage.backup.file import SUFFIX, BackupInfo, BackupReader, open_backup
-from balsadb.storage.backup.stopped_nodes import nodes_in
 from balsadb.storage.backup.listing import Saved, find_saved
-from balsadb.storage.backup.moment import is_data_directory, write_moment
+from balsadb.storage.backup.moment import is_data_directory
 from balsadb.storage.backup.restore import restore as make_node
+from balsadb.storage.backup.stopped_nodes import nodes_in
 from balsadb.storage.io.files import OsFiles
-from balsadb.storage.io.workspace import workspace
 from balsadb.util.printable import say
 
 
@@ -68,14 +66,18 @@ class Source:
         for path in self.paths:
             if self.is_joined and not nodes_in(path):
                 raise UsageError(
-                    f"several paths, --save and --force are for the data of stopped nodes, and {path} has none"
+                    f"several paths, --save and --force need the data of stopped nodes; {path} has none"
                 )
             if self.at is not None and not _has_several(path):
-                raise UsageError(f"--at chooses among the backups in a directory or bucket, and {path} is none")
+                raise UsageError(
+                    f"--at chooses among the backups in a directory or bucket, and {path} is none"
+                )
             if self.one_shard and not is_data_directory(path):
                 raise UsageError(f"--one-shard is for the data directory of a node, and {path} is none")
         if self.is_joined and (self.at is not None or self.one_shard):
-            raise UsageError("--at and --one-shard take one directory, and none of --without, --save and --force")
+            raise UsageError(
+                "--at and --one-shard take one directory, and none of --without, --save and --force"
+            )
 
     def check_outside(self, data_dir: str) -> None:
         """Raise UsageError if a restore would write into a directory that it reads, or fill its target."""
@@ -118,7 +120,9 @@ def restore(source: Source, settings: Mapping[str, object], config_file: str | N
             if not of_node:
                 with open_backup(file, seconds) as opened:
                     check_consent(file, BackupReader(opened, file).info, source.without, candidates)
-            summary = make_node(OsFiles(), file, identity.data_dir, identity.id, text, list(identity.cluster), seconds)
+            summary = make_node(
+                OsFiles(), file, identity.data_dir, identity.id, text, list(identity.cluster), seconds
+            )
         except DataError as error:
             # When restoring from a node's data directory, the corrupt file is a temporary backup that was
             # just written, so report a disk fault.

@@ -17,10 +17,10 @@ from balsadb.client.tools.contact import Contact
 from balsadb.errors import DataError, ProtocolError, StorageError, UsageError
 from balsadb.kv.store.databases import keys_among
 from balsadb.storage.backup.bucket import is_in_bucket
+from balsadb.storage.backup.coverage import check_names
 from balsadb.storage.backup.file import SUFFIX, State, Summary, verify_backup, write_backup
 from balsadb.storage.backup.gathering import PATIENCE_SECONDS, gather
 from balsadb.storage.backup.parts import is_part, map_of
-from balsadb.storage.backup.coverage import check_names
 from balsadb.storage.backup.places import BucketPlace
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.workspace import workspace
@@ -31,7 +31,14 @@ from balsadb.util.printable import say
 _EXISTS: Final = "{} exists already; a backup gets a new file"
 
 
-def backup(path: str, sources: str | None, contact: Contact, seconds: float, as_json: bool, without: Collection[str] = ()) -> None:
+def backup(
+    path: str,
+    sources: str | None,
+    contact: Contact,
+    seconds: float,
+    as_json: bool,
+    without: Collection[str] = (),
+) -> None:
     """Write a new backup file, from the snapshot of the first server of each shard that provides one."""
     addresses = [] if sources is None else parse_addresses(sources, "--from")
     with all_or_nothing("No backup was made", seconds) as done:

@@ -17,8 +17,8 @@ from typing import Any
 from balsadb.cli.diagnosis import MANUAL
 from balsadb.cli.output import print_json, say_columns
 from balsadb.cli.recover.splits import Splits, find_splits, without_children
-from balsadb.cli.survey import answers_of
 from balsadb.cli.recover.users import Users, find_undone, read_users
+from balsadb.cli.survey import answers_of
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageError
 from balsadb.kv.protocol.shard_map import ShardMap

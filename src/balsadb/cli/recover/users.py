@@ -27,18 +27,27 @@ _UNKNOWN: Final = (
 def read_users(reply: object) -> Users:
     """Parse a reply to ACL LIST, without the user `default`, which is a setting of each node."""
     rows = [line.split() for line in reply if isinstance(line, bytes)] if isinstance(reply, list) else []
-    return {row[1].decode(errors="backslashreplace"): row[2:] for row in rows if row[2:] and row[1] != b"default"}
+    return {
+        row[1].decode(errors="backslashreplace"): row[2:] for row in rows if row[2:] and row[1] != b"default"
+    }
 
 
 def find_undone(
-    users: Users, shards: ShardMap, others: Mapping[str, ShardMap], is_lossless: bool, contact: Contact, seconds: float
+    users: Users,
+    shards: ShardMap,
+    others: Mapping[str, ShardMap],
+    is_lossless: bool,
+    contact: Contact,
+    seconds: float,
 ) -> list[str]:
     """Return the report's lines for a log's users and map. `others` has other shards' maps, by server."""
     newer = [server for server, one in others.items() if one.itself.catalog > shards.itself.catalog]
     # A log without a map has no version to compare, and a server that is cut off may have an old one.
     for server in sorted(others, key=lambda server: -others[server].itself.catalog)[:_ASKED_MAX]:
         try:
-            changes = list(_undone(users, read_users(contact.ask(parse_address(server), ["ACL", "LIST"], seconds))))
+            changes = list(
+                _undone(users, read_users(contact.ask(parse_address(server), ["ACL", "LIST"], seconds)))
+            )
         except (ClientError, ProtocolError):
             continue
         if changes and others[server].itself.catalog >= shards.itself.catalog:
@@ -53,8 +62,8 @@ def find_undone(
 def _heading(shards: ShardMap) -> str:
     if shards.own == HOME_KEY:
         return (
-            "THE RECOVERY UNDOES CHANGES OF USERS on all shards, and any later ones of functions. Repeat them "
-            "as soon as the node serves:"
+            "THE RECOVERY UNDOES CHANGES OF USERS on all shards, and any later ones of functions. Repeat "
+            "them as soon as the node serves:"
         )
     return "THE RECOVERY UNDOES CHANGES OF USERS on this shard, until home reaches it:"
 

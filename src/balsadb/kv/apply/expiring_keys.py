@@ -87,7 +87,9 @@ class ExpiringKeys:
             space.select(database)
             header = cell.stored()
             # Sweeping a key as soon as its entry is due is part of the replicated effect.
-            is_gone = sweep_key(space, name) is not None or self._expire_key(name, header, deadline_ms, now_ms)
+            is_gone = sweep_key(space, name) is not None or self._expire_key(
+                name, header, deadline_ms, now_ms
+            )
             if not is_gone and isinstance(header[VALUE], Collection):
                 self._look_at_fields(name, now_ms, step)
             space.select(0)

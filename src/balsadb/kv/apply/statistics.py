@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import takewhile
 
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import all_keys
 from balsadb.kv.store.databases import DATABASES
-from balsadb.kv.store.key_encoding import NAMED, key_prefix, unquoted
 from balsadb.kv.store.pages import SEARCH_INDEX
 
 

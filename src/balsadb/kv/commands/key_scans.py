@@ -23,8 +23,8 @@ from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
 from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as, unwrap_slots
-from balsadb.kv.state.own_keys import last_key, slice_keys
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.own_keys import last_key, slice_keys
 from balsadb.kv.types.btree import SLICE_BYTES
 
 _generic = Family("generic", level=PLAIN)

@@ -19,8 +19,8 @@ from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, wrong_arity
 from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.kv.state.own_keys import count_keys
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.own_keys import count_keys
 
 _generic = Family("generic", level=TRANSPARENT)
 

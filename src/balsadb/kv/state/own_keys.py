@@ -51,7 +51,9 @@ def count_keys(space: Keyspace) -> int:
     while start is not None and start < (end := _end(space)):
         found, start = space.records.slice(start, _COUNTED_KEYS)
         space.meter.add(len(found))
-        count -= sum([name < end and not _is_own(space, space.database, space.key(name)) for name, _ in found])
+        count -= sum(
+            [name < end and not _is_own(space, space.database, space.key(name)) for name, _ in found]
+        )
     return count
 
 

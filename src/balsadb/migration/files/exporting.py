@@ -12,6 +12,7 @@ from balsadb.client.tools.contact import Contact
 from balsadb.errors import ClientError, CommandError, ProtocolError, StorageError, UsageError
 from balsadb.kv.commands.key_scans import SCAN_KEYS_MAX
 from balsadb.kv.protocol.hash_slots import key_slot
+from balsadb.kv.protocol.shard_map import HOME
 from balsadb.kv.rdb import dumping
 from balsadb.kv.rdb.content import Content, Elements, Fields, JsonText, Scores
 from balsadb.kv.rdb.loading import load_whole
@@ -21,7 +22,6 @@ from balsadb.migration import slices
 from balsadb.migration.batches import Command, batches
 from balsadb.migration.failures import NAME_BYTES_SHOWN, SHOWN
 from balsadb.migration.files.destinations import Destination, Encoded, parse_destination
-from balsadb.kv.protocol.shard_map import HOME
 from balsadb.migration.files.left_out import LeftOut
 from balsadb.migration.files.rdb_writing import Writer, new_file
 from balsadb.migration.progress import show_progress
@@ -41,7 +41,9 @@ _NO_KEY: Final = -2
 """What PEXPIRETIME returns when there is no such key."""
 
 
-def export(path: str, contact: Contact, seconds: float, server: str | None = None, without: Collection[str] = ()) -> bool:
+def export(
+    path: str, contact: Contact, seconds: float, server: str | None = None, without: Collection[str] = ()
+) -> bool:
     """Export a cluster's keys and functions to an RDB file; return whether nothing was lost."""
     destination = parse_destination(server)
     with closing(Target(contact, seconds)) as cluster:

@@ -28,8 +28,8 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.content import Content, Elements, Fields, JsonText, Scores
-from balsadb.kv.state.own_keys import slice_keys
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.own_keys import slice_keys
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.metadata import StateMetadata, version_of

@@ -35,7 +35,9 @@ SILENCE_SECONDS: Final = 1.5 * CHECKPOINT_SECONDS_MAX
 
 
 @contextmanager
-def with_other_shards(login: NodeLogin, where: str, store: StateStore, may_be_partial: bool) -> Iterator[State]:
+def with_other_shards(
+    login: NodeLogin, where: str, store: StateStore, may_be_partial: bool
+) -> Iterator[State]:
     """Yield the state of all shards. The others' are kept in the backup directory, or else beside `store`."""
     certificates = None
     if login.tls is not None:
@@ -59,7 +61,10 @@ def with_other_shards(login: NodeLogin, where: str, store: StateStore, may_be_pa
     def fetch(shard: Shard, directory: str) -> str:
         return fetcher.fetch(asyncio.run(_find_http_ports(shard, ports)), directory, shard.key)[1]
 
-    with workspace(beside, "backup") as work, gather(store, fetch, work, may_be_partial=may_be_partial) as state:
+    with (
+        workspace(beside, "backup") as work,
+        gather(store, fetch, work, may_be_partial=may_be_partial) as state,
+    ):
         yield state
 
 

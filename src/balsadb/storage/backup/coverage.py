@@ -53,7 +53,9 @@ class Coverage:
             raise UsageError("--without leaves no shard")
         absent = {shard.key: shard for _, _, shard, owners in self._ranges() if not owners}
         missing = [
-            MissingShard(shard.name, self.known.owned_by(shard), shard.log_start, self._without.get(shard.name, ""))
+            MissingShard(
+                shard.name, self.known.owned_by(shard), shard.log_start, self._without.get(shard.name, "")
+            )
             for shard in absent.values()
         ]
         return MergedState(self._parts, missing)
@@ -72,4 +74,6 @@ def check_names(without: Iterable[str], known: ShardMap) -> None:
         if len(known.shards) < 2:
             raise UsageError(f"--without {name}: this cluster has no shards")
         if known.named(name) is None:
-            raise UsageError(f"--without {name}: the shards are {', '.join(one.name for one in known.shards)}")
+            raise UsageError(
+                f"--without {name}: the shards are {', '.join(one.name for one in known.shards)}"
+            )

@@ -12,12 +12,10 @@ import tempfile
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
-from functools import reduce
 from typing import Final, TypeAlias
 
 from balsadb.errors import BalsaError
 from balsadb.kv.protocol.shard_map import HOME, Shard
-from balsadb.kv.store.databases import DATABASES
 from balsadb.storage.backup.coverage import Coverage, check_names
 from balsadb.storage.backup.fetching import NoState
 from balsadb.storage.backup.merged import MergedState

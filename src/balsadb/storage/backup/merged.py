@@ -50,7 +50,9 @@ class MergedState:
         settings = merge_settings([(part.settings, part.owned) for part in parts])
         return replace(
             states[0],
-            index=max([state.index for state in states] + [one.log_start + INDEX_GAP for one in self.missing]),
+            index=max(
+                [state.index for state in states] + [one.log_start + INDEX_GAP for one in self.missing]
+            ),
             term=max(state.term for state in states),
             log_time_ms=max(state.log_time_ms - state.ahead_ms for state in states),
             ahead_ms=0,

@@ -17,8 +17,8 @@ from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.types import EntryKind, Millis
 from balsadb.replica.recovery.appliers import verdicts_in
-from balsadb.storage.backup.file import State, write_backup
 from balsadb.storage.backup.coverage import Coverage
+from balsadb.storage.backup.file import State, write_backup
 from balsadb.storage.backup.parts import Part, is_part
 from balsadb.storage.directory.datadir import SPLIT_WON
 from balsadb.storage.repair.inspect import Report, at_rest, inspect
@@ -112,8 +112,8 @@ def _own_databases(directory: str, state: StateStore, one_shard: bool) -> State:
     part = Part(state)
     if not one_shard:
         raise UsageError(
-            f"{directory} has only the databases of the shard {part.shard.name}. Add the other shards' "
-            "directories or restore a backup to get all, or give --one-shard for a new cluster with only those"
+            f"{directory} has only the databases of the shard {part.shard.name}. To get all, add the other "
+            "shards' directories or restore a backup. Or give --one-shard for a new cluster with only those"
         )
     others = {shard.name: "" for shard in part.map.shards if shard.name != part.shard.name}
     return Coverage([part], others).merge()

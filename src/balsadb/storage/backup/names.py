@@ -14,7 +14,9 @@ from balsadb.storage.backup.file import SUFFIX
 
 CLUSTER_DIGITS: Final = 8
 _TIME: Final = "%Y%m%dT%H%M%SZ"
-_NAME: Final = re.compile(rf"(\d{{8}}T\d{{6}}Z)-([0-9a-f]{{{CLUSTER_DIGITS}}})-(\d+)(-partial)?{re.escape(SUFFIX)}")
+_NAME: Final = re.compile(
+    rf"(\d{{8}}T\d{{6}}Z)-([0-9a-f]{{{CLUSTER_DIGITS}}})-(\d+)(-partial)?{re.escape(SUFFIX)}"
+)
 
 
 class Label(NamedTuple):

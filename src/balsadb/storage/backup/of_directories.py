@@ -53,7 +53,9 @@ def join_directories(
         yield _join(choose_logs(nodes.values(), warn), without, replay)
 
 
-def _join(choices: Mapping[str, Choice], without: Collection[str], replay: Callable[[Choice], Part]) -> Joined:
+def _join(
+    choices: Mapping[str, Choice], without: Collection[str], replay: Callable[[Choice], Part]
+) -> Joined:
     parts = {key: replay(one) for key, one in choices.items() if one.is_born and one.name not in without}
     if not parts:
         raise UsageError("none of these directories has data to restore")

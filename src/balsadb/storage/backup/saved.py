@@ -73,7 +73,14 @@ def _alone(store: StateStore, may_be_partial: bool) -> AbstractContextManager[St
 
 
 def save(
-    copy: str, where: str, cluster: str, keep: int, node: int = 0, every_ms: int = 0, *, complete: Complete = _alone
+    copy: str,
+    where: str,
+    cluster: str,
+    keep: int,
+    node: int = 0,
+    every_ms: int = 0,
+    *,
+    complete: Complete = _alone,
 ) -> Outcome:
     """Write a backup of the snapshot at `copy`, and then remove the oldest backups.
 
@@ -85,7 +92,8 @@ def save(
     place.check(0, f"{cluster}-{node}")
     created_ms = time.time_ns() // 1_000_000
     may_be_partial = every_ms > 0 and not any(
-        label.is_partial and 0 <= created_ms - label.created_ms < every_ms for _, label in _of_cluster(place, cluster)
+        label.is_partial and 0 <= created_ms - label.created_ms < every_ms
+        for _, label in _of_cluster(place, cluster)
     )
     with closing(StateStore(copy, read_only=True)) as store, complete(store, may_be_partial) as state:
         index = 0 if store.metadata is None else store.metadata.index
@@ -103,7 +111,7 @@ def save(
 
 
 def _remove_oldest(place: Place, new: str, cluster: str, info: BackupInfo, keep: int) -> None:
-    """Remove the cluster's oldest scheduled backups so that `keep` remain, and those that a partial one needs.
+    """Remove the cluster's oldest scheduled backups so that `keep` remain, besides `_last_with_missing`.
 
     A file whose header has another cluster's id is not removed.
     """

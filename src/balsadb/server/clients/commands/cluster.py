@@ -182,7 +182,8 @@ def _get_keys(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _keys_in(slot: int, view: NodeView) -> list[bytes]:
-    return [key for key in view.keys() if key_slot(key) == slot]
+    keys = view.keys()
+    return [key for key in keys if key_slot(key) == slot]
 
 
 def _refuse_scan(subcommand: bytes, view: NodeView) -> ErrorReply | None:
