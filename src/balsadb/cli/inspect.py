@@ -166,7 +166,7 @@ def _plain(value: Any) -> Any:
     if isinstance(value, msgspec.Struct):
         return _plain(msgspec.structs.asdict(value))
     if isinstance(value, dict):
-        return {str(key): _plain(inner) for key, inner in value.items()}
+        return {str(key): _plain(inner) for key, inner in value.items() if inner is not msgspec.UNSET}
     if isinstance(value, list | tuple):
         return [_plain(inner) for inner in value]
     return value.hex() if isinstance(value, bytes) else value
