@@ -17,6 +17,7 @@ from balsadb.errors import BalsaError, DataError, StorageError, UsageError
 from balsadb.kv.store.databases import keys_among
 from balsadb.storage.backup.file import BackupInfo
 from balsadb.storage.backup.listing import Saved
+from balsadb.storage.backup.names import Label
 
 
 def show_saved(found: Sequence[Saved]) -> None:
@@ -37,13 +38,7 @@ def show_saved(found: Sequence[Saved]) -> None:
 
 def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str | None) -> list[Saved]:
     """Return the backups made up to the time `at`, newest first. The first is the one to restore."""
-    labelled = [(one.label, one) for one in found if one.label]
-    # Sort by log index, since a clock may have been set back between two backups.
-    labelled.sort(key=lambda pair: pair[0].created_ms, reverse=True)
-    if all(one.info for one in found):
-        missing = {shard.name for one in found if one.info for shard in one.info.missing}
-        labelled.sort(key=lambda pair: _entries(pair[1], missing), reverse=True)
-    labelled.sort(key=lambda pair: pair[0].entry, reverse=True)
+    labelled = _newest_first(found)
     candidates = [one for label, one in labelled if moment is None or label.created_ms < moment.stop]
     for one in found:
         if one.label is None:
@@ -64,6 +59,17 @@ def choose(directory: str, found: Sequence[Saved], moment: range | None, at: str
     if candidates[0].failure is not None:
         raise _failure(candidates[0], candidates, "It is the newest backup")
     return candidates
+
+
+def _newest_first(found: Sequence[Saved]) -> list[tuple[Label, Saved]]:
+    labelled = [(one.label, one) for one in found if one.label]
+    # Sort by log index, since a clock may have been set back between two backups.
+    labelled.sort(key=lambda pair: pair[0].created_ms, reverse=True)
+    if all(one.info for one in found):
+        missing = {shard.name for one in found if one.info for shard in one.info.missing}
+        labelled.sort(key=lambda pair: _entries(pair[1], missing), reverse=True)
+    labelled.sort(key=lambda pair: pair[0].entry, reverse=True)
+    return labelled
 
 
 def _entries(one: Saved, missing: Collection[str]) -> int:
