@@ -49,10 +49,10 @@ def prepare(directory: Path, data: DataSet) -> None:
     say(f"loaded in {time.monotonic() - began:.0f} s")
 
 
-def is_overload(error: str) -> bool:
-    """Tell whether an error is one of those with which a node protects itself."""
+def is_expected(error: str) -> bool:
+    """Tell whether an error is one of those with which a node protects itself, or is due to its restart."""
     return (
-        error.startswith(("TRYAGAIN", "ERR a node may have N cursors", DISCONNECTED))
+        error.startswith(("TRYAGAIN", "LOADING", "ERR a node may have N cursors", DISCONNECTED))
         or "memory-bytes" in error
     )
 
@@ -62,7 +62,7 @@ def judge(
 ) -> Iterator[tuple[bool, str]]:
     """Yield for each bound whether it held, and what was measured."""
     unanswered = [read.name for read in reads if not trial.outcomes.answered[read.name]]
-    unexpected = [error for error in trial.outcomes.errors if not is_overload(error)]
+    unexpected = [error for error in trial.outcomes.errors if not is_expected(error)]
     yield not trial.deaths, f"nodes killed: {len(trial.deaths)}"
     yield trial.peak_mib <= cap_mib, f"peak memory: {trial.peak_mib} of {cap_mib} MiB"
     yield not trial.elections, f"elections: {trial.elections}"

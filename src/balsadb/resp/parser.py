@@ -139,6 +139,11 @@ class CommandParser:
         """True if the client speaks HTTP, in which case it gets no reply."""
 
     @property
+    def begun(self) -> list[bytes]:
+        """The complete arguments of the unfinished command. The caller must not change them."""
+        return self._argv
+
+    @property
     def buffered_bytes(self) -> int:
         """Bytes buffered for the unfinished command; 0 if and only if no command is unfinished."""
         unfinished = self._arguments_left > 0 or self.bulk_left > 0

@@ -13,7 +13,7 @@ from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.net import memory_limit, scheduler
 from balsadb.server.clients.net.connection import OUTPUT_BYTES_HIGH
 from balsadb.server.clients.net.flow_control import UNANSWERED_BYTES_MAX
-from balsadb.server.clients.net.scheduler import HELD_BYTES_HIGH
+from balsadb.server.clients.net.scheduler import HEAVY_HELD_BYTES_HIGH, HELD_BYTES_HIGH
 from server.client_rig import Rig
 
 
@@ -59,6 +59,23 @@ def test_a_client_that_had_to_wait_is_read_again_although_the_node_was_overloade
     server.answer(1)  # the second one came while the client was not read, and has waited until now
     server.registry.flush()
     assert transport.reading
+
+
+def test_reads_with_many_arguments_leave_room_for_other_requests(server):
+    server.replica.long_reads.share.contend(0.0)
+    server.replica.requests.held_bytes = HEAVY_HELD_BYTES_HIGH + 1
+    for name, count in (b"EXISTS", 20_000), (b"UNLINK", 20_000), (b"EXISTS", 1):
+        connection, _ = server.connect()
+        connection.data_received(b"*%d\r\n$6\r\n%b\r\n" % (count + 1, name) + b"$1\r\nk\r\n" * count)
+
+    def submitted():
+        for _ in range(500):
+            server.registry.flush()
+        return sorted((one.commands[0][0], len(one.commands[0]) - 1) for one in server.requests)
+
+    assert submitted() == [(b"EXISTS", 1), (b"UNLINK", 20_000)]
+    server.replica.requests.held_bytes = 0
+    assert (b"EXISTS", 20_000) in submitted()
 
 
 def test_many_commands_that_the_node_answers_by_itself_take_many_turns(server, monkeypatch):

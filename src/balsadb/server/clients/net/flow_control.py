@@ -15,6 +15,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.commands.spec import Kind
+from balsadb.kv.commands.table import lookup
 from balsadb.replica.requests.request import ConnectionOrder
 from balsadb.server.auth.passwords import NO_USER
 from balsadb.server.clients.net.base import Client
@@ -51,6 +53,7 @@ STUCK_MS_MAX: Final = 30_000
 """A client that leaves a command incomplete, or reads no reply, is closed after this time."""
 _ARRIVING_BYTES: Final = 1024 * 1024
 """The `STUCK_MS_MAX` timeout of an incomplete command restarts whenever this many more bytes have arrived."""
+_LIGHT_ARGUMENTS_MAX: Final = 256
 WAITING_INPUT_BYTES: Final = 64 * 1024
 """Bytes of input that are still read while a client is in a blocking command. With reading paused, the node
 would not notice a disconnect."""
@@ -131,11 +134,22 @@ class FlowControl:
             return False
         if (incoming.backlog and not incoming.gathered_bytes) or self._replies.awaited is not None:
             return False
+        if self._registry.scheduler.is_crowded and self._is_heavy_reader():
+            self._registry.scheduler.hold_back(client)
+            return False
         commands_max = UNANSWERED_COMMANDS_MAX if self.stall is None else COMMANDS_AHEAD_MAX
         return (
             self._replies.unanswered + len(incoming.backlog) <= commands_max
             and self._order.held_bytes + incoming.gathered_bytes <= UNANSWERED_BYTES_MAX
         )
+
+    def _is_heavy_reader(self) -> bool:
+        """Tell whether the client waits for a long read, or is sending a read with many arguments."""
+        if self._order.parked is not None:
+            return True
+        begun = self._input.parser.begun
+        command = lookup(begun[0]) if len(begun) > _LIGHT_ARGUMENTS_MAX else None
+        return command is not None and command.kind is Kind.READ
 
     def pause_reading(self, client: Client) -> None:
         """Pause reading from the client, unless it is in a blocking command or write-blocked.

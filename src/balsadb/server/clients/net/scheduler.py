@@ -14,6 +14,8 @@ from balsadb.server.runtime.driver import Driver
 HELD_BYTES_HIGH: Final = 32 * 1024 * 1024
 """While the requests in flight exceed this many bytes, the node reads from no client. At twice this size the
 replica rejects new requests."""
+HEAVY_HELD_BYTES_HIGH: Final = HELD_BYTES_HIGH // 2
+"""That limit for heavy readers. Their requests may wait for minutes, and must leave room for all others."""
 TURN_COMMANDS_MAX: Final = 8_192
 """Limit on the commands accepted from all clients in one turn; further input waits for the next turn. Peer
 messages are handled between turns, so this bounds how long clients can delay those messages (rule B1). Small
@@ -45,6 +47,8 @@ class Scheduler:
         self._resumes_left = TURN_RESUMES_MAX
         self._waiting: dict[Client, None] = {}
         """Clients with deferred input or paused reading, longest waiting first (an ordered set)."""
+        self._held_back: dict[Client, None] = {}
+        """Heavy readers whose input waits for `HEAVY_HELD_BYTES_HIGH`, longest waiting first."""
         self._gathering: dict[Client, None] = {}
         """Clients with commands that were parsed in their time slices and still have to be dispatched."""
         self._writing: dict[Client, None] = {}
@@ -56,6 +60,15 @@ class Scheduler:
     def overloaded(self) -> bool:
         """Whether the node has too many requests in flight to read from clients (rule B1)."""
         return self._requests.held_bytes > HELD_BYTES_HIGH
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether the node has too many requests in flight to take more from heavy readers."""
+        return self._requests.held_bytes > HEAVY_HELD_BYTES_HIGH and self._share.is_contended
+
+    def hold_back(self, connection: Client) -> None:
+        """Queue a connection for a time slice after the node has ceased to be crowded."""
+        self._held_back[connection] = None
 
     @property
     def has_room_for_small(self) -> bool:
@@ -101,6 +114,9 @@ class Scheduler:
         self._resumes_left = TURN_RESUMES_MAX
         self.commands_processed_max = self.commands_processed + TURN_COMMANDS_MAX
         self._until = 0.0
+        if self._held_back and not self.is_crowded:
+            self._waiting = self._held_back | self._waiting
+            self._held_back = {}
         if self._waiting and not self.overloaded:
             self._serve_waiting()
 
