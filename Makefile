@@ -182,16 +182,17 @@ docs: $(TEST)
 # Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy,
 # LEASES=1 turns read leases on in every run, SPLITS=1 splits a database off, and SPREADS=1 spreads one.
 # SEARCHES=1 searches a database while it is split off. OUTAGES=1 runs long outages, foreign clusters and restores.
-# LENGTH=n makes each run n times as long.
+# LOSSES=1 abandons a lost shard. LENGTH=n makes each run n times as long.
 sim: $(READY)
 	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy) \
 		$(if $(LEASES),--leases) $(if $(SPLITS),--splits) $(if $(SPREADS),--spreads) \
-		$(if $(SEARCHES),--searches) $(if $(OUTAGES),--outages) $(if $(LENGTH),--length $(LENGTH))
+		$(if $(SEARCHES),--searches) $(if $(OUTAGES),--outages) $(if $(LOSSES),--losses) \
+		$(if $(LENGTH),--length $(LENGTH))
 
 # New seeds of each kind of run that `make sim` leaves out, with long histories.
 sim-kinds: $(READY)
 	@RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4) $(PYTHON) .ci/run_stages.py build/sim-kinds \
-		$(foreach kind,SPLITS SPREADS SEARCHES PROXY OUTAGES,'sim $(kind)=1')
+		$(foreach kind,SPLITS SPREADS LOSSES SEARCHES PROXY OUTAGES,'sim $(kind)=1')
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)

@@ -1,8 +1,8 @@
-"""Simulated splits and spreads (rules D1 to D10). `balsadb sim --splits` and `--spreads` run many more."""
+"""Simulated splits and spreads (rules D1 to D11). `balsadb sim --splits` and `--spreads` run many more."""
 
 import pytest
 
-from balsadb.sim.faults import draw_for_searches, draw_for_shards, draw_for_spreads
+from balsadb.sim.faults import draw_for_losses, draw_for_searches, draw_for_shards, draw_for_spreads
 from balsadb.sim.runs import Kind, describe, run_seed
 from tiers import few
 
@@ -38,3 +38,10 @@ def test_a_database_is_spread_and_its_clients_follow(seed):
     outcome, world = run_seed(seed, draw_for_spreads(seed))
     assert outcome.kind is Kind.PASSED, describe(outcome)
     assert len(world.children) == world.plan.spreads
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_lost_shard_starts_again_and_its_old_nodes_return(seed):
+    outcome, world = run_seed(seed, draw_for_losses(seed))
+    assert outcome.kind is Kind.PASSED, describe(outcome)
+    assert len(world.abandoned) == world.plan.losses

@@ -72,6 +72,7 @@ def test_meta():
         "restored": b"",
         "inherited": [],
         "home_replaced": False,
+        "abandoned": False,
     }
     assert msgspec.msgpack.decode(data[20:]) == content
     assert data[:20] == b"BALSMETA" + struct.pack("<III", 1, len(data) - 20, value(data[20:]))

@@ -562,6 +562,9 @@ def sim(
             "--outages", envvar="BALSADB_OUTAGES", help="Run long outages, foreign clusters and restores."
         ),
     ] = False,
+    losses: Annotated[
+        bool, typer.Option("--losses", envvar="BALSADB_LOSSES", help="Abandon a lost shard in every run.")
+    ] = False,
     length: Annotated[
         int,
         typer.Option(
@@ -583,4 +586,6 @@ def sim(
     """
     from balsadb.cli import sim as simulator
 
-    simulator.sim(seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads, searches, outages, length)
+    simulator.sim(
+        seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads, searches, outages, length, losses
+    )

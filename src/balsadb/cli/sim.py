@@ -14,6 +14,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from balsadb.errors import UsageError
 from balsadb.sim.faults import (
     draw_for_leases,
+    draw_for_losses,
     draw_for_outages,
     draw_for_proxy,
     draw_for_searches,
@@ -33,6 +34,7 @@ _DRAWS: dict[str, Draw] = {
     "--spreads": draw_for_spreads,
     "--searches": draw_for_searches,
     "--outages": draw_for_outages,
+    "--losses": draw_for_losses,
 }
 
 REPORTED_MAX = 5
@@ -52,11 +54,12 @@ def sim(
     searches: bool = False,
     outages: bool = False,
     length: int = 1,
+    losses: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    kinds = dict(zip(_DRAWS, (proxy, leases, splits, spreads, searches, outages), strict=True))
+    kinds = dict(zip(_DRAWS, (proxy, leases, splits, spreads, searches, outages, losses), strict=True))
     if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
         raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
     draw = partial(plan_of, draw=_DRAWS[given[0]] if given else None, length=length)

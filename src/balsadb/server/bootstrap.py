@@ -9,25 +9,30 @@
 The last row can't found a second cluster: an initial member votes only after all the others have confirmed
 that they never knew another directory for its id (rule W5). If the peers turn out to have a cluster that
 refuses the directory, or has removed its id, the node sets the directory aside and starts empty. A node with
-`--shard` is never an initial member; it waits for its cluster.
+`--shard` is never an initial member; it waits for its cluster, or for `balsadb shard abandon`.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+import contextlib
+from collections.abc import Coroutine
+from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
 from balsadb.errors import UsageError
+from balsadb.raft.types import Member
 from balsadb.server.auth import protection
 from balsadb.server.auth.credentials import Credentials
 from balsadb.server.config import ServeConfig, parse_members
 from balsadb.server.node import Node
-from balsadb.server.peers.shard_discovery import make_discovery
+from balsadb.server.peers.discovery import Discovery
 from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log
+from balsadb.shards.reports import ABANDONED_REASON
 from balsadb.storage.directory import former
+from balsadb.storage.directory.first_state import has_first_state, take_first_state
 from balsadb.storage.directory.meta import Meta
 from balsadb.storage.io.files import OsFiles
 
@@ -37,6 +42,8 @@ REFUSED_LOOKS: Final = 5
 since the last initial member to connect is in that state for a moment."""
 ADVICE_LOOKS: Final = 10
 """After how many looks at a cluster without a leader the log says what to do. An election is shorter."""
+
+_T = TypeVar("_T")
 
 
 class Bootstrap:
@@ -49,7 +56,7 @@ class Bootstrap:
         credentials = Credentials(replace(config, id=config.id if config.shard else 0))
         self._trust = credentials.trust
         self._config, self._files = config, OsFiles()
-        self._discovery = make_discovery(config, credentials.client_ports)
+        self._discovery = Discovery(config, credentials.client_ports)
         self._has_claimed = False
         """True if the node got its id at this start."""
 
@@ -69,7 +76,7 @@ class Bootstrap:
         meta = former.read_identity(config.data_dir, self._files)
         self._has_claimed = False
         if config.shard is not None:
-            return await self._identify_in_shard(meta)
+            return await self._identify_in_shard(config.shard, meta)
         if meta is not None:
             cluster = parse_members(meta.cluster_text)
             if (address := cluster.get(meta.node_id, config.peer_address)) != config.peer_address:
@@ -88,21 +95,46 @@ class Bootstrap:
         self._has_claimed = True
         return replace(config, id=node, cluster={}, join=server)
 
-    async def _identify_in_shard(self, meta: Meta | None) -> ServeConfig:
+    async def _identify_in_shard(self, shard: str, meta: Meta | None) -> ServeConfig:
         config = self._config
         if meta is not None and not meta.joined:
             raise UsageError(
                 f"{config.data_dir} is the data of a node of home; correct --data-dir or omit --shard"
             )
-        if meta is not None:
+        self._files.make_directories(config.data_dir)
+        if meta is None and not self._has_first_state():
+            self._trust.reload()
+            claim = await _unless(self._discovery.claim(self._trust), self._await_first_state())
+            if claim is not None:
+                self._has_claimed = True
+                return replace(config, id=claim[0])
+        if meta is not None and not self._has_first_state():
             return replace(config, id=config.id or meta.node_id)
-        self._trust.reload()
-        node, _ = await self._discovery.claim(self._trust)
-        self._has_claimed = True
-        return replace(config, id=node)
+        voter = Member(config.id or 1, config.peer_address, config.advertise)
+        take_first_state(config.data_dir, self._files, shard, voter)
+        return replace(config, id=voter.id)
 
-    async def watch(self, node: Node) -> str | None:
-        """Return why the cluster rejects the node's data directory, or None if it never will.
+    def _has_first_state(self) -> bool:
+        return has_first_state(self._config.data_dir, self._files)
+
+    async def _await_first_state(self) -> None:
+        while True:
+            await asyncio.sleep(LOOK_SECONDS / 4)
+            if self._has_first_state():
+                with contextlib.suppress(UsageError):  # the command that wrote it still has the lock
+                    self._files.lock(f"{self._config.data_dir}/LOCK").close()
+                    return
+
+    async def watch(self, node: Node) -> str:
+        """Wait until the cluster rejects the node's data directory, and return why."""
+        is_abandoned = node.shards.is_abandoned
+        reason = await _unless(self._watch_removal(node), is_abandoned.wait())
+        if reason is None:
+            await is_abandoned.wait()
+        return reason or ABANDONED_REASON
+
+    async def _watch_removal(self, node: Node) -> str | None:
+        """Return why the node is no member and must join again, or None if that will never be so.
 
         A node that is removed while it serves, or after it has asked to be added, was removed on purpose. It
         stays out until its next start, or for `--rejoin-after`.
@@ -159,3 +191,18 @@ class Bootstrap:
         path = former.set_aside(self._config.data_dir, self._files)
         kept = f". The old data is in {path}, which may be deleted" if path else ""
         event_log.say_always("data-set-aside", "warning", message=f"{reason}; starting empty{kept}")
+
+
+async def _unless(work: Coroutine[Any, Any, _T], interruption: Coroutine[Any, Any, object]) -> _T | None:
+    """Return the result of `work`, or cancel it and return None if `interruption` ends first."""
+    working = asyncio.create_task(work)
+    interrupting = asyncio.create_task(interruption)
+    try:
+        await asyncio.wait([working, interrupting], return_when=asyncio.FIRST_COMPLETED)
+        if working.done():
+            return working.result()
+        interrupting.result()
+        return None
+    finally:
+        working.cancel()
+        interrupting.cancel()

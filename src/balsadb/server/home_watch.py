@@ -1,6 +1,7 @@
-"""Asks who answers at home's addresses, and stops a shard's node from serving while home is replaced.
+"""A shard's node asks who answers at home's addresses, and finds home again if they have changed.
 
-Each node decides by itself and not through the log, so that it needs neither a leader nor a feature level.
+It stops serving while home is replaced, and for good if its shard was abandoned (rule D11). Each node decides
+by itself and not through the log, so that it needs neither a leader nor a feature level.
 """
 
 from __future__ import annotations
@@ -8,19 +9,16 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Protocol
 
-from msgspec.structs import replace
-
-from balsadb.errors import BalsaError, StorageError, UsageError
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.errors import BalsaError, UsageError
+from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.shard_map import ShardMap, encode_map
 from balsadb.replica.replica import Replica
-from balsadb.server.clients.net.cut_off import CutOffClients
-from balsadb.server.peers import joining
-from balsadb.server.peers.client_ports import ClientPorts
-from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.reports import (
+    ABANDONED_ADVICE,
+    ABANDONED_REASON,
     ASK_FOR_REPORT,
     HOME_REPLACED_ADVICE,
     HOME_REPLACED_REASON,
@@ -28,8 +26,7 @@ from balsadb.shards.reports import (
     read_report,
 )
 from balsadb.shards.succession import Succession, is_home
-from balsadb.shards.surroundings import report_of
-from balsadb.storage.directory.datadir import DataDirectory
+from balsadb.shards.surroundings import Proposer, report_of
 
 ASK_SECONDS: Final = 1.0
 QUIET_SECONDS: Final = 1.0
@@ -40,36 +37,49 @@ REFUSED_SECONDS: Final = 5.0
 """For this long an address that has refused the login is not asked, since failed logins delay others."""
 
 
-class HomeWatch:
-    """Does the I/O for a `Succession`. It asks nobody at home, or in a cluster without shards."""
+class Process(Protocol):
+    """What a `HomeWatch` needs of its node."""
 
-    def __init__(
-        self, replica: Replica, directory: DataDirectory, clients: CutOffClients, ports: ClientPorts
-    ) -> None:
+    async def call(self, address: str, words: Sequence[bytes], seconds: float) -> Reply:
+        """Send a command to a client port. Raises OSError or BalsaError; UsageError for a refused login."""
+
+    def refusal_changed(self) -> None:
+        """Durably record why the node serves no data. If there is a reason, close its clients."""
+
+
+class HomeWatch:
+    """It asks nobody at home, or in a cluster without shards."""
+
+    def __init__(self, replica: Replica, process: Process, proposer: Proposer, join: str | None) -> None:
+        """`join` is the node's `--join`, which may be newer than the addresses in its map."""
         self._replica = replica
-        self._directory = directory
-        self._clients = clients
-        self._ports = ports
-        self._loop = asyncio.get_running_loop()
-        self._succession = Succession(directory.meta.home_replaced)
+        self._requests = replica.queues.shards
+        self._process = process
+        self._seeds = [join] if join else []
+        self._proposer = proposer
+        self._succession = Succession(self._requests.is_home_replaced)
         self._turns = itertools.count(replica.view.id)
         self._refusing: set[str] = set()
-        self._siblings_due = 0.0
+        self._others_due = 0.0
         self.has_looked = asyncio.Event()
-        """Set when the node may let clients in. Home may have been replaced while it was down."""
+        """Set when the node may let clients in. It may have been replaced while it was down."""
 
     async def run(self) -> None:
-        """Look at home's addresses until cancelled."""
-        while True:
+        """Look at home's addresses, until cancelled or until the shard turns out to be abandoned."""
+        if self._requests.is_home_replaced:
+            self._log_home()
+        while not self._requests.is_abandoned:
             seconds = QUIET_SECONDS
             try:
-                self._follow()
                 if self._replica.view.shards.is_child:
                     seconds = await self._look()
             except Exception as error:
                 event_log.unexpected("asking for this shard's home failed and will be tried again", error)
             self.has_looked.set()
-            await asyncio.sleep(seconds)
+            if not self._requests.is_abandoned:
+                await asyncio.sleep(seconds)
+        self.has_looked.set()
+        event_log.say("shard-abandoned", "error", message=f"{ABANDONED_REASON}. {ABANDONED_ADVICE}")
 
     async def _look(self) -> float:
         """Ask home, act on its answers, and return the seconds until the next look."""
@@ -82,9 +92,10 @@ class HomeWatch:
                 return QUIET_SECONDS
         answers = await self._ask_home(servers, own.map.family)
         succession.judge(own, answers)
-        if not (succession.is_home_present or succession.is_replaced):
-            succession.judge(own, answers, await self._ask_siblings(own))
         self._follow()
+        if not succession.is_home_present:
+            succession.judge(own, answers, await self._ask_others(own.map))
+            self._follow()
         if succession.is_home_present or succession.is_replaced:
             return QUIET_SECONDS
         return min(QUIET_SECONDS, URGENT_SECONDS * len(own.map.shards))
@@ -100,49 +111,59 @@ class HomeWatch:
         await asyncio.gather(*map(ask, servers))
         return answers
 
-    async def _ask_siblings(self, own: Report) -> list[Report]:
-        """Ask this shard's nodes now and then. They may have seen what this one has missed."""
-        if self._loop.time() < self._siblings_due:
+    async def _ask_others(self, shards: ShardMap) -> list[Report]:
+        """Now and then, ask this shard's nodes, `--join` and one more node for what this one has missed."""
+        loop = asyncio.get_running_loop()
+        if loop.time() < self._others_due:
             return []
-        reports = await asyncio.gather(*map(self._ask, own.map.itself.servers))
-        self._siblings_due = self._loop.time() + QUIET_SECONDS
-        return [one for one in reports if one is not None]
+        home = shards.shards[0]
+        further = [at for one in shards.shards[1:] if one.key != shards.own for at in one.servers]
+        sample = [further[next(self._turns) % len(further)]] if further else []
+        servers = [at for at in (*shards.itself.servers, *self._seeds, *sample) if at not in home.servers]
+        reports = [one for one in await asyncio.gather(*map(self._ask, servers)) if one is not None]
+        self._others_due = loop.time() + QUIET_SECONDS
+        return reports
 
     async def _ask(self, server: str) -> Report | None:
         if server in self._refusing:
             return None
         try:
-            async with asyncio.timeout(ASK_SECONDS):
-                reply = await joining.ask(server, ASK_FOR_REPORT, self._ports)
+            reply = await self._process.call(server, ASK_FOR_REPORT, ASK_SECONDS)
             if not isinstance(reply, ErrorReply):
-                return read_report(reply)
+                return self._learn(read_report(reply))
         except UsageError:
             pass  # the password was refused
         except (OSError, BalsaError):
             return None
         self._refusing.add(server)
-        self._loop.call_later(REFUSED_SECONDS, self._refusing.discard, server)
+        asyncio.get_running_loop().call_later(REFUSED_SECONDS, self._refusing.discard, server)
         return None
 
-    def _follow(self) -> None:
-        """Stop or resume serving, and remember that for the next start."""
-        is_replaced = self._succession.is_replaced
-        requests = self._replica.queues.shards
-        if is_replaced != requests.is_home_replaced:
-            requests.is_home_replaced = is_replaced
-            self._remember(is_replaced)
-            if is_replaced:
-                self._clients.close_all()
-                message = f"{HOME_REPLACED_REASON}. {HOME_REPLACED_ADVICE}"
-                event_log.say("home-replaced", "error", message=message)
-            else:
-                event_log.say("home-back", message="this shard's home is back, and this node serves again")
-        if is_replaced:
-            for connection in self._clients.listeners():
-                connection.drop()
+    def _learn(self, report: Report | None) -> Report | None:
+        """Act on the news that any node of the family can bring, and return its report."""
+        ours = self._replica.view.shards.map
+        if report is None or report.map.family != ours.family or self._requests.is_abandoned:
+            return report
+        if ours.is_outdated_by(report.map):
+            self._requests.is_abandoned = True
+            self._process.refusal_changed()
+        elif not self._succession.is_home_present and _has_home_moved(ours, report.map):
+            self._proposer.propose(b"MERGE", encode_map(report.map))
+        return report
 
-    def _remember(self, is_replaced: bool) -> None:
-        try:
-            self._directory.update_meta(replace(self._directory.meta, home_replaced=is_replaced))
-        except StorageError as error:
-            stop_process(str(error))  # rule W4
+    def _follow(self) -> None:
+        """Stop or resume serving."""
+        if self._succession.is_replaced != self._requests.is_home_replaced:
+            self._requests.is_home_replaced = self._succession.is_replaced
+            self._process.refusal_changed()
+            self._log_home()
+
+    def _log_home(self) -> None:
+        if self._requests.is_home_replaced:
+            event_log.say("home-replaced", "error", message=f"{HOME_REPLACED_REASON}. {HOME_REPLACED_ADVICE}")
+        else:
+            event_log.say("home-back", message="this shard's home is back, and this node serves again")
+
+
+def _has_home_moved(ours: ShardMap, theirs: ShardMap) -> bool:
+    return set(ours.merged(theirs).shards[0].servers) != set(ours.shards[0].servers)

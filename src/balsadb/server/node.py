@@ -59,7 +59,6 @@ from balsadb.server.status.report import make_report
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.tls.certificates import Certificates
-from balsadb.storage.directory.split import PreparedSplit
 from balsadb.storage.state.transfer import INCOMING, Outgoing
 from balsadb.util import crc32c
 from balsadb.util.address import parse_address
@@ -227,7 +226,7 @@ class Node:
         await _listening(self._peers.start, config.peer_listen, "--peer-listen", config)
         stack.push_async_callback(self._peers.stop)
         stack.push_async_callback(self._sender.stop)
-        await self.shards.watch_home(self._data.directory)
+        await self.shards.watch_home(config.join)
         await _listening(self._listener.start, config.listen, "--listen", config)
         stack.callback(self._listener.close)
         if (sentinel := config.sentinel_listen) is not None:
@@ -291,9 +290,8 @@ class Node:
         self._registry.subscriptions.publish(self._master_watch.switched(self.status()))
 
     def _follow_shards(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
-        split = PreparedSplit(self._data.directory, self._data.files)
         ports = self.credentials.client_ports
-        self.shards = Sharding(self._driver, self._checkpoints, split, self._registry, ports, receiver)
+        self.shards = Sharding(self._driver, self._checkpoints, self._data, self._registry, ports, receiver)
         self.shards.start(self.config.shard)
         stack.push_async_callback(self.shards.stop)
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
-from balsadb.errors import BalsaError, LocalFault
+from msgspec.structs import replace
+
+from balsadb.errors import BalsaError, LocalFault, StorageError
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.ownership import Crossings, Ownership, SlotTraffic
 from balsadb.kv.store.metadata import StateMetadata
@@ -19,6 +22,7 @@ from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.snapshots import SnapshotReceiver
 from balsadb.server.relay.relay import Relay
 from balsadb.server.runtime.checkpoints import CheckpointWriter
+from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
@@ -26,8 +30,7 @@ from balsadb.shards.agent import Agent
 from balsadb.shards.broadcasts import Broadcasts
 from balsadb.shards.liveness import Liveness
 from balsadb.shards.reports import directory_of
-from balsadb.shards.surroundings import Rewrite, lineage_of, make_report
-from balsadb.storage.directory.datadir import DataDirectory
+from balsadb.shards.surroundings import Proposer, Rewrite, lineage_of, make_report
 from balsadb.storage.directory.split import PreparedSplit
 
 RETRY_SECONDS: Final = 1.0
@@ -41,7 +44,7 @@ class Sharding:
         self,
         driver: Driver,
         checkpoints: CheckpointWriter,
-        split: PreparedSplit,
+        data: NodeData,
         registry: ClientRegistry,
         ports: ClientPorts,
         receiver: SnapshotReceiver,
@@ -50,7 +53,8 @@ class Sharding:
         self._replica = driver.replica
         self._driver = driver
         self._checkpoints = checkpoints
-        self._split = split
+        self._directory = data.directory
+        self._split = PreparedSplit(data.directory, data.files)
         self._registry = registry
         self._ports = ports
         self._loop = asyncio.get_running_loop()
@@ -59,11 +63,13 @@ class Sharding:
         self._writing: set[asyncio.Task[None]] = set()
         self._before = self.ownership
         self._name: str | None = None
-        self.agent = Agent(self._replica, self, split.read())
+        self.agent = Agent(self._replica, self, self._split.read())
         self.broadcasts = Broadcasts(self._replica)
         self.liveness = Liveness(self)
         self.is_adopted = asyncio.Event()
         """Set when the node must start again, as a member of a new shard."""
+        self.is_abandoned = asyncio.Event()
+        """Set when the node's data is of no more use, because its shard has begun a new log."""
 
     def start(self, name: str | None) -> None:
         """Begin to follow the shard map. `name` is the node's `--shard`."""
@@ -73,9 +79,12 @@ class Sharding:
         self.slot_traffic.is_wanted = self._name not in (None, self.ownership.map.itself.name)
         self._hurry()
 
-    async def watch_home(self, directory: DataDirectory) -> None:
-        """Begin to check that home was not replaced, and wait for the first result."""
-        watch = HomeWatch(self._replica, directory, self._registry.cut_off, self._ports)
+    async def watch_home(self, join: str | None) -> None:
+        """Begin to check that this node may serve, and wait for the first result. `join` is its `--join`."""
+        requests = self._replica.queues.shards
+        requests.is_home_replaced = self._directory.meta.home_replaced
+        requests.is_abandoned = self._directory.meta.abandoned
+        watch = HomeWatch(self._replica, self, Proposer(self._replica, self), join)
         self._begin(self._asking, watch.run())
         await watch.has_looked.wait()
 
@@ -101,12 +110,18 @@ class Sharding:
             self.broadcasts.look()
             self.liveness.step(self.ownership, int(self._loop.time() * 1000))
             seconds = self.agent.step(int(self._loop.time() * 1000))
+            # A copy for a split may be that of a shard which lives on.
+            if self._replica.queues.shards.is_abandoned and not self.agent.is_prepared:
+                self.is_abandoned.set()
         except Exception as error:
             event_log.unexpected("following the shard map failed and will be tried again", error)
         self._timer = None if seconds is None else self._loop.call_later(seconds, self._step)
 
     def _send_listeners_away(self) -> None:
         """When keys have moved, flush all client-side caches, and close the listeners that must follow."""
+        if self.refusal is not None:
+            for connection in self._registry.cut_off.listeners():
+                connection.drop()
         before, shards = self._before, self.ownership
         if shards is before:
             return
@@ -144,9 +159,9 @@ class Sharding:
         return self._replica.machine.state.slot_traffic
 
     @property
-    def is_home_replaced(self) -> bool:
-        """Whether this node serves no data, because another cluster has replaced its home."""
-        return self._replica.queues.shards.is_home_replaced
+    def refusal(self) -> ErrorReply | None:
+        """The error for all requests, if other nodes have taken over this one's databases."""
+        return self._replica.queues.shards.refusal
 
     def directory(self) -> Reply:
         """Return the shards as CLERK HELLO lists them."""
@@ -154,11 +169,31 @@ class Sharding:
 
     def lineage(self) -> Reply:
         """Return this shard's id and ancestors as CLERK HELLO lists them."""
-        return lineage_of(self._replica.configuration)
+        return lineage_of(self._replica)
 
     def report(self) -> bytes:
         """Return the reply to RAFT SHARDS."""
         return make_report(self._replica, self._receiver.progress, self.agent.standing.describe())
+
+    # ------------------------------------------------------ `home_watch.Process`
+
+    async def call(self, address: str, words: Sequence[bytes], seconds: float) -> Reply:
+        """Send a command to a client port, and return its reply."""
+        async with asyncio.timeout(seconds):
+            return await joining.ask(address, words, self._ports)
+
+    def refusal_changed(self) -> None:
+        """Record in `META` why the node serves no data. If there is a reason, close its clients."""
+        requests = self._replica.queues.shards
+        meta = self._directory.meta
+        try:
+            self._directory.update_meta(
+                replace(meta, home_replaced=requests.is_home_replaced, abandoned=requests.is_abandoned)
+            )
+        except StorageError as error:
+            stop_process(str(error))  # rule W4
+        if self.refusal is not None:
+            self._registry.cut_off.close_all()
 
     # ------------------------------------------------------------ `Surroundings`
 
@@ -172,11 +207,8 @@ class Sharding:
         self, address: str, words: Sequence[bytes], seconds: float, done: Callable[[Reply], None]
     ) -> None:
         reply: Reply = None
-        try:
-            async with asyncio.timeout(seconds):
-                reply = await joining.ask(address, words, self._ports)
-        except (OSError, BalsaError):
-            pass  # `balsadb doctor` reports a shard that can't be reached
+        with suppress(OSError, BalsaError):  # `balsadb doctor` reports a shard that can't be reached
+            reply = await self.call(address, words, seconds)
         self.liveness.note(address, reply is not None, int(self._loop.time() * 1000))
         done(reply)
 

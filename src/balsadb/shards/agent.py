@@ -35,6 +35,7 @@ class Agent:
         self._surroundings = surroundings
         self._report_ms = 0
         self._dropped = replica.view.shards.dropped
+        self._restarts = replica.view.shards.restarts
         self._newcomer = Newcomer(replica, surroundings, prepared, fence_ms)
         self._parent = Parent(replica, surroundings, fence_ms)
         self._gossip = Gossip(replica, surroundings)
@@ -61,6 +62,10 @@ class Agent:
         if shards.dropped not in (None, self._dropped) and not self.is_prepared:
             self._dropped = shards.dropped
             replica.take_snapshot()  # so that compaction can free their disk space
+            self._surroundings.wake()
+        if shards.restarts != self._restarts:
+            self._restarts = shards.restarts
+            replica.take_snapshot()  # so that this node tells old ones even before it has replayed its log
             self._surroundings.wake()
         self._forwarding.step(shards.map, now_ms)
         self.standing.look(now_ms)

@@ -80,6 +80,8 @@ class Gossip:
         # A home that was recovered from a log older than its first newcomer has no map.
         if ours.family not in ([theirs.family] if theirs.shards else report.former):
             return
+        if ours.is_outdated_by(theirs) or theirs.is_outdated_by(ours):
+            return
         # Between entries, the map and the catalog are of one moment.
         if replica.is_busy or replica.is_broken:
             return
@@ -114,5 +116,5 @@ def _adds(source: ShardMap, target: ShardMap) -> bool:
 
 
 def _hints(shards: ShardMap) -> list[object]:
-    """Return what clients learn from a map."""
-    return [(one.key, one.servers, one.divides) for one in shards.shards]
+    """Return what every shard should know of a map. Abandoning a shard raises its `servers_version`."""
+    return [(one.key, one.servers, one.servers_version, one.divides) for one in shards.shards]

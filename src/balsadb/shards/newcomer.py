@@ -119,11 +119,12 @@ class Newcomer:
         if child is None or shards.family != child.family:
             return False
         own = child.itself
+        is_aborted = parent_index >= own.born and (shards.fence is None or shards.fence.index != own.born)
         if shards.find(own.key) is not None:
             self._is_busy = True
             self._surroundings.decided(own.name, True)
             self._surroundings.adopt()
-        elif parent_index >= own.born and (shards.fence is None or shards.fence.index != own.born):
+        elif is_aborted or child.is_outdated_by(shards):
             self._is_busy = True
             self._surroundings.decided(own.name, False)
             self._surroundings.discard(self._discarded)

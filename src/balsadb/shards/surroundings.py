@@ -11,7 +11,6 @@ from balsadb.kv.apply.splitting import SHARD
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.ancestry import ancestors_of
-from balsadb.raft.types import Configuration
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
 from balsadb.shards.reports import Report, Standing
@@ -83,7 +82,8 @@ class Proposer:
             self._surroundings.wake()
 
 
-def lineage_of(configuration: Configuration) -> Reply:
-    """Return the fifth part of CLERK HELLO: the cluster id of this shard, and those of its ancestors."""
+def lineage_of(replica: Replica) -> Reply:
+    """Return the fifth part of CLERK HELLO: this shard's cluster id, ancestors and log start."""
+    configuration = replica.configuration
     ancestors: list[Reply] = [one.hex().encode() for one in ancestors_of(configuration)]
-    return [configuration.cluster_id.hex().encode(), ancestors]
+    return [configuration.cluster_id.hex().encode(), ancestors, replica.view.shards.map.itself.log_start]

@@ -132,6 +132,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the spreads let clients divide commands."""
     searches: bool = False
     """With `shards`, a Clerk also changes documents and indexes in database 1, and searches them."""
+    losses: int = 0
+    """With `shards`, how often the new shard loses all its machines and is abandoned."""
     small_caches: bool = False
     """Use tiny log entry caches and batches, so that entries are often read back from disk (rule B2)."""
     outages: int = 0
@@ -268,6 +270,22 @@ def draw_for_spreads(seed: int) -> FaultPlan:
         nodes=min(plan.nodes, rng.choice((1, 3, 3))),
         raises=0.0,
         drifts=0.0,
+    )
+
+
+def draw_for_losses(seed: int) -> FaultPlan:
+    """Return the plan of a seed in which a shard is abandoned. No other fault destroys data or members."""
+    rng = random.Random(f"loss plan of {seed}")
+    return msgspec.structs.replace(
+        draw_for_spreads(seed),
+        losses=rng.choice((1, 1, 1, 2)),
+        spreads=rng.choice((0, 1)),
+        election_ticks=30,
+        bit_flips=0.0,
+        state_losses=0.0,
+        changes=0.0,
+        padding_bytes=0,
+        long_reads=0.0,
     )
 
 

@@ -22,6 +22,8 @@ from balsadb.sim.faults import FaultPlan, draw_for_leases
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.outages.run import OutageRun
+from balsadb.sim.shards.appender import Appender
+from balsadb.sim.shards.losses import Losses
 from balsadb.sim.shards.world import SplitWorld
 from balsadb.sim.trace import explaining
 from balsadb.sim.world import World
@@ -88,7 +90,8 @@ def _make_world(seed: int, plan: FaultPlan | None) -> World | OutageRun:
 def _count_operations(world: World | OutageRun) -> int:
     if isinstance(world, OutageRun):
         return len(world.journal.records)
-    return sum(len(client.history) for client in (*world.clients, *getattr(world, "movers", ())))
+    clients = [*world.clients, *getattr(world, "movers", ())]
+    return sum(one.calls if isinstance(one, Appender) else len(one.history) for one in clients)
 
 
 def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World | OutageRun]:
@@ -99,7 +102,7 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World |
     failure: Exception | None = None
     try:
         with ending_hangs(lambda: world.scheduler.now_us):
-            world.run()
+            (Losses(world) if isinstance(world, SplitWorld) and world.plan.losses else world).run()
     except Hang as hang:
         stack = "".join(traceback.format_tb(hang.__traceback__, limit=-HANG_FRAMES)).rstrip()
         kind, problem = Kind.LIVENESS, f"a turn never ends: {hang}\n{stack}"
@@ -164,7 +167,9 @@ def describe(outcome: Outcome) -> str:
     """Return a report with everything needed to understand and reproduce a failure."""
     plan = msgspec.structs.asdict(outcome.plan)
     again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * outcome.plan.proxy_only
-    if outcome.plan.shards:
+    if outcome.plan.losses:
+        again = f"balsadb sim --seed {outcome.seed} --losses"
+    elif outcome.plan.shards:
         kind = "spreads" if outcome.plan.spreads else "searches" if outcome.plan.searches else "splits"
         again = f"balsadb sim --seed {outcome.seed} --{kind}"
     elif outcome.plan.outages:

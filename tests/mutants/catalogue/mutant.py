@@ -113,6 +113,7 @@ LEASES = structs.asdict(FaultPlan(leases=True, clock_drift=DRIFT_MAX, ambushes=1
 SPLITS = structs.asdict(FaultPlan(shards=True, election_ticks=20, delay_us_max=5_000, proxy_cuts=0.1))
 """A split with few faults besides those that aim at its steps, so that clients get much done."""
 SPREADS = SPLITS | {"spreads": 1, "divides": True}
+LOSSES = SPLITS | {"losses": 1}
 ROUGH_SPLITS = SPLITS | {
     "small_checkpoints": True,
     "crashes": 60.0,

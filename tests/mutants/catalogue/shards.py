@@ -1,6 +1,6 @@
-"""Splits and spreads (rules D1 to D10)."""
+"""Splits and spreads (rules D1 to D11)."""
 
-from mutants.catalogue.mutant import ROUGH_SPLITS, SPLITS, SPREADS, mutant, scripted
+from mutants.catalogue.mutant import LOSSES, ROUGH_SPLITS, SPLITS, SPREADS, mutant, scripted
 
 _ANY_INDEX = ("shards.birth:make_child", "fence is None or fence.index != parent.index", "fence is None")
 _NO_WAIT = ("shards.newcomer:Newcomer._prepare", "replica.repair.is_confirmed(index)", "True")
@@ -272,5 +272,37 @@ SHARD_BUGS = (
         "D10",
         "kv/apply/test_spreading.py::test_foreign_keys_are_hidden_at_once_and_deleted_in_batches",
         ("kv.apply.sweeping:_delete_from", "return name", "return None"),
+    ),
+    mutant(
+        "a node of an abandoned shard serves",
+        "D11",
+        20,
+        ("replica.requests.shard_requests:ShardRequests.takes", "refusal is not None and", "False and"),
+        focus=LOSSES,
+    ),
+    mutant(
+        "a node opens its port before it has asked home",
+        "D11",
+        60,
+        (
+            "server.home_watch:HomeWatch.run",
+            "    while not",
+            "    self.has_looked.set()\n    await asyncio.sleep(1)\n    while not",
+        ),
+        focus=LOSSES,
+    ),
+    mutant(
+        "the new log of an abandoned shard begins where the old one did",
+        "D11",
+        10,
+        ("kv.apply.abandoning:abandon", "+ INDEX_GAP + space.log_time_ms", "+ 1"),
+        focus=LOSSES,
+    ),
+    mutant(
+        "a client stays with the old log of an abandoned shard",
+        "D11",
+        20,
+        ("client.core.cluster.cursor:Cursor._may_change_cluster", "return order > 0", "return False"),
+        focus=LOSSES,
     ),
 )

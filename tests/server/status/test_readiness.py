@@ -37,7 +37,7 @@ def make_replica(configuration, level=5, common=5):
         machine=SimpleNamespace(level=level),
         queues=SimpleNamespace(
             levels=SimpleNamespace(find_common=lambda: common),
-            shards=SimpleNamespace(is_new=False, is_home_replaced=False),
+            shards=SimpleNamespace(is_new=False, is_home_replaced=False, is_abandoned=False),
         ),
         view=SimpleNamespace(id=4, eligible=True, leader=1),
         gate=SimpleNamespace(diverged=False),

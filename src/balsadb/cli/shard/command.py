@@ -135,3 +135,39 @@ def limit(
     from balsadb.cli.shard.limit import Limit
 
     Limit(contact, database, maxmemory, policy, timeout).run(as_json)
+
+
+@app.command()
+@with_contact
+def abandon(
+    name: Name,
+    data_dir: Annotated[
+        str,
+        typer.Option(
+            metavar="DIR",
+            show_default=False,
+            help="The empty data directory of one of the shard's nodes, or that of a service with --shards.",
+        ),
+    ],
+    contact: Contact,
+    backup: Annotated[
+        str | None,
+        typer.Option("--from", metavar="BACKUP", help="Start with the shard's keys in this backup."),
+    ] = None,
+    confirm: Annotated[
+        str | None, typer.Option(metavar="TOKEN", help="Do it. The report ends with the token.")
+    ] = None,
+    timeout: Patience = 60.0,
+) -> None:
+    """Give up a shard whose disks are all lost, and start it again while the others serve.
+
+    Run it on a machine of the shard. Without --confirm it only reports what would be lost. If a disk of the
+    shard is left, use `balsadb recover` instead. See docs/shards.md.
+
+    \b
+    balsadb shard abandon cache --data-dir /var/lib/balsadb
+    balsadb shard abandon jobs --data-dir /var/lib/balsadb --from monday.backup
+    """
+    from balsadb.cli.shard.abandon import abandon as run
+
+    run(contact, name, data_dir, backup, confirm, timeout)

@@ -11,6 +11,7 @@
     SWEEP                                               deletes some keys of other shards' slots
     DIVIDE                                              clients may divide commands in this shard's database
     MERGE map [catalog]                                 what another shard knows; the reply is the new map
+    ABANDON key log-start index                         a lost shard begins a new log (`abandoning.py`)
     AS nonce user born command [argument ...]           another shard's client changes users or functions
 
 The last PREPARED decides a split, unless the fence was aborted before (rule D3). Each of these commands may
@@ -25,6 +26,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from balsadb.kv.apply.abandoning import OUTDATED, abandon, without_restarts
 from balsadb.kv.apply.acl import decode_users
 from balsadb.kv.apply.background import SWEEPING
 from balsadb.kv.commands import acl
@@ -260,6 +262,10 @@ def _merge(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
         shards = _found(other.family)  # `balsadb recover` has lost the whole map
     if other.family != shards.family:
         return _OTHER_FAMILY
+    if not space.features.abandoned_shards:
+        other = without_restarts(other)
+    if shards.is_outdated_by(other) or other.is_outdated_by(shards):
+        return OUTDATED
     merged, own = shards.merged(other), shards.itself
     if len(merged.shards) > SHARDS_MAX:
         return SYNTAX_ERROR
@@ -327,6 +333,7 @@ _ACTIONS: Final[dict[bytes, tuple[Callable[[Keyspace, ShardMap, list[bytes]], Re
     b"ABORT": (_abort, 1, 1),
     b"SERVERS": (_servers, 0, NODES_MAX),
     b"MERGE": (_merge, 1, 2),
+    b"ABANDON": (abandon, 3, 3),
     b"AS": (_run_as, 5, 2**31),
 }
 """Each action's handler, with the least and the most arguments."""

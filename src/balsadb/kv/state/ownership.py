@@ -112,6 +112,8 @@ class Ownership:
         kept = [(one.first, one.end) for one in self.slots if one is not None]
         self.dropped = (self.foreign, kept) if shards.is_swept and not shards.sweeps else None
         """Changes whenever this shard has deleted the keys of others; None while it has some."""
+        self.restarts = [one.log_start for one in shards.shards if one.log_start != one.born]
+        """Changes whenever a shard is abandoned."""
         catalog = shards.itself.catalog
         self.behind = [] if self.is_child else [one.name for one in shards.shards if one.catalog < catalog]
         """At home, the shards that are not known to have the newest users and functions (rule D6)."""

@@ -70,6 +70,9 @@ HOME_REPLACED: Final = ErrorReply(
     b"balsadb doctor at this address; nothing was done",
     by_node=True,
 )
+ABANDONED: Final = ErrorReply(
+    b"CLUSTERDOWN this node has the old data of a shard that was abandoned; nothing was done", by_node=True
+)
 
 _RETRYABLE: Final = (
     b"CLUSTERDOWN ",

@@ -16,7 +16,7 @@ from balsadb.kv.state.ownership import Ownership
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.open_requests import OpenRequests
-from balsadb.replica.requests.refusals import HOME_REPLACED
+from balsadb.replica.requests.refusals import ABANDONED, HOME_REPLACED
 from balsadb.replica.requests.relayed import RelayedRequests, is_for_relay
 from balsadb.replica.requests.request import Command, Request, RequestKind
 
@@ -76,6 +76,8 @@ class ShardRequests(RequestQueue):
         """True if this node is a newcomer."""
         self.is_home_replaced = False
         """True while this node serves no data, because another cluster has taken the place of its home."""
+        self.is_abandoned = False
+        """True if this node serves no data any more, because its shard has begun a new log (rule D11)."""
         self._awaited = ""
         """The shard that this node is or was a newcomer of."""
         self.held = 0
@@ -102,10 +104,16 @@ class ShardRequests(RequestQueue):
         self.on_change()
         return shards
 
+    @property
+    def refusal(self) -> ErrorReply | None:
+        """The error for all requests, if other nodes have taken over this one's databases."""
+        return ABANDONED if self.is_abandoned else HOME_REPLACED if self.is_home_replaced else None
+
     def takes(self, request: Request) -> bool:
-        """Keep a new request that is `held` or for another shard; refuse it if home is replaced."""
-        if self.is_home_replaced and not _is_merge(request):
-            self._requests.refuse(request, HOME_REPLACED)
+        """Keep a new request that is `held` or for another shard, or answer it with `refusal`."""
+        refusal = self.refusal
+        if refusal is not None and not _is_merge(request):
+            self._requests.refuse(request, refusal)
             return True
         database = database_of(request)
         if self.held >> database & 1:

@@ -1,4 +1,7 @@
-"""How a node with `--name` finds its cluster among `--peers`, and gets an id from it.
+"""How a node with `--name` or `--shard` finds its cluster, and gets an id from it.
+
+A node of home asks `--peers`. Any other asks the nodes of its shard if that exists, or else those of its
+future parent, where it becomes a newcomer.
 
 The node acts as an ordinary client of the other nodes. The leader checks each membership change as it checks
 an operator's, so it refuses one that would leave no live majority.
@@ -8,6 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shlex
+from collections.abc import Sequence
+from functools import reduce
 from ssl import SSLError
 from typing import Final
 
@@ -16,6 +22,7 @@ import msgspec
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.kv.protocol.batch import FORMAT_VERSION
 from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.raft.types import NodeId
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers import joining
@@ -23,6 +30,7 @@ from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.telemetry.event_log import event_log
+from balsadb.shards.reports import read_report
 from balsadb.util.address import format_address, parse_address
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello
 
@@ -31,8 +39,12 @@ ASK_SECONDS: Final = 2.0
 CHANGE_SECONDS: Final = 0.5
 """How long to wait for the refusal of a membership change. Its success shows in the next status."""
 PAUSE_SECONDS: Final = 0.5
+NEWCOMER_PAUSE_SECONDS: Final = 0.1
+REFERRALS_MAX: Final = 8
+"""How often in a row a shard may refer this node to another."""
 NO_ID_YET: Final = 2**31 - 1
 """The id in the handshake of a node that has none. No member has it, so no peer records it."""
+_ID_TAKEN: Final = b"another new node has the id"
 
 
 class View(msgspec.Struct, frozen=True):
@@ -52,31 +64,75 @@ class View(msgspec.Struct, frozen=True):
 
 
 class Discovery:
-    """Asks the nodes in `--peers` about their cluster."""
-
-    pause_seconds = PAUSE_SECONDS
-    nowhere = "none of --peers belongs to a cluster yet"
+    """Asks other nodes about the cluster that this one belongs to."""
 
     def __init__(self, config: ServeConfig, ports: ClientPorts) -> None:
-        self._config, self._ports = config, ports
+        self._config = config
+        self._ports = ports
         port = parse_address(config.listen)[1]
-        self._servers = [format_address(peer, port) for peer in config.peers if peer != config.name]
+        self._peers = [format_address(peer, port) for peer in config.peers if peer != config.name]
         self._called = config.name or config.peer_address
         self._said: set[str] = set()
+        self._map = ShardMap()
+        """The shard map at the latest look; empty on a node of home."""
+        self._was_referred = False
         self.waits_for = "looking for the cluster"
         """The latest new reason for waiting."""
 
+    @property
+    def _shard(self) -> Shard | None:
+        """The shard that `--shard` names, if it exists."""
+        return self._map.named(self._config.shard or "")
+
+    @property
+    def _is_newcomer(self) -> bool:
+        return self._config.shard is not None and self._shard is None
+
     async def look(self) -> View | None:
-        """Return the most reliable view of a peer that belongs to a cluster, or None if none answers."""
-        views = await asyncio.gather(*map(self._view, self._servers))
+        """Return the most reliable view of a node of the cluster, or None if none answers."""
+        name = self._config.shard
+        servers = self._peers if name is None else await self._locate(name)
+        views = await asyncio.gather(*map(self._view, servers))
         return max(filter(None, views), key=lambda view: (view.serves, view.leads), default=None)
 
+    async def _locate(self, name: str) -> list[str]:
+        """Follow the shard maps to the nodes of a shard, or of its future parent."""
+        servers = [self._config.join] if self._config.join else []
+        maps = await self._ask_for_maps([*servers, *self._peers])
+        for _ in range(REFERRALS_MAX):
+            if not maps:
+                return []
+            self._map = _merge(list(maps.values()))
+            shard = self._shard or self._map.find(dict(self._map.referrals).get(name, ""))
+            if shard is None:
+                break
+            # An address may have passed to another shard, or to a node with the data of an abandoned one.
+            answers = await self._ask_for_maps(shard.servers)
+            maps = {at: one for at, one in answers.items() if _belongs(one, shard, self._map)}
+            servers = list(maps)
+            if shard.name == name:
+                break
+            self._was_referred = True
+        return servers
+
     async def find(self) -> View:
-        """Wait until a peer belongs to a cluster, and return its view."""
+        """Wait until a node of the cluster answers, and return its view."""
         while (view := await self.look()) is None:
-            self.tell(self.nowhere)
+            self.tell(self._why_not_found())
             await asyncio.sleep(PAUSE_SECONDS)
         return view
+
+    def _why_not_found(self) -> str:
+        config = self._config
+        if config.shard is None:
+            return "none of --peers belongs to a cluster yet"
+        if self._shard is None:
+            return f"no cluster answers at --join {config.join}"
+        return (
+            f"this node has no data, and no other node of the shard {config.shard} answers. Start them. If "
+            "all their disks are lost, run on one of their machines: "
+            f"balsadb shard abandon {config.shard} --data-dir {shlex.quote(config.data_dir)}"
+        )
 
     async def claim(self, trust: PeerTrust) -> tuple[NodeId, str]:
         """Have a new id added at this node's address; return it and the client address of a member.
@@ -101,21 +157,35 @@ class Discovery:
                 self.tell(f"node {there} runs as {self._called}; stop it, or give this node another --name")
             else:
                 await self._replace(view, there)
-            await asyncio.sleep(self.pause_seconds)
+            await asyncio.sleep(NEWCOMER_PAUSE_SECONDS if self._is_newcomer else PAUSE_SECONDS)
 
     def _choose_id(self, view: View) -> NodeId:
-        return max((*view.members.values(), *view.removed)) + 1
+        config = self._config
+        taken = [*view.members.values(), *view.removed]
+        if config.shard is not None and config.id:
+            if config.id in taken:
+                raise UsageError(
+                    f"the id {config.id} is taken or was removed; choose a new one, or omit --id"
+                )
+            return config.id
+        waiting = {one.peer_address: one.id for one in self._map.newcomers if self._is_newcomer}
+        return waiting.get(config.peer_address) or max([*taken, *waiting.values()]) + 1
 
     async def _add(self, view: View, node: NodeId) -> None:
-        await self._change(view, "ADD", str(node), self._config.peer_address, self._config.advertise)
+        config = self._config
+        words = ["SHARD", "JOIN", view.cluster_id.hex(), config.shard or ""] if self._is_newcomer else ["ADD"]
+        await self._change(view, *words, str(node), config.peer_address, config.advertise)
 
     async def _replace(self, view: View, node: NodeId) -> None:
+        if self._is_newcomer and node in view.voters:
+            address = self._config.peer_address
+            raise UsageError(f"{address} is the peer address of node {node}; choose other ports")
         self.tell(f"node {node} had the name {self._called} and is gone; this node replaces it")
         await self._change(view, "REMOVE", str(node))
 
     def is_referred(self, view: View, cluster_id: bytes) -> bool:
-        """Tell whether this node must leave the cluster with that id for the one in view."""
-        return False
+        """Tell whether the latest look has led to another parent than the cluster with that id."""
+        return self._is_newcomer and self._was_referred and view.cluster_id != cluster_id
 
     def tell_no_leader(self, view: View) -> None:
         """Log why this node can't join, and what an operator can do."""
@@ -160,7 +230,8 @@ class Discovery:
         with contextlib.suppress(OSError, ProtocolError, UsageError):  # the next status request logs these
             async with asyncio.timeout(CHANGE_SECONDS):
                 reply = await self._ask(view.server, *words)
-            if isinstance(reply, ErrorReply):
+            # A newcomer picks another id if a sibling has just taken its own.
+            if isinstance(reply, ErrorReply) and (self._config.id or _ID_TAKEN not in reply.text):
                 self.tell(reply.text.decode(errors="replace"))
 
     async def _view(self, server: str) -> View | None:
@@ -187,6 +258,34 @@ class Discovery:
             pass  # normal while nodes start
         return None
 
+    async def _ask_for_maps(self, servers: Sequence[str]) -> dict[str, ShardMap]:
+        others = [server for server in servers if server != self._config.advertise]
+        maps = await asyncio.gather(*map(self._ask_for_map, others))
+        return {server: one for server, one in zip(others, maps, strict=True) if one is not None}
+
+    async def _ask_for_map(self, server: str) -> ShardMap | None:
+        try:
+            async with asyncio.timeout(ASK_SECONDS):
+                report = read_report(await self._ask(server, "SHARDS"))
+        except (OSError, ProtocolError, UsageError) as error:
+            if server == self._config.join or isinstance(error, SSLError | UsageError):
+                self.tell(f"{'--join ' * (server == self._config.join)}{server}: {joining.why(error)}")
+            return None
+        if report is None and server == self._config.join:
+            self.tell(f"--join {server}: that node knows no shards; upgrade all nodes first")
+        return None if report is None else report.map
+
     async def _ask(self, server: str, *words: str) -> Reply:
         command = [b"RAFT", *(word.encode() for word in words)]
         return await joining.ask(server, command, self._ports)
+
+
+def _merge(maps: Sequence[ShardMap]) -> ShardMap:
+    """Return the map that has most shards, with what the others of its family know."""
+    current = [one for one in maps if not any(map(one.is_outdated_by, maps))] or maps
+    largest = max(current, key=lambda one: len(one.shards))
+    return reduce(ShardMap.merged, [one for one in current if one.family == largest.family], largest)
+
+
+def _belongs(answer: ShardMap, shard: Shard, known: ShardMap) -> bool:
+    return (answer.family, answer.own) == (known.family, shard.key) and not answer.is_outdated_by(known)

@@ -11,7 +11,7 @@ from balsadb.replica.replica import Replica
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
-from balsadb.server.peers.shard_discovery import make_discovery
+from balsadb.server.peers.discovery import Discovery
 
 
 async def find_cluster(config: ServeConfig, ports: ClientPorts) -> joining.Found:
@@ -20,7 +20,7 @@ async def find_cluster(config: ServeConfig, ports: ClientPorts) -> joining.Found
         raise UsageError("this node does not know where its cluster is; start it with --join once more")
     if config.join is not None and config.shard is None:
         return await joining.find(config.join, config.id, ports)
-    view = await make_discovery(config, ports).find()
+    view = await Discovery(config, ports).find()
     if config.shard is not None and view.members.get(config.peer_address) != config.id:
         # It was referred to another shard after it had got its id, which means nothing there.
         raise joining.RemovedError(f"node {config.id} is no member of the shard that it must join")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsadb.kv.protocol.features import TYPES
 from balsadb.replica.replica import Replica
-from balsadb.shards.reports import HOME_REPLACED_REASON
+from balsadb.shards.reports import ABANDONED_REASON, HOME_REPLACED_REASON
 
 BUSY_READY_MS = 60_000
 """Maximum staleness of the node's state at which /readyz still reports ready during a long command."""
@@ -14,6 +14,8 @@ def why_unready(replica: Replica, now_ms: int) -> str | None:
     """Return why a node can't serve now, or None when it can."""
     if replica.removed:
         return "this node was removed from the cluster"
+    if replica.queues.shards.is_abandoned:
+        return ABANDONED_REASON
     if replica.queues.shards.is_home_replaced:
         return HOME_REPLACED_REASON
     if replica.gate.diverged:

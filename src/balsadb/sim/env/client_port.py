@@ -176,6 +176,8 @@ class ClientPort(asyncio.Protocol):
         match argv:
             case [b"CLUSTER", b"SLOTS"]:
                 return self._members()
+            case [b"CLERK", b"HELLO"] if self._replica.queues.shards.refusal is not None:
+                return self._replica.queues.shards.refusal
             case [b"CLERK", b"HELLO"]:
                 state.tag = self._token + b" "
                 configuration = self._replica.configuration
@@ -184,7 +186,7 @@ class ClientPort(asyncio.Protocol):
                     self._members(),
                     0,
                     directory_of(self._replica.view.shards.map, configuration.cluster_id.hex()),
-                    lineage_of(configuration),
+                    lineage_of(self._replica),
                 ]
             case [b"HEARTBEAT"]:
                 if not state.heartbeat:

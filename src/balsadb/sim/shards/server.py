@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
@@ -17,8 +18,11 @@ from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKi
 from balsadb.shards.agent import Agent
 from balsadb.shards.reports import ASK_FOR_REPORT
 from balsadb.shards.surroundings import Rewrite, make_report
+from balsadb.sim.env.connections import Host
 from balsadb.sim.env.loop import Handle
+from balsadb.sim.env.state import FIRST
 from balsadb.sim.server import Cluster, Server
+from balsadb.sim.shards.watch import Watch
 
 COPY_US_MAX = (2_000, 20_000, 150_000)
 """Upper bounds, one picked at random, for the time that a step on the copy's files takes."""
@@ -58,6 +62,15 @@ def submit(server: Server, words: list[bytes], done: Callable[[Reply], None]) ->
         server.wake()
 
 
+def start_from(server: ShardServer, state: MemoryBackend) -> None:
+    """Start the first process of a machine in its group, with a state and no log."""
+    server.state.lose()
+    server.state.states[FIRST] = state
+    server.state.installed = decode_metadata(state.data).index
+    server.is_elsewhere = False
+    server.start()
+
+
 class ShardServer(Server):
     """Implements `shards.surroundings.Surroundings`."""
 
@@ -69,6 +82,7 @@ class ShardServer(Server):
         """The durable copy for a split."""
         self.is_elsewhere = False
         """True while the machine belongs to another group."""
+        self.watch = Watch(self, lambda: world.connections.ended(self._loop, silently=False))
         self._family = family
         self._is_chosen = False
         self._agent: Agent | None = None
@@ -90,6 +104,8 @@ class ShardServer(Server):
         self._agent = Agent(replica, self, prepared, self._family.fence_ms)
         replica.queues.shards.on_change = self._hurry
         self._hurry()
+        if self._world.plan.losses:
+            self.watch.begin(replica, self._loop)
 
     def _hurry(self) -> None:
         if self._timer is not None:
@@ -148,6 +164,10 @@ class ShardServer(Server):
 
     # --------------------------------------------------------------- client ports
 
+    def accept_client(self) -> tuple[Host, asyncio.Protocol] | None:
+        """Accept a Clerk's connection, if the port is open."""
+        return super().accept_client() if self.watch.admits_clients else None
+
     def ask(
         self, address: str, words: Sequence[bytes], seconds: float, done: Callable[[Reply], None]
     ) -> None:
@@ -163,7 +183,7 @@ class ShardServer(Server):
 
         def arrive() -> None:
             target = self._family.find(int(address.rpartition(":")[2]))
-            if target.replica is None:
+            if target.replica is None or not target.watch.admits_clients:
                 answer(None)
             elif target.paused:
                 pass

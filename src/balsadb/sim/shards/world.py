@@ -23,7 +23,6 @@ from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import NodeId
 from balsadb.shards.birth import make_child
 from balsadb.sim.checkers.witness import AppliedOrder, Effect
-from balsadb.sim.env.state import FIRST
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.history import Action, Operation
@@ -33,7 +32,7 @@ from balsadb.sim.shards.group import Group
 from balsadb.sim.shards.mover import Mover
 from balsadb.sim.shards.operator import Librarian, Revoker, Splitter
 from balsadb.sim.shards.searcher import Searcher
-from balsadb.sim.shards.server import ShardServer
+from balsadb.sim.shards.server import ShardServer, start_from
 from balsadb.sim.trace import Event
 from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.clerks import ClerkClient
@@ -78,7 +77,7 @@ class _Servers(Mapping[NodeId, Server]):
         return self._world.find(node)
 
     def __iter__(self) -> Iterator[NodeId]:
-        return iter({node: None for group in self._world.groups() for node in group.servers})
+        return iter({node: None for group in self._world.all_groups() for node in group.servers})
 
     def __len__(self) -> int:
         return len(list(self))
@@ -120,10 +119,11 @@ class SplitWorld(Group):
         self.fence_ms = rng.choice((500, 1_000))
         self.children: dict[str, Group] = {}
         """By key, once a first server has started."""
+        self.abandoned: list[Group] = []
         self._has_voter_drifted = False
         self._at_fence: dict[str, tuple[Reference, StateMetadata] | None] = {}
         """For each fence, the reference and the first metadata of the child that would be born at it."""
-        self._born: dict[str, Reference] = {}
+        self.born: dict[str, Reference] = {}
         super().__init__(self, self.new_id, seed, plan)
         self.outside = outside = _Outside(self)
         self.reference.on_applied = partial(self._follow_reference, self.reference)
@@ -143,7 +143,7 @@ class SplitWorld(Group):
         has_gapless = not (plan.raises or plan.drifts or plan.spreads)
         self.clients += [gapless] * has_gapless
         burst = gapless.burst if has_gapless else lambda: None
-        self._splitter = Splitter(self, self, b"cache", self._fork(rng), burst)
+        self.splitter = Splitter(self, self, b"cache", self._fork(rng), burst)
         self._beginnings: list[Callable[[], None]] = []
         if plan.spreads:
             self.movers.append(Census(outside, self._fork(rng)))
@@ -171,9 +171,13 @@ class SplitWorld(Group):
         """Return home and the children that have started, each after its parent."""
         return [self, *self.children.values()]
 
+    def all_groups(self) -> list[Group]:
+        """Return those and the abandoned ones."""
+        return [*self.groups(), *self.abandoned]
+
     def references(self) -> list[Reference]:
         """Return the reference of each shard."""
-        return [self.reference, *self._born.values()]
+        return [self.reference, *self.born.values()]
 
     def new_id(self) -> NodeId:
         """Return an id that no server has."""
@@ -181,13 +185,13 @@ class SplitWorld(Group):
 
     def find(self, node: NodeId) -> ShardServer:
         """Return a machine's server."""
-        servers = [group.server(node) for group in self.groups() if node in group.servers]
+        servers = [group.server(node) for group in self.all_groups() if node in group.servers]
         return next((server for server in servers if not server.is_elsewhere), servers[0])
 
     @property
     def events(self) -> list[Event]:
         """The trace of all groups."""
-        others = [event for child in self.children.values() for event in child.events]
+        others = [event for child in self.all_groups()[1:] for event in child.events]
         return sorted([*super().events, *others], key=lambda one: one.at_us)
 
     # -------------------------------------------------------------------- the split
@@ -200,7 +204,7 @@ class SplitWorld(Group):
             self._at_fence[f"{shards.fence.shard}@{shards.fence.index}"] = _fork(reference)
             self._aim()
         for child in shards.shards[1:]:
-            if child.key not in self._born:
+            if child.key not in self.born:
                 self._decided(reference, child)
 
     def _decided(self, parent: Reference, child: Shard) -> None:
@@ -214,7 +218,7 @@ class SplitWorld(Group):
         )  # unless this entry has changed it
         if is_current and forked[0].users.data != parent.users.data:
             raise SafetyViolation("catalog", "a shard is born with other users than its parent has")
-        reference = self._born[child.key] = forked[0]
+        reference = self.born[child.key] = forked[0]
         reference.on_applied = partial(self._follow_reference, reference)
         self._aim()
 
@@ -231,12 +235,12 @@ class SplitWorld(Group):
             self.scheduler.after(self._rng.randrange(self._rng.choice(AIMED_US_MAX)), self._hit)
 
     def _hit(self) -> None:
-        rng, parent = self._rng, self._splitter.parent
+        rng, parent = self._rng, self.splitter.parent
         newcomers = [node for node in parent.servers if node not in parent.configuration.voters]
         if not newcomers:
             return
         server = self.find(rng.choice(rng.choice((parent.leaders or newcomers, newcomers))))
-        if self.outside.healthy or not server.up or (parent.healthy and not self._splitter.is_done()):
+        if self.outside.healthy or not server.up or (parent.healthy and not self.splitter.is_done()):
             return
         self.nemesis.count += 1
         if rng.random() < 0.7:
@@ -249,7 +253,7 @@ class SplitWorld(Group):
         """Start a machine in its child, with its copy."""
         copied = decode_metadata(state.data)
         key = decode_map(copied.shards).own
-        if key not in self._born or (forked := self._at_fence[key]) is None:
+        if key not in self.born or (forked := self._at_fence[key]) is None:
             raise SafetyViolation("ownership", f"server {server.id} leaves, and no split is decided")
         reference, first = forked
         if copied.index != first.index:
@@ -259,14 +263,13 @@ class SplitWorld(Group):
         if copied.log_time_ms < first.log_time_ms:
             raise SafetyViolation("log time", f"server {server.id} begins before the log time of the fence")
         if key not in self.children:
-            self.children[key] = self._make_child(reference, first)
+            self.children[key] = self.make_group(reference, first)
         new = self.children[key].server(server.id)
-        new.state.lose()
-        new.state.states[FIRST], new.state.installed = state, first.index
-        new.is_elsewhere, new.wall_offset_ms = False, server.wall_offset_ms
-        new.start()
+        new.wall_offset_ms = server.wall_offset_ms
+        start_from(new, state)
 
-    def _make_child(self, reference: Reference, first: StateMetadata) -> Group:
+    def make_group(self, reference: Reference, first: StateMetadata) -> Group:
+        """Return the group of a new shard. None of its servers runs yet."""
         configuration = decode_configuration(first.configuration)
         plan = structs.replace(self.plan, nodes=len(configuration.voters), raises=0.0, drifts=0.0)
         child = Group(self, self.new_id, self.seed + len(self.children), plan, self.scheduler, configuration)
@@ -288,25 +291,25 @@ class SplitWorld(Group):
         servers = [
             child.server(node) for child in self.children.values() for node in child.configuration.voters
         ]
-        has_left = len(self.children) == len(self._born) and not any(one.is_elsewhere for one in servers)
+        has_left = len(self.children) == len(self.born) and not any(one.is_elsewhere for one in servers)
         return has_left and all(one.fence is None and one.is_swept and not one.sweeps for one in maps)
 
     def spread(self, parent: Group, name: bytes) -> Splitter:
         """Begin a further spread."""
-        self._splitter = Splitter(self, parent, name, self._fork(self._rng), lambda: None)
-        self._splitter.plan_fence()
-        self.scheduler.after(0, self._splitter.look)
-        return self._splitter
+        self.splitter = Splitter(self, parent, name, self._fork(self._rng), lambda: None)
+        self.splitter.plan_fence()
+        self.scheduler.after(0, self.splitter.look)
+        return self.splitter
 
     # ----------------------------------------------------------------------- the run
 
-    def run(self) -> None:
+    def run(self, with_faults: Callable[[], None] | None = None) -> None:
         """Run with faults, let the splits finish, and check that each shard serves without the others."""
         try:
-            self._run_with_faults()
+            (with_faults or self._run_with_faults)()
             self.finish()
         finally:
-            for server in [server for group in self.groups() for server in group.servers.values()]:
+            for server in [server for group in self.all_groups() for server in group.servers.values()]:
                 server.abandon_command()
 
     def finish(self) -> None:
@@ -335,10 +338,10 @@ class SplitWorld(Group):
         scheduler = self.scheduler
         self.healthy = self.network.healthy = self.outside.healthy = self._rng.random() < 0.85
         self.begin()
-        self._splitter.look()
+        self.splitter.look()
         if self.healthy:
-            scheduler.run(CALM_US_MAX, self._splitter.has_newcomers)
-        self._splitter.plan_fence()
+            scheduler.run(CALM_US_MAX, self.splitter.has_newcomers)
+        self.splitter.plan_fence()
         for mover in self.movers:
             mover.begin()
         if self.healthy and self._rng.random() < 0.6:
@@ -350,7 +353,7 @@ class SplitWorld(Group):
         self._aim()
         for begin in self._beginnings:
             begin()
-        self._await_decision(self._splitter)
+        self._await_decision(self.splitter)
         for number in range(2, self.plan.spreads + 1):
             scheduler.run(scheduler.now_us + AFTERMATH_US, lambda: bool(self.children))
             self._await_decision(self.spread(self._rng.choice(self.groups()), b"cache%d" % number))

@@ -28,7 +28,7 @@ from balsadb.kv.store.records import VALUE, deadline_of, decode_record
 from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
-from balsadb.storage.backup.file import BackupReader, Pair, Summary, open_backup, verify_backup
+from balsadb.storage.backup.file import BackupInfo, BackupReader, Pair, Summary, open_backup, verify_backup
 from balsadb.storage.directory.datadir import RESTORING, check_name, random_store_id
 from balsadb.storage.directory.meta import Meta, encode_meta
 from balsadb.storage.directory.opening import open_log
@@ -67,17 +67,15 @@ def restore(
     files.make_directories(directory)
     work = f"{directory}/{RESTORING}"
     with closing(files.lock(f"{directory}/LOCK")):
-        _hand_over(directory, "LOCK")
+        hand_over(directory, "LOCK")
         _check_empty(files, directory)
         _take_back(directory)
-        free = free_bytes(directory)
-        if free < summary.length + MARGIN_BYTES:
-            raise StorageError(f"{directory}: {free} bytes are free and the backup has {summary.length}")
+        check_room(directory, summary.length)
         try:
             files.make_directories(work)
             meta = Meta(node, random_store_id(), cluster_text, inherited=summary.info.lineage)
             _make(files, work, backup, summary, meta, members, seconds)
-            _hand_over(directory, RESTORING)
+            hand_over(directory, RESTORING)
             for name in ("group-0", "META"):
                 files.rename(f"{work}/{name}", f"{directory}/{name}")
                 files.sync_directory(directory)
@@ -110,7 +108,7 @@ def _take_back(directory: str) -> None:
         shutil.rmtree(work)
 
 
-def _hand_over(directory: str, name: str) -> None:
+def hand_over(directory: str, name: str) -> None:
     """As root, chown a file or tree to the owner of the directory that contains it.
 
     Symlinks are not followed and directories are changed last, so that the new owner can't redirect the chown
@@ -128,18 +126,16 @@ def _hand_over(directory: str, name: str) -> None:
         os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
-def _make(
-    files: Files,
-    work: str,
-    backup: str,
-    summary: Summary,
-    meta: Meta,
-    members: Sequence[NodeId],
-    seconds: float,
-) -> None:
-    """Durably create the node's state, log and `META` in the directory `work`."""
-    info = summary.info
-    metadata = StateMetadata(
+def check_room(directory: str, backup_bytes: int) -> None:
+    """Raise StorageError unless a backup of this size fits into a directory."""
+    free = free_bytes(directory)
+    if free < backup_bytes + MARGIN_BYTES:
+        raise StorageError(f"{directory}: {free} bytes are free and the backup has {backup_bytes}")
+
+
+def metadata_of(info: BackupInfo, members: Sequence[NodeId]) -> StateMetadata:
+    """Return the metadata of a state that is restored from a backup."""
+    return StateMetadata(
         version=version_of(info.users, info.level),
         index=info.index,
         # Start in a term above the backup's, so that no entry covered by the backup looks newer than the new
@@ -160,10 +156,24 @@ def _make(
         settings=info.settings,
         events=info.events,
     )
+
+
+def _make(
+    files: Files,
+    work: str,
+    backup: str,
+    summary: Summary,
+    meta: Meta,
+    members: Sequence[NodeId],
+    seconds: float,
+) -> None:
+    """Durably create the node's state, log and `META` in the directory `work`."""
+    info = summary.info
+    metadata = metadata_of(info, members)
     states = StateDirectory(files, f"{work}/group-0/state")
     files.make_directories(states.path)
     path = states.fresh()
-    checksum = _fill(path, backup, summary, metadata, seconds)
+    checksum = fill(path, backup, summary, metadata, seconds)
     make_durable(files, path)
     states.switch(os.path.basename(path), info.index)
     # Create an empty WAL, as after a snapshot install: the log starts after the restored state's index, in
@@ -177,18 +187,17 @@ def _make(
     finally:
         file.close()
     files.sync_directory(work)
-    if not _is_whole(work, path, checksum):
+    if not (has_records(path, checksum) and inspect(work).sound):
         raise StorageError(f"{os.path.dirname(work)}: what was written is not what is there; check the disk")
 
 
-def _is_whole(work: str, state: str, checksum: int) -> bool:
-    """Tell whether the restored files pass the startup checks, and their records have `checksum`."""
+def has_records(state: str, checksum: int) -> bool:
+    """Tell whether the records of a restored state have the checksum that `fill` has returned."""
     try:
         with closing(StateStore(state, read_only=True)) as store:
-            same = _checksum(store.raw_records(), 0) == checksum
+            return _checksum(store.raw_records(), 0) == checksum
     except DataError:
         return False
-    return same and inspect(work).sound
 
 
 def _checksum(pairs: Iterable[Pair], checksum: int) -> int:
@@ -197,7 +206,7 @@ def _checksum(pairs: Iterable[Pair], checksum: int) -> int:
     return checksum
 
 
-def _fill(path: str, backup: str, summary: Summary, metadata: StateMetadata, seconds: float) -> int:
+def fill(path: str, backup: str, summary: Summary, metadata: StateMetadata, seconds: float) -> int:
     """Copy the backup's records and `metadata` into a new RocksDB, verifying the backup again.
 
     Returns a checksum of the records.

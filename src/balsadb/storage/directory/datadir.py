@@ -38,11 +38,26 @@ def random_store_id() -> bytes:
 
 SPLIT, SPLIT_TEMPORARY, SPLIT_WON, SPLIT_OLD = "split", "split.tmp", "split-won", "split-old"
 """See `split.py`."""
+FIRST_STATE = "first-state"
+FIRST_STATE_TEMPORARY = "first-state.tmp"
+"""See `first_state.py`."""
 FORMER, UNUSED = "former", "unused"
 PEER_PLAINTEXT = "PEER-PLAINTEXT"
 SHARDS = "shards"
 OURS = frozenset(
-    {"LOCK", "META", "META.tmp", PEER_PLAINTEXT, "group-0", FORMER, UNUSED, SHARDS, "lost+found"}
+    {
+        "LOCK",
+        "META",
+        "META.tmp",
+        PEER_PLAINTEXT,
+        "group-0",
+        FORMER,
+        UNUSED,
+        SHARDS,
+        FIRST_STATE,
+        FIRST_STATE_TEMPORARY,
+        "lost+found",
+    }
 )
 """The entries allowed in a data directory; `lost+found` exists if it is a mount point."""
 RESTORING = "restoring"
@@ -104,7 +119,7 @@ def read_meta(path: str, files: Files) -> Meta:
 
 def after_split(meta: Meta) -> Meta:
     """Return the identity of a newcomer in its new shard, whose cluster id it takes from the state."""
-    return msgspec.structs.replace(meta, cluster_id=b"", met={}, admitted=True)
+    return msgspec.structs.replace(meta, cluster_id=b"", met={}, admitted=True, abandoned=False)
 
 
 class DataDirectory:

@@ -56,6 +56,8 @@ class Meta(msgspec.Struct, frozen=True):
     """The ancestors of the restored cluster, which its first leader records in the log."""
     home_replaced: bool = False
     """True while this node of a shard must not serve, because another cluster has replaced its home."""
+    abandoned: bool = False
+    """True if this node must never serve again, because its shard has begun a new log (rule D11)."""
 
     @property
     def joined(self) -> bool:

@@ -45,6 +45,8 @@ class Shard:
         self.is_failing = False
         """True if a client has tried all members in vain, since a command last got a final reply."""
         self.history = History()
+        self.log_start = 0
+        """The highest `Origin.log_start` that one of its nodes has reported."""
         self.sightings = Sightings()
         self.locked: frozenset[Address] | None = None
         """The members that demand a login, of a cluster that is known to need none; else None."""
@@ -169,11 +171,13 @@ class ClusterMap:
         if origin is not None and origin.family:
             if origin.family != self.cluster_id:  # the first contact, or the client has changed its cluster
                 self._shards = {origin.shard: self.root}
+                self.root.log_start = 0
                 self._owners = {}
                 self._dividing = set()
                 self.cluster_id = origin.family
                 self._changed()
             asked = self.find(origin.shard)
+            asked.log_start = max(asked.log_start, origin.log_start)
             for row in hello.shards:
                 self.learn_shard(row, row.key != origin.shard)
             self._find_spreads()
@@ -245,6 +249,13 @@ class ClusterMap:
         known = self.find(origin.shard).history.id
         return bool(known and origin.id) and origin.id != known
 
+    def compare_logs(self, origin: Origin) -> int:
+        """Return a positive number if a node's log is newer than its shard's known one; negative if older."""
+        if origin.family != self.cluster_id or not origin.log_start:
+            return 0
+        known = self.find(origin.shard).log_start
+        return origin.log_start - known if known else 0
+
     def is_descendant(self, origin: Origin) -> bool:
         """Tell whether a foreign node was restored or recovered from this cluster."""
         if origin.family == self.cluster_id:
@@ -254,7 +265,9 @@ class ClusterMap:
     def move_to(self, origin: Origin) -> None:
         """Accept a foreign node: leave the history of its shard, or of all shards."""
         reason = "answers at every known address"
-        if self.is_descendant(origin):
+        if self.compare_logs(origin):
+            reason = "has replaced the abandoned shard"
+        elif self.is_descendant(origin):
             reason = "was restored or recovered from it"
         is_one_shard = origin.family == self.cluster_id
         shards = [self.find(origin.shard)] if is_one_shard else list(self._shards.values())

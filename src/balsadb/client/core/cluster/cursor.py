@@ -103,6 +103,8 @@ class Cursor:
     def _may_change_cluster(self, address: Address, origin: Origin) -> bool:
         cluster = self.cluster
         shard = self.shard
+        if order := cluster.compare_logs(origin):
+            return order > 0  # rule D11
         is_one_shard = origin.family == cluster.cluster_id
         other = origin.id if is_one_shard else origin.family
         shard.sightings.note_foreign(address, other, self._context.now)

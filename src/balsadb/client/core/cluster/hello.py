@@ -20,6 +20,8 @@ class Origin(NamedTuple):
     """The id of its shard, which a restore or a recovery changes. Nodes of 0.5.0 don't report it."""
     ancestors: frozenset[bytes] = frozenset()
     """The ids that the shard was restored or recovered from."""
+    log_start: int = 0
+    """The index at which the shard's log begins. It rises when the shard is abandoned."""
 
 
 class ShardRow(NamedTuple):
@@ -62,8 +64,9 @@ def read_hello(reply: object) -> Hello:
 
 def _read_origin(family: bytes, shard: bytes, rest: object) -> Origin:
     match rest:
-        case [[bytes(id), list(ids), *_], *_]:
-            return Origin(family, shard, id, frozenset([one for one in ids if type(one) is bytes]))
+        case [[bytes(id), list(ids), *more], *_]:
+            start = more[0] if more and type(more[0]) is int else 0
+            return Origin(family, shard, id, frozenset([one for one in ids if type(one) is bytes]), start)
     return Origin(family, shard)
 
 

@@ -9,7 +9,6 @@ from os import urandom
 from typing import Final
 
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.replica.requests.refusals import HOME_REPLACED
 from balsadb.server.clients.commands.cluster import slot_ranges
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import groups
@@ -22,8 +21,8 @@ _WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
 
 
 def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    if view.shards.is_home_replaced:
-        return HOME_REPLACED
+    if (refusal := view.shards.refusal) is not None:
+        return refusal
     if not client.tag:
         client.tag = urandom(TAG_BYTES).hex().encode() + b" "  # random, so that no script can imitate it
     members = slot_ranges(groups(view.status()))

@@ -1,0 +1,114 @@
+"""A shard whose disks are lost starts again while the others serve, and shards follow new addresses."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+
+from balsadb import BlockingClerk
+from balsadb.testing import LocalCluster, free_ports
+from e2e.load import wait_until
+from e2e.splits import fill, split
+from e2e.test_backup import balsadb, succeed
+from e2e.test_replaced_home import KEY, answer, wait_for
+
+
+def lose(shard: LocalCluster, keep_in) -> None:
+    shard.kill()
+    for node in shard.nodes.values():
+        shutil.move(node.data_dir, keep_in / f"old-{node.id}")
+        node.data_dir.mkdir()
+
+
+def abandon(home: LocalCluster, name: str, *flags: object) -> list[object]:
+    """Abandon a shard on its first node, and return the confirmed command."""
+    directory = home.shards[name].nodes[1].data_dir
+    command = ["shard", "abandon", name, "--data-dir", directory, "--servers", home.servers[0], *flags]
+    command += balsadb(*command).stdout.split()[-2:]
+    succeed(*command)
+    return command
+
+
+@pytest.mark.extra
+def test_a_lost_shard_starts_empty_and_its_old_nodes_never_serve_again(tmp_path):
+    with LocalCluster(1) as home, BlockingClerk(home.servers, db=1, timeout=60) as clerk:
+        cache = split(home, "cache", 1, nodes=3)
+        clerk.put(KEY, "old")
+        revision = clerk.revision()
+        with clerk.lock("lock") as lock:
+            token = lock.token
+        refusal = balsadb("shard", "abandon", "cache", "--data-dir", tmp_path, "--servers", home.servers[0])
+        assert "still has the data" in refusal.stderr
+        lose(cache, tmp_path)
+        cache.start(1)
+        command = abandon(home, "cache")
+        assert balsadb(*command).returncode
+        assert clerk.get(KEY) is None
+        clerk.put(KEY, "new")
+        assert clerk.revision() > revision
+        with clerk.lock("lock") as lock:
+            assert lock.token > token
+        clerk.execute("ACL", "SETUSER", "ada", "on")
+        succeed("backup", tmp_path / "backup", "--servers", home.servers[0])
+
+        for number in 2, 3:
+            cache.nodes[number].data_dir.rmdir()
+            shutil.move(tmp_path / f"old-{number}", cache.nodes[number].data_dir)
+        cache.start()
+
+        def have_joined() -> bool:
+            answers = {answer(server) for server in cache.servers}
+            assert "b'old'" not in answers
+            return answers == {"b'new'"}
+
+        wait_until(have_joined, 90, "the old nodes to join")
+        assert (cache.nodes[2].data_dir / "former/META").exists()
+
+
+@pytest.mark.extra
+def test_a_part_of_a_spread_database_starts_from_a_backup_with_todays_users(tmp_path):
+    with LocalCluster(1) as home, BlockingClerk(home.servers, db=1, timeout=60) as clerk:
+        contact = "--servers", home.servers[0]
+        fill(home.servers, 0, 1)
+        clerk.put(KEY, "saved")
+        clerk.rpush(f"{{{KEY}}}list", *range(2000))
+        clerk.execute("ACL", "SETUSER", "gone", "on")
+        half = home.start_shard("half", 1)
+        half.wait_ready()
+        succeed("shard", "spread", "half", "--database", 1, "--force", *contact)
+        succeed("backup", tmp_path / "backup", *contact)
+        keys = clerk.execute("DBSIZE")
+        clerk.put(KEY, "given up")
+        clerk.put("b", "at home")
+        clerk.execute("ACL", "DELUSER", "gone")
+        lose(half, tmp_path)
+        abandon(home, "half", "--from", tmp_path / "backup")
+        half.start()
+        assert (clerk.get(KEY), clerk.get("b")) == (b"saved", b"at home")
+        assert clerk.lrange(f"{{{KEY}}}list", 0, -1) == [b"%d" % number for number in range(2000)]
+        assert clerk.execute("DBSIZE") == keys + 1
+        assert answer(half.servers[0], command=("ACL", "USERS")) == "[b'default']"
+        clerk.put(KEY, "new")
+        half.restart(1)
+        wait_for("new", half)
+        assert "db0" not in answer(half.servers[0], command=("INFO", "keyspace"))
+
+
+@pytest.mark.extra
+def test_shards_that_all_restart_at_other_client_ports_find_each_other():
+    with LocalCluster(1) as home:
+        fill(home.servers, 1, 2)
+        shards = [home, split(home, "one", 1), split(home, "two", 2)]
+        ports = free_ports(3, "127.0.0.1")
+        for shard, port in zip(shards, ports, strict=True):
+            shard.stop()
+            shard.nodes[1].client_address = f"127.0.0.1:{port}"
+        shards[1].settings["join"] = home.servers[0]
+        shards[2].settings["join"] = shards[1].servers[0]
+        for shard in shards:
+            shard.start()
+        home.wait_ready()
+        for database in 1, 2:
+            with BlockingClerk(home.servers, db=database, timeout=60) as clerk:
+                assert clerk.get("text") == b"%d" % database
