@@ -6,22 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.cli.diagnosis import (
-    LAG_MAX,
-    LEADER_CHANGES_MAX,
-    MANUAL,
-    RECENT_MS,
-    SILENT_MS_MAX,
-    SYNC_SLOW_US,
-    SYNC_UNFIT_US,
-    TURN_SLOW_US,
-    Answer,
-    Finding,
-    Severity,
-    diagnose,
-)
+from balsadb.cli.answers import Answer, Cluster
+from balsadb.cli.diagnosis import rules
+from balsadb.cli.diagnosis.consensus import LAG_MAX, LEADER_CHANGES_MAX
+from balsadb.cli.diagnosis.faults import RECENT_MS
+from balsadb.cli.diagnosis.findings import MANUAL, Finding, Severity
+from balsadb.cli.diagnosis.reach import SILENT_MS_MAX
+from balsadb.cli.diagnosis.resources import SYNC_SLOW_US, SYNC_UNFIT_US, TURN_SLOW_US
 
 GIB = 2**30
+
+
+def diagnose(answers: list[Answer]) -> list[Finding]:
+    return rules.diagnose(Cluster(answers))
 
 
 def members(*ids: int) -> list[dict]:

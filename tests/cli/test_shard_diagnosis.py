@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from balsadb.cli.diagnosis import Answer, Severity
-from balsadb.cli.shard.diagnosis import diagnose_shard
-from balsadb.cli.shard.overview import Group
+from balsadb.cli.answers import Answer, Cluster
+from balsadb.cli.diagnosis.findings import Severity
+from balsadb.cli.diagnosis.rules import diagnose
 from balsadb.kv.protocol.shard_map import Fence, Newcomer, Shard, ShardMap
 from balsadb.kv.state.ownership import Ownership
 from balsadb.server.status.shard_facts import ShardFacts
@@ -17,13 +17,13 @@ HOME, CACHE = Shard("home", 0, (0, 1, 2), catalog=5), Shard("cache", 9, (1,), ca
 NEWCOMER = Newcomer("jobs", 4, "db4:8001", "db4:7001")
 
 
-def group_of(facts: dict, *newcomers: Answer) -> Group:
+def group_of(facts: dict, *newcomers: Answer) -> Cluster:
     facts = {"leader": 1, "voters": [1, 2, 3], "learners": [4], **facts}
     answers = [
         Answer(f"db{n}:7001", {"id": n, "role": "follower" if n > 1 else "leader", **facts})
         for n in (1, 2, 3)
     ]
-    return Group(answers, "home", (0, 2), [(NEWCOMER, one) for one in newcomers], has_map=True)
+    return Cluster(answers, "home", (0, 2), [(NEWCOMER, one) for one in newcomers], has_map=True)
 
 
 def fenced(index: int) -> ShardMap:
@@ -50,8 +50,8 @@ def behind(catalog: int) -> ShardMap:
 )
 def test_a_fence_and_a_shard_that_is_behind_are_faults_only_if_they_stay(first, later, found):
     facts = ShardFacts()
-    assert diagnose_shard(group_of(facts.look(Ownership(first), 1_000))) == []
-    findings = diagnose_shard(group_of(facts.look(Ownership(later), 7_000)))
+    assert diagnose(group_of(facts.look(Ownership(first), 1_000))) == []
+    findings = diagnose(group_of(facts.look(Ownership(later), 7_000)))
     assert [(one.severity, one.problem.partition(",")[0]) for one in findings] == found
 
 
@@ -66,6 +66,6 @@ def test_a_fence_and_a_shard_that_is_behind_are_faults_only_if_they_stay(first, 
 )
 def test_a_newcomer_is_no_fault_unless_it_can_not_go_on(facts, severity, words):
     group = group_of({}, Answer("db4:7001", facts))
-    (finding,) = diagnose_shard(group)
+    (finding,) = diagnose(group)
     assert (finding.severity, words in finding.problem) == (severity, True)
-    assert len(diagnose_shard(replace(group, has_map=False))) == 2, "another learner would be missed"
+    assert len(diagnose(replace(group, newcomers=(), has_map=False))) == 2, "another learner would be missed"

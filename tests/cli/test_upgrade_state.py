@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsadb.cli.shard.overview import Group
+from balsadb.cli.answers import Cluster
 from balsadb.cli.upgrade.state import Member, Upgrade, list_members
 from cli.test_diagnosis import silent, well
 
@@ -48,6 +48,6 @@ def test_each_node_that_is_old_or_down_is_an_obstacle():
 def test_only_members_count_and_a_silent_one_keeps_its_id():
     levels = {"feature_level": 5, "supported_level": 6, "voters": (1, 2, 3)}
     answers = [well(1, **levels), well(2, **levels), silent(3), well(4, **levels), silent(5)]
-    members = list_members([Group(answers)])
+    members = list_members([Cluster(answers)])
     assert [one.id for one in members] == [1, 2, 3]
     assert Upgrade(members).obstacles() == ["node 3 does not answer"]

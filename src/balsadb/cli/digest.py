@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any
 
+from balsadb.cli.answers import STALE, Cluster
 from balsadb.cli.output import print_json
-from balsadb.cli.shard.overview import Group, survey_shards
-from balsadb.cli.survey import answers_of, ask_all, text_of
+from balsadb.cli.shard.family import ask_all, at_once
+from balsadb.cli.survey import answers_of, survey_shards, text_of
 from balsadb.client.core.call import Address
 from balsadb.client.tools.contact import Contact, reason
 from balsadb.errors import BalsaError, ClientError, NoServer, ProtocolError
@@ -52,7 +52,7 @@ def digest(contact: Contact, seconds: float, as_json: bool) -> bool:
         print_json(_describe(only)) if as_json else _say(only)
         return only.is_equal
 
-    def attempt(group: Group) -> _Comparison | BalsaError:
+    def attempt(group: Cluster) -> _Comparison | BalsaError:
         try:
             return _compare(
                 replace(contact, servers=",".join(a.address for a in group.answers)), group, seconds
@@ -60,8 +60,7 @@ def digest(contact: Contact, seconds: float, as_json: bool) -> bool:
         except (ClientError, ProtocolError) as error:
             return error
 
-    with ThreadPoolExecutor(len(groups)) as pool:
-        results = list(zip([group.name for group in groups], pool.map(attempt, groups), strict=True))
+    results = list(zip([group.name for group in groups], at_once(attempt, groups), strict=True))
     is_equal = all(isinstance(result, _Comparison) and result.is_equal for _, result in results)
     if as_json:
         shards = [{"name": name, **_describe(result)} for name, result in results]
@@ -74,13 +73,14 @@ def digest(contact: Contact, seconds: float, as_json: bool) -> bool:
     return is_equal
 
 
-def _compare(contact: Contact, group: Group, seconds: float) -> _Comparison:
+def _compare(contact: Contact, group: Cluster, seconds: float) -> _Comparison:
     ready = [answer for _, answer in group.newcomers if answer.facts and answer.facts.get("ready")]
-    addresses = [parse_address(answer.address) for answer in (*group.answers, *ready)]
+    servers = [answer.address for answer in (*group.answers, *ready) if answer.error != STALE]
+    addresses = [parse_address(server) for server in servers]
     first, index, expected = _first_digest(contact, addresses, seconds)
     rows: list[Row] = []
-    for address, reply in ask_all(contact, addresses, ["RAFT", "DIGEST", index], seconds):
-        row: Row = {"address": format_address(*address)}
+    for server, reply in ask_all(contact, servers, ["RAFT", "DIGEST", index], seconds).items():
+        row: Row = {"address": server}
         if isinstance(reply, BalsaError):
             row["error"] = str(reply)
         else:

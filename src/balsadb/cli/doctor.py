@@ -6,12 +6,12 @@ import sys
 import time
 from collections.abc import Sequence
 
-from balsadb.cli.diagnosis import Cluster, Finding, Severity
+from balsadb.cli.answers import Cluster
+from balsadb.cli.diagnosis.findings import Finding, Severity
+from balsadb.cli.diagnosis.rules import diagnose
 from balsadb.cli.output import print_json
 from balsadb.cli.own_certificates import own_certificates
-from balsadb.cli.shard.diagnosis import diagnose_shard
-from balsadb.cli.shard.overview import Group, survey_shards
-from balsadb.cli.survey import survey
+from balsadb.cli.survey import survey, survey_shards
 from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import AuthenticationError
 from balsadb.util.printable import printable
@@ -32,7 +32,7 @@ def doctor(contact: Contact, seconds: float, as_json: bool) -> int:
     findings = [
         (group.name, finding)
         for group in groups
-        for finding in diagnose_shard(group, own if group is groups[0] else (), now_s)
+        for finding in diagnose(group, own if group is groups[0] else (), now_s)
     ]
     findings.sort(key=lambda found: -found[1].severity)
     worst = findings[0][1].severity if findings else Severity.NOTE
@@ -43,7 +43,7 @@ def doctor(contact: Contact, seconds: float, as_json: bool) -> int:
     return STATUS_OF[worst]
 
 
-def _print(groups: Sequence[Group], findings: Sequence[tuple[str, Finding]], worst: Severity) -> None:
+def _print(groups: Sequence[Cluster], findings: Sequence[tuple[str, Finding]], worst: Severity) -> None:
     coloured = sys.stdout.isatty()
     for shard, finding in findings:
         word = finding.severity.name.lower()
@@ -52,18 +52,18 @@ def _print(groups: Sequence[Group], findings: Sequence[tuple[str, Finding]], wor
         print(f"{word}: {_within(shard)}{printable(finding.problem)}\n  {printable(finding.remedy)}")
         for line in finding.trace.splitlines():
             print(f"    {printable(line)}")
-    for group in groups if worst is Severity.NOTE else ():
-        cluster = Cluster(group.answers)
-        count, term = len(cluster.nodes), cluster.facts["term"]
+    for cluster in groups if worst is Severity.NOTE else ():
+        count = len(cluster.nodes)
+        term = cluster.facts["term"]
         who = "the only node" if count == 1 else f"all {count} nodes answer and keep up"
-        print(f"nothing is wrong: {_within(group.name)}node {cluster.leader} leads in term {term}, {who}")
+        print(f"nothing is wrong: {_within(cluster.name)}node {cluster.leader} leads in term {term}, {who}")
 
 
 def _within(shard: str) -> str:
     return f"shard {printable(shard)}: " if shard else ""
 
 
-def _print_json(groups: Sequence[Group], findings: Sequence[tuple[str, Finding]], worst: Severity) -> None:
+def _print_json(groups: Sequence[Cluster], findings: Sequence[tuple[str, Finding]], worst: Severity) -> None:
     print_json(
         {
             "verdict": "well" if worst is Severity.NOTE else worst.name.lower(),

@@ -7,11 +7,11 @@ import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from balsadb.cli.diagnosis import Answer
+from balsadb.cli.answers import Answer, Cluster
+from balsadb.cli.diagnosis.rules import diagnose
 from balsadb.cli.output import print_json
 from balsadb.cli.shard.listing import spell
-from balsadb.cli.shard.overview import Group, survey_shards
-from balsadb.cli.survey import answers_of, survey
+from balsadb.cli.survey import answers_of, survey, survey_shards
 from balsadb.cli.upgrade.state import Upgrade, list_members
 from balsadb.client.tools.contact import Contact, reason
 from balsadb.errors import NoServer
@@ -57,7 +57,7 @@ Row = dict[str, Any]
 def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None:
     """Show every server's role and progress. Raises NoServer if a shard is silent or stopped."""
 
-    def look(ask: Callable[[Contact, float], list[Answer]] = answers_of) -> list[Group]:
+    def look(ask: Callable[[Contact, float], list[Answer]] = answers_of) -> list[Cluster]:
         return survey_shards(contact, seconds, ask(contact, seconds))
 
     if not watch:
@@ -70,8 +70,10 @@ def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None
                 f"the shard {', '.join(stopped)} serves no client, since another cluster has replaced its "
                 "home; balsadb doctor says what to do"
             )
-        if silent := [group.name for group in groups if group.name and group.is_silent]:
-            raise NoServer(f"no server of the shard {', '.join(silent)} answers")
+        if silent := [group for group in groups if group.name and not group.nodes]:
+            lines = [f"no server of the shard {', '.join(group.name for group in silent)} answers"]
+            lines += [f"shard {group.name}: {diagnose(group)[0].remedy}" for group in silent]
+            raise NoServer("\n".join(lines))
         return
     if as_json:
         while True:
@@ -87,13 +89,13 @@ def status(contact: Contact, seconds: float, as_json: bool, watch: bool) -> None
             live.update(_status_table(look(survey)), refresh=True)
 
 
-def _describe(groups: Sequence[Group]) -> Row:
+def _describe(groups: Sequence[Cluster]) -> Row:
     shards = [{"name": group.name, "databases": group.databases} for group in groups if group.name]
     rows = [row for group in groups for row in _status_rows(group)]
     return {"servers": rows, "shards": shards} if shards else {"servers": rows}
 
 
-def _status_rows(group: Group) -> list[Row]:
+def _status_rows(group: Cluster) -> list[Row]:
     """Return a row for each server of a shard."""
     rows = [_status_row(answer) for answer in group.answers]
     rows += [_status_row(answer) | {"newcomer_of": one.shard} for one, answer in group.newcomers]
@@ -119,7 +121,7 @@ def _status_row(answer: Answer) -> Row:
     return row
 
 
-def _status_table(groups: Sequence[Group]) -> Table:
+def _status_table(groups: Sequence[Cluster]) -> Table:
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, header_style="bold")

@@ -1,16 +1,16 @@
-"""Queries the status of all servers of a cluster, including those discovered through the others."""
+"""Queries the status of all servers of all shards, including those discovered through the others."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
-from balsadb.cli.diagnosis import Answer, Cluster
+from balsadb.cli.answers import STALE, Answer, Cluster
+from balsadb.cli.shard.family import Found, at_once, find_shards
 from balsadb.client.core.call import Address
-from balsadb.client.protocol.encoding import Word
 from balsadb.client.tools.ask import pairs
 from balsadb.client.tools.contact import Contact, MissingFlags, reason
 from balsadb.errors import (
@@ -18,13 +18,13 @@ from balsadb.errors import (
     CommandError,
     NoServer,
     NotApplied,
+    OutcomeUnknown,
     ProtocolError,
     UsageError,
 )
 from balsadb.util.address import format_address, parse_address
 from balsadb.version import release_of
 
-THREADS_MAX = 16
 EXPLAIN_SECONDS = 1.0
 """Timeout of the status queries that `explain` sends to find the cause of a failed call."""
 
@@ -76,19 +76,74 @@ def explain(error: ClientError, contact: Contact) -> ClientError:
     return NotApplied(f"nothing was done, because {why}") if nothing_done else type(error)(f"{error}; {why}")
 
 
-def ask_all(
-    contact: Contact, addresses: Sequence[Address], command: Sequence[Word], seconds: float
-) -> list[tuple[Address, Any]]:
-    """Query all servers concurrently, so that their timeouts overlap."""
+def survey_shards(contact: Contact, seconds: float, answers: list[Answer]) -> list[Cluster]:
+    """Extend a `survey` of `contact` to all shards, home first. Without shards, no node is asked again."""
+    knowing = [
+        answer.address
+        for answer in answers
+        if answer.facts and (answer.facts.get("shards", 1) > 1 or answer.facts.get("newcomers"))
+    ]
+    try:
+        shards = find_shards(replace(contact, servers=",".join(knowing)), seconds) if knowing else []
+    except (NoServer, OutcomeUnknown):  # they have gone since they answered
+        shards = []
+    return at_once(lambda found: _survey_one(found, shards, answers, seconds), shards) or [Cluster(answers)]
 
-    def one(address: Address) -> Any:
-        try:
-            return contact.ask(address, command, seconds)
-        except (ClientError, ProtocolError) as error:
-            return error
 
-    with ThreadPoolExecutor(min(THREADS_MAX, len(addresses))) as threads:
-        return list(zip(addresses, threads.map(one, addresses), strict=True))
+def _survey_one(found: Found, shards: Sequence[Found], known: Sequence[Answer], seconds: float) -> Cluster:
+    # What belongs to no shard is shown with home, where `doctor` reports it as it would without shards.
+    own = [
+        _unless_stale(answer, found) for answer in known if (_shard_of(answer, shards) or shards[0]) is found
+    ]
+    servers = [answer.address for answer in own]
+    if not any(answer.facts and _shard_of(answer, shards) for answer in own):
+        servers = list(dict.fromkeys([*found.shard.servers, *found.reports, *servers]))
+    answers = []
+    taken = []
+    for answer in survey(replace(found.contact, servers=",".join(servers)), seconds, own):
+        shard = _shard_of(answer, shards) or found
+        cluster_id = (answer.facts or {}).get("cluster_id", "")
+        if cluster_id in found.strangers and _shard_of(answer, shards) is None:
+            answers.append(_unusable(answer, f"it belongs to another cluster, {cluster_id[:8]}"))
+            taken += [answer.address] if answer.address in found.shard.servers else []
+        elif shard is found:
+            answers.append(_unless_stale(answer, found))
+        elif answer.address in found.shard.servers:
+            answers.append(_unusable(answer, f"it is still in the shard {shard.shard.name}"))
+    waiting = {one.id: one for one in found.map.newcomers}
+    cluster = Cluster(answers)
+    # The learners that are left have gone to a new shard, and are about to be removed.
+    outside = {*waiting, *cluster.facts.get("learners", ())} - set(cluster.facts.get("promote", ()))
+    ids = [answer.facts["id"] if answer.facts else cluster.node_at(answer.address) for answer in answers]
+    return Cluster(
+        [answer for node, answer in zip(ids, answers, strict=True) if node not in outside],
+        found.shard.name if len(shards) > 1 else "",
+        found.databases,
+        [(waiting[node], answer) for node, answer in zip(ids, answers, strict=True) if node in waiting],
+        has_map=True,
+        taken=tuple(taken),
+    )
+
+
+def _unusable(answer: Answer, why: str) -> Answer:
+    return Answer(answer.address, error=why, failure=NoServer(why))
+
+
+def _unless_stale(answer: Answer, found: Found) -> Answer:
+    return _unusable(answer, STALE) if (answer.facts or {}).get("cluster_id") in found.stale else answer
+
+
+def _shard_of(answer: Answer, shards: Sequence[Found]) -> Found | None:
+    for found in shards:
+        if answer.facts is None:
+            if answer.address in found.addresses:
+                return found
+        elif answer.facts.get("cluster_id") in {
+            *found.stale,
+            *(one.cluster_id for one in found.reports.values()),
+        }:
+            return found
+    return None
 
 
 def text_of(value: Any) -> str:
@@ -97,10 +152,7 @@ def text_of(value: Any) -> str:
 
 
 def _ask_each(contact: Contact, addresses: Sequence[Address], seconds: float) -> list[Answer]:
-    if not addresses:
-        return []
-    with ThreadPoolExecutor(min(THREADS_MAX, len(addresses))) as threads:
-        return list(threads.map(lambda address: _ask(contact, address, seconds), addresses))
+    return at_once(lambda address: _ask(contact, address, seconds), addresses)
 
 
 def _ask(contact: Contact, address: Address, seconds: float) -> Answer:

@@ -7,8 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsadb.cli.answers import Answer, Cluster
 from balsadb.cli.certs.authority import host_names, issue
-from balsadb.cli.diagnosis import Answer, Severity, diagnose
+from balsadb.cli.diagnosis.findings import Severity
+from balsadb.cli.diagnosis.rules import diagnose
 from balsadb.cli.own_certificates import own_certificates
 from balsadb.server.tls.certificates import Certificates, Files
 from balsadb.server.tls.expiry import Expiry
@@ -90,7 +92,7 @@ def test_doctor_warns_of_a_node_and_of_its_own_files(tmp_path, monkeypatch, days
         "certificate": "the certificate of the peer port",
         "certificate_expiry_ms": (now + days * DAY) * 1000,
     }
-    findings = diagnose([Answer("db1:7001", facts)], own_certificates(), now)
+    findings = diagnose(Cluster([Answer("db1:7001", facts)]), own_certificates(), now)
     problems = [
         one.problem.partition(" expires on ")[0].partition(": ")[2]
         for one in findings

@@ -6,7 +6,7 @@ import os
 from dataclasses import replace
 from typing import Final
 
-from balsadb.cli.diagnosis import Answer
+from balsadb.cli.answers import Answer
 from balsadb.cli.shard.family import ask_all
 from balsadb.cli.survey import answers_of
 from balsadb.client.config.servers import describe_failure

@@ -23,7 +23,8 @@ from balsadb.cli.failing import FAILED, INTERRUPTED
 from balsadb.cli.histogram import Histogram
 from balsadb.cli.output import print_json
 from balsadb.cli.shard.choice import first_shard
-from balsadb.cli.survey import ask_all, explain
+from balsadb.cli.shard.family import ask_all
+from balsadb.cli.survey import explain
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
@@ -213,11 +214,11 @@ def _greeting(contact: Contact, database: int) -> list[bytes]:
 def _leader_first(contact: Contact) -> list[Address]:
     """Return the leader's address, followed by the other configured servers."""
     servers = contact.addresses
-    answers = ask_all(contact, servers, ["CLUSTER", "SLOTS"], ASK_SECONDS)
-    for _, reply in answers:
+    answers = ask_all(contact, [format_address(*one) for one in servers], ["CLUSTER", "SLOTS"], ASK_SECONDS)
+    for reply in answers.values():
         if members := read_members(reply):
             return list(dict.fromkeys([members[0], *servers]))
-    errors = [reply for _, reply in answers if isinstance(reply, BalsaError)]
+    errors = [reply for reply in answers.values() if isinstance(reply, BalsaError)]
     if len(errors) == len(answers) and all(isinstance(error, NoServer) for error in errors):
         raise contact.no_server(errors)
     if refused := next((error for error in errors if isinstance(error, AuthenticationError)), None):

@@ -14,7 +14,7 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from balsadb.cli.diagnosis import MANUAL
+from balsadb.cli.diagnosis.findings import MANUAL
 from balsadb.cli.output import print_json, say_columns
 from balsadb.cli.recover.splits import Splits, find_splits, without_children
 from balsadb.cli.recover.users import Users, find_undone, read_users

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from balsadb.cli.diagnosis import Answer
+from balsadb.cli.answers import Answer
 from balsadb.cli.shard.family import ask_all
 from balsadb.cli.shard.listing import spell
 from balsadb.client.tools.contact import Contact, reason

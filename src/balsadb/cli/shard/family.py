@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
-from typing import Any
+from functools import reduce
+from typing import Any, TypeVar
 
 from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word
@@ -16,6 +17,9 @@ from balsadb.shards.reports import ASK_FOR_REPORT, Report, read_report
 from balsadb.util.address import format_address, parse_address
 
 THREADS_MAX = 32
+
+_T = TypeVar("_T")
+_R = TypeVar("_R")
 
 
 @dataclass(frozen=True)
@@ -35,6 +39,8 @@ class Found:
     """Those of them in which clients divide commands."""
     strangers: frozenset[str] = frozenset()
     """The ids of the clusters outside the family that answer at its addresses."""
+    stale: frozenset[str] = frozenset()
+    """The cluster ids of its nodes that still have the data from before it was abandoned."""
 
     @property
     def map(self) -> ShardMap:
@@ -45,6 +51,12 @@ class Found:
     def addresses(self) -> set[str]:
         """The client addresses of its voters and newcomers, and those at which it has answered."""
         return {*self.shard.servers, *self.reports, *(one.client_address for one in self.map.newcomers)}
+
+
+def at_once(ask: Callable[[_T], _R], targets: Iterable[_T]) -> list[_R]:
+    """Call `ask` for all targets concurrently, so that their timeouts overlap."""
+    with ThreadPoolExecutor(THREADS_MAX) as pool:
+        return list(pool.map(ask, targets))
 
 
 def ask_all(
@@ -59,8 +71,7 @@ def ask_all(
             return error
 
     asked = list(dict.fromkeys(servers))
-    with ThreadPoolExecutor(THREADS_MAX) as pool:
-        return dict(zip(asked, pool.map(ask, asked), strict=True))
+    return dict(zip(asked, at_once(ask, asked), strict=True))
 
 
 def find_shards(contact: Contact, seconds: float) -> list[Found]:
@@ -73,13 +84,11 @@ def find_shards(contact: Contact, seconds: float) -> list[Found]:
     reports = _read(replies)
     if not reports:
         _raise_unless_older(contact, list(replies.values()))
-    merged = max(
-        (report.map for report in reports.values()), key=lambda one: len(one.shards), default=ShardMap()
-    )
+    maps = [report.map for report in reports.values()]
+    family = max(maps, key=lambda one: len(one.shards), default=ShardMap()).family
     while True:
-        reports = {server: one for server, one in reports.items() if one.map.family == merged.family}
-        for report in reports.values():
-            merged = merged.merged(report.map)
+        reports, stale = _sort_out(reports, family)
+        merged = reduce(ShardMap.merged, [one.map for one in reports.values()], ShardMap(family))
         new = [server for shard in merged.shards for server in shard.servers if server not in replies]
         if not new:
             break
@@ -95,10 +104,24 @@ def find_shards(contact: Contact, seconds: float) -> list[Found]:
         slots = {number: merged.slots_of(shard, number) for number in databases if merged.is_spread(number)}
         dividing = tuple(filter(merged.divides, slots))
         strangers = frozenset(filter(None, map(foreign.get, shard.servers)))
+        # A shard that was abandoned with its parent is in no current map, so its nodes are shown with home.
+        old = frozenset(
+            one.cluster_id for one in stale if (merged.find(one.map.own) or merged.itself) == shard
+        )
         found.append(
-            Found(shard, databases, own, replace(contact, servers=servers), slots, dividing, strangers)
+            Found(shard, databases, own, replace(contact, servers=servers), slots, dividing, strangers, old)
         )
     return found
+
+
+def _sort_out(reports: dict[str, Report], family: str) -> tuple[dict[str, Report], list[Report]]:
+    """Return a family's current reports, and those of nodes whose log was abandoned."""
+    ours = {server: one for server, one in reports.items() if one.map.family == family}
+    maps = {one.map for one in ours.values()}
+    knowing = [one for one in maps if any(shard.log_start > shard.born for shard in one.shards)]
+    outdated = {one for one in maps if any(map(one.is_outdated_by, knowing))}
+    current = {server: one for server, one in ours.items() if one.map not in outdated}
+    return current, [one for one in ours.values() if one.map in outdated]
 
 
 def _format(addresses: Iterable[Address]) -> list[str]:

@@ -7,7 +7,9 @@ from itertools import groupby
 from typing import Any
 
 from balsadb.cli.output import print_json, say_columns
-from balsadb.cli.shard.family import Found, find_shards
+from balsadb.cli.shard.family import Found, ask_all, at_once, find_shards
+from balsadb.cli.survey import text_of
+from balsadb.client.tools.ask import pairs
 from balsadb.client.tools.contact import Contact
 from balsadb.util.printable import say
 
@@ -15,17 +17,18 @@ from balsadb.util.printable import say
 def show(contact: Contact, seconds: float, as_json: bool) -> None:
     """Print the shards, and the nodes that wait for a split."""
     shards = find_shards(contact, seconds)
+    led = list(zip(shards, at_once(lambda found: _find_leader(found, seconds), shards), strict=True))
     if as_json:
-        print_json({"shards": [_describe(found) for found in shards]})
+        print_json({"shards": [_describe(found) | {"leader": leader} for found, leader in led]})
         return
     if not shards:
         say("this cluster has no shards; docs/shards.md says how a database gets one")
         return
-    rows = [("shard", "databases", "answering", "servers")]
-    for found in shards:
+    rows = [("shard", "databases", "answering", "servers", "leader")]
+    for found, leader in led:
         servers = found.shard.servers
         answering = f"{sum(server in found.reports for server in servers)} of {len(servers)}"
-        rows.append((found.shard.name, spell_share(found), answering, ",".join(servers)))
+        rows.append((found.shard.name, spell_share(found), answering, ",".join(servers), leader or "-"))
     say_columns(rows)
     for number in sorted({number for found in shards for number in found.slots}):
         divides = any(number in found.dividing for found in shards)
@@ -36,6 +39,13 @@ def show(contact: Contact, seconds: float, as_json: bool) -> None:
             nodes = ",".join(one.client_address for one in found.map.newcomers if one.shard == name)
             is_fenced = found.map.fence is not None and found.map.fence.shard == name
             say(f"{name} {'is being' if is_fenced else 'waits to be'} split from {found.shard.name}: {nodes}")
+
+
+def _find_leader(found: Found, seconds: float) -> str | None:
+    """Return the client address of a shard's leader, if that answers."""
+    replies = ask_all(found.contact, found.reports, ["RAFT", "STATUS"], seconds)
+    leaders = [facts for facts in map(pairs, replies.values()) if facts.get("role") == b"leader"]
+    return text_of(max(leaders, key=lambda facts: facts["term"])["client_address"]) if leaders else None
 
 
 def _describe(found: Found) -> dict[str, Any]:

@@ -31,6 +31,10 @@ def status(contact: Contact, timeout: Seconds = 2.0, as_json: Json = False) -> N
 def finish(
     contact: Contact,
     timeout: Annotated[float, typer.Option(metavar="SECONDS", min=0.1, help="How long to try.")] = 30.0,
+    without: Annotated[
+        list[str] | None,
+        typer.Option(metavar="SHARD", help="Leave out a shard that is lost for good. Can be repeated."),
+    ] = None,
 ) -> None:
     """Raise the feature level in all shards. Afterwards no node can go back to the earlier release.
 
@@ -41,4 +45,4 @@ def finish(
     """
     from balsadb.cli.upgrade.run import finish_upgrade
 
-    finish_upgrade(contact, timeout)
+    finish_upgrade(contact, timeout, without or ())

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from typing import Final
 
 from balsadb.cli.output import print_json, say_columns
-from balsadb.cli.shard.overview import survey_shards
-from balsadb.cli.survey import answers_of
+from balsadb.cli.survey import answers_of, survey_shards
 from balsadb.cli.upgrade.state import Member, Upgrade, list_members
 from balsadb.client.tools.contact import Contact
-from balsadb.errors import CommandError, NoServer, NotApplied, OutcomeUnknown
+from balsadb.errors import CommandError, NoServer, NotApplied, OutcomeUnknown, UsageError
+from balsadb.kv.protocol.shard_map import HOME
 from balsadb.util.address import parse_address
 from balsadb.util.printable import say
 
@@ -44,13 +45,22 @@ def _cells(one: Member) -> tuple[str, ...]:
     return one.shard, str(one.id or "?"), one.address, one.version or one.error, level
 
 
-def finish_upgrade(contact: Contact, seconds: float) -> None:
-    """Raise the level everywhere, and return once every node has applied that. Raises ClientError."""
+def finish_upgrade(contact: Contact, seconds: float, without: Sequence[str] = ()) -> None:
+    """Raise the level everywhere, and return once every node has applied that. Raises ClientError.
+
+    `without` names lost shards. They can't be abandoned until home has the new level.
+    """
     end = time.monotonic() + seconds
     patience = min(seconds, ASK_SECONDS)
     upgrade = _look(contact, patience)
+    lost = [name for name in upgrade.silent_shards if name != HOME]
+    if wrong := [name for name in without if name not in lost]:
+        raise UsageError(f"--without {wrong[0]}: name a shard other than home of which no node answers")
+    upgrade = upgrade.without(without)
     if (obstacles := upgrade.obstacles()) and not upgrade.is_finished:
         remedy = "Upgrade and start all nodes, or remove those that are gone"
+        if flags := [f"--without {name}" for name in lost if name not in without]:
+            remedy += f". If a whole shard is lost for good, add {' '.join(flags)}"
         raise NotApplied(f"{'; '.join(obstacles)}. {remedy}; nothing was done")
     problem = "no time was left"
     while not upgrade.is_finished:
@@ -59,8 +69,13 @@ def finish_upgrade(contact: Contact, seconds: float) -> None:
         problem = _ask_leaders(contact, upgrade, patience)
         time.sleep(PAUSE_SECONDS)
         with suppress(NoServer):
-            upgrade = _look(contact, patience)
+            upgrade = _look(contact, patience).without(without)
     say(upgrade.describe())
+    for name in without:
+        say(
+            f"the shard {name} was left out: give it up with balsadb shard abandon {name}, or start it with "
+            "the new release and repeat balsadb upgrade finish"
+        )
     for obstacle in upgrade.obstacles():
         say(f"{obstacle}; it needs the new release to return")
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from balsadb.cli.diagnosis import Answer, Cluster
-from balsadb.cli.shard.overview import Group
+from balsadb.cli.answers import Answer, Cluster
 from balsadb.kv.protocol.features import FIRST_RELEASES, is_held
 
 
@@ -29,14 +28,13 @@ class Member:
         return f"{node} of shard {self.shard}" if self.shard else node
 
 
-def list_members(groups: Sequence[Group]) -> list[Member]:
+def list_members(groups: Sequence[Cluster]) -> list[Member]:
     """Return the members of all shards and the nodes that wait for a split, but no other addresses."""
     members = []
     for group in groups:
-        cluster = Cluster(group.answers)
-        ids = {*cluster.voters, *cluster.facts.get("learners", ())} - {one.id for one, _ in group.newcomers}
-        silent = {node: cluster.address_of(node) for node in sorted(ids - set(cluster.nodes))}
-        answers = {node: cluster.nodes[node] for node in sorted(ids - set(silent))}
+        ids = {*group.voters, *group.facts.get("learners", ())} - {one.id for one, _ in group.newcomers}
+        silent = {node: group.address_of(node) for node in sorted(ids - set(group.nodes))}
+        answers = {node: group.nodes[node] for node in sorted(ids - set(silent))}
         answers |= {one.id: answer for one, answer in group.newcomers}
         members += [_member(group.name, node, answer) for node, answer in answers.items()]
         members += [Member(group.name, address, node, error="no answer") for node, address in silent.items()]
@@ -102,6 +100,10 @@ class Upgrade:
         # Any other node may have missed the entry that raised the level.
         led = {one.shard for one in self.members if one.is_leader and one.is_ready}
         return True if self.level is not None and led == {one.shard for one in self.members} else None
+
+    def without(self, shards: Sequence[str]) -> Upgrade:
+        """Return the state of the other shards."""
+        return Upgrade([one for one in self.members if one.shard not in shards])
 
     def obstacles(self) -> list[str]:
         """Return why the upgrade can't be finished now."""

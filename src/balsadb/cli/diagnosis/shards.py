@@ -1,60 +1,47 @@
-"""Diagnoses one shard: as any cluster, and then its newcomers, its fence and the other shards. No I/O."""
+"""Splits, and a shard's place among the others."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterator
 from typing import Final
 
-from balsadb.cli.diagnosis import Answer, Cluster, Finding, Severity, diagnose
+from balsadb.cli.answers import STALE, Cluster
+from balsadb.cli.diagnosis.findings import (
+    Finding,
+    Severity,
+)
 from balsadb.cli.shard.listing import spell
-from balsadb.cli.shard.overview import Group
-from balsadb.shards.reports import HOME_REPLACED_ADVICE, HOME_REPLACED_REASON
-from balsadb.util.validity import Validity
 
 LASTING_MS: Final = 5_000
 """A fence, or a shard that lacks a change of the users, is reported after this long. A leader aborts
 a split in half that time."""
 
 
-def diagnose_shard(group: Group, own: Sequence[Validity] = (), now_s: float = 0.0) -> list[Finding]:
-    """Return the findings of a shard, or of a cluster without shards. The rest is as for `diagnose`."""
-    if not group.has_map:
-        return diagnose(group.answers, own, now_s)
-    if group.is_home_replaced:
-        return [
-            Finding(Severity.BROKEN, f"it serves no client: {HOME_REPLACED_REASON}", HOME_REPLACED_ADVICE)
-        ]
-    if group.taken and group.is_silent:
-        return [*_taken(group)]
-    answers = [_without_newcomers(answer) for answer in group.answers]
-    cluster = Cluster(answers)
-    return [
-        *_taken(group),
-        *diagnose(answers, own, now_s),
-        *_fence(cluster),
-        *_behind(cluster),
-        *_newcomers(group),
-    ]
-
-
-def _without_newcomers(answer: Answer) -> Answer:
-    if answer.facts is None:
-        return answer
-    return replace(answer, facts={**answer.facts, "learners": answer.facts.get("promote", [])})
-
-
-def _taken(group: Group) -> Iterator[Finding]:
-    if group.taken:
+def taken(cluster: Cluster) -> Iterator[Finding]:
+    """Find other clusters at the shard's addresses."""
+    if cluster.taken:
         yield Finding(
             Severity.BROKEN,
-            f"another cluster answers in its place at {', '.join(group.taken)}",
+            f"another cluster answers in its place at {', '.join(cluster.taken)}",
             "If that cluster was restored to replace this one, stop the nodes of all old shards. Otherwise "
             "give it other addresses, and start this shard's nodes on their own data directories.",
         )
 
 
-def _fence(cluster: Cluster) -> Iterator[Finding]:
+def stale(cluster: Cluster) -> Iterator[Finding]:
+    """Find nodes from before the shard was abandoned."""
+    for answer in cluster.answers:
+        if answer.error == STALE:
+            yield Finding(
+                Severity.WARNING,
+                f"the node at {answer.address} is stale: {STALE}",
+                "It sets that data aside and joins again once it reaches home. If this lasts, stop it, and "
+                "start it with --shard and --join on an empty directory.",
+            )
+
+
+def fence(cluster: Cluster) -> Iterator[Finding]:
+    """Find a split that stays undecided."""
     if (age_ms := cluster.facts.get("fence_age_ms", -1)) > LASTING_MS:
         yield Finding(
             Severity.BROKEN,
@@ -64,7 +51,8 @@ def _fence(cluster: Cluster) -> Iterator[Finding]:
         )
 
 
-def _behind(cluster: Cluster) -> Iterator[Finding]:
+def behind(cluster: Cluster) -> Iterator[Finding]:
+    """Find shards that lack home's users and functions."""
     if (age_ms := cluster.facts.get("shards_behind_ms", -1)) > LASTING_MS:
         yield Finding(
             Severity.WARNING,
@@ -75,8 +63,9 @@ def _behind(cluster: Cluster) -> Iterator[Finding]:
         )
 
 
-def _newcomers(group: Group) -> Iterator[Finding]:
-    for one, answer in group.newcomers:
+def newcomers(cluster: Cluster) -> Iterator[Finding]:
+    """Report the nodes that wait for a split."""
+    for one, answer in cluster.newcomers:
         who, facts = f"node {one.id} at {answer.address}", answer.facts
         if facts is None:
             yield Finding(
