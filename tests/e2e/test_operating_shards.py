@@ -56,7 +56,7 @@ def run(capsysbinary):
         flags = flags[:2] if words[0] == "bench" else flags
         if clusters[0].password_file:
             flags += ["--password-file", str(clusters[0].password_file)]
-        at = 1 + (words[0] == "member")
+        at = 1 + (words[0] in ("member", "shard"))
         capsysbinary.readouterr()
         try:
             with sentences():
@@ -115,6 +115,8 @@ def test_the_texts_name_shards_and_newcomers(shards, run):
     )
     assert "note: shard cache: there is one voter" in run("doctor", home)[1]
     assert "shard cache: digest of the state" in run("digest", home)[1]
+    listed = json.loads(run("shard list --json", cache)[1])["shards"]
+    assert [one["leader"] for one in listed] == [*home.servers, *cache.servers]
     assert "newcomer of jobs" in run("member list", home)[1]
     assert json.loads(run("member list --json", cache)[1])["shard"] == "cache"
 
@@ -225,6 +227,8 @@ def test_the_dashboard_shows_all_shards_and_leads_to_a_database(opened):
         page = opened(home.nodes[1])
         expect(page.locator("#shards .health")).to_have_text(["serves", "serves"])
         expect(page.locator("#shards tbody tr").first).to_contain_text("0, 2\u201315")
+        expect(page.locator("#shards .leader")).to_have_count(2)
+        expect(page.locator("#headline")).to_contain_text("All 3 nodes in 2 shards are there.")
         expect(page.locator("#node-3 .badge")).to_have_text("newcomer")
         page.get_by_role("link", name="Commands").click()
         for line in "SELECT 1", "GET cached":
@@ -246,6 +250,7 @@ def test_the_dashboard_shows_all_shards_and_leads_to_a_database(opened):
         home.kill()
         page.get_by_role("link", name="Status").click()
         expect(page.locator("#headline")).to_contain_text("The shard home does not serve")
+        expect(page.locator("#headline")).to_contain_text("1 of 2 nodes in 2 shards are there.")
 
 
 @pytest.mark.long

@@ -8,7 +8,9 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
+from balsadb.kv.protocol.shard_map import INDEX_GAP, Shard, ShardMap
 from balsadb.raft.types import Configuration, Member
 from balsadb.resp.decode import ReplyParser
 from balsadb.resp.encode import encode_reply
@@ -24,8 +26,8 @@ STATUS |= dict.fromkeys(("last_index", "durable_index", "commit_index", "applied
 
 
 @contextlib.asynccontextmanager
-async def surveyed(answer, passwords=(), connected=(2,)):
-    """Survey member 2, which gives `answer(words)` to each command. Yields the survey and the commands."""
+async def surveyed(answer, passwords=(), connected=(2,), shard=None):
+    """Survey member 2, or a node of `shard`, which replies `answer(words)`. Yields survey and commands."""
     asked = []
 
     async def serve(reader, writer):
@@ -39,8 +41,15 @@ async def surveyed(answer, passwords=(), connected=(2,)):
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         member = Member(2, "127.0.0.1:1", f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
         configuration = Configuration(voters=(1, 2), members=(member,), cluster_id=b"\xab")
+        shards = ShardMap()
+        if shard is not None:
+            configuration = Configuration(voters=(1,))
+            shards = ShardMap(
+                shards=(Shard("home", 0, (0, 1)), replace(shard, servers=(member.client_address,)))
+            )
+        view = SimpleNamespace(id=1, shards=SimpleNamespace(map=shards))
         parts = SimpleNamespace(
-            replica=SimpleNamespace(configuration=configuration, view=SimpleNamespace(id=1)),
+            replica=SimpleNamespace(configuration=configuration, view=view),
             peers=SimpleNamespace(connected=frozenset(connected)),
             clock=SimpleNamespace(wall_ms=lambda: NOW_MS),
         )
@@ -145,6 +154,42 @@ def test_the_password_goes_only_to_a_connected_peer_and_is_not_tried_again_at_on
             assert "a password" not in survey.facts()[2]["problem"]
 
     asyncio.run(run())
+
+
+CACHE = Shard("cache", 5, (1,))
+
+
+def health_of(shard, answer):
+    async def run():
+        async with surveyed(answer, shard=shard) as (survey, _):
+            await until(lambda: "cache" in survey.health({}, Samples([], [])))
+            assert survey.facts() == survey.samples(whole=True) == {}
+            return survey.health({}, Samples([], []))["cache"]
+
+    return asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("shard", "figures", "problems", "rate"),
+    [
+        (CACHE, {}, [], 4),
+        (CACHE, {"unready": "no leader"}, ["can't serve"], 4),
+        (CACHE, {"shard": "home"}, ["does not answer as this member"], None),
+        (replace(CACHE, restarted=INDEX_GAP), {}, ["has the data from before it was abandoned"], None),
+        (replace(CACHE, restarted=INDEX_GAP), {"applied_index": INDEX_GAP}, [], 4),
+    ],
+)
+def test_the_health_of_another_shard(shard, figures, problems, rate):
+    health = health_of(shard, lambda _: report([3, 4], **{"shard": "cache"} | figures))
+    assert [one.partition(" ")[2] for one in health["problems"]] == problems
+    assert (health["ready"], health["nodes"][0]["rate"]) == (1 - len(problems), rate)
+
+
+def test_another_shard_of_release_0_5_0_is_asked_for_its_status():
+    status = STATUS | {"shard": "cache", "keys": 12}
+    flat = [one.encode() if isinstance(one, str) else one for pair in status.items() for one in pair]
+    health = health_of(CACHE, lambda words: report([1]) if words[0] == b"INFO" else encode_reply(flat, False))
+    assert (health["ready"], health["leader"], health["keys"]) == (1, 2, 12)
 
 
 def test_a_member_that_advertises_a_published_port_is_looked_for_in_its_container():

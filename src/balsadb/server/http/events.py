@@ -24,7 +24,6 @@ from balsadb.raft.types import NodeId
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.status.history import Samples
 from balsadb.server.status.introspection import Introspection
-from balsadb.server.status.shard_survey import ShardSurvey
 from balsadb.server.status.survey import Survey
 
 STREAMS_MAX: Final = 8
@@ -72,12 +71,9 @@ class _Stream:
 class Events:
     """The open `/events` streams of one node, which send its status to dashboards."""
 
-    def __init__(
-        self, introspection: Introspection, survey: Survey | None = None, shards: ShardSurvey | None = None
-    ) -> None:
+    def __init__(self, introspection: Introspection, survey: Survey | None = None) -> None:
         self._introspection = introspection
         self._survey = survey
-        self._shards = shards
         self._histories = 0
         """How many histories of other members the readers have been sent."""
         self._streams: dict[_Stream, None] = {}
@@ -135,13 +131,9 @@ class Events:
         self._publishing.stop()
         if self._survey is not None:
             self._survey.stop()
-        if self._shards is not None:
-            self._shards.stop()
 
     def _publish(self) -> None:
         event = b""
-        if self._shards is not None:
-            self._shards.follow()
         if self._survey is not None:
             self._survey.follow()
             if self._histories != self._survey.histories:
@@ -156,12 +148,11 @@ class Events:
 
     def _status(self) -> bytes:
         status = self._introspection.status()
-        if self._shards is not None:
-            status["shard_health"] = self._shards.health
+        samples = self._samples(status["id"], whole=False)
+        if self._survey is not None:
+            status["shard_health"] = self._survey.health(status, samples[status["id"]])
         peers = {} if self._survey is None else self._survey.facts()
-        return _event(
-            "status", status | {"peers": peers, "samples": self._samples(status["id"], whole=False)}
-        )
+        return _event("status", status | {"peers": peers, "samples": samples})
 
     def _samples(self, own: NodeId, whole: bool) -> dict[NodeId, Samples]:
         others = {} if self._survey is None else self._survey.samples(whole)

@@ -16,7 +16,6 @@ from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.http import default_address
 from balsadb.server.peers.listen_host import listen_host, other_hosts
 from balsadb.server.status.introspection import Introspection
-from balsadb.server.status.shard_survey import ShardSurvey
 from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import parse_address
@@ -76,10 +75,8 @@ class HttpPort:
             names = {parse_address(one)[0] for one in (address, config.advertise)}
             reads_only = config.dashboard_commands == "read-only"
             console = Console(self.introspection.parts.registry, access, names, reads_only=reads_only)
-        ports, view = self.introspection.parts.credentials.client_ports, self.introspection.parts.replica.view
-        survey = Survey(self.introspection, config.listen, ports)
-        shards = ShardSurvey(lambda: view.shards.map, ports)
-        app = http.create_app(self.unready, self.backups, self.introspection, access, console, survey, shards)
+        survey = Survey(self.introspection, config.listen, self.introspection.parts.credentials.client_ports)
+        app = http.create_app(self.unready, self.backups, self.introspection, access, console, survey)
         # With an explicit --http-listen, client certificates are not required, so that metrics can be scraped
         # without one. The default HTTP port has the same certificate requirement as the client port.
         asked = None if config.http_listen == AUTO else "optional" if config.tls_ca else "no"

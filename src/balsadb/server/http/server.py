@@ -35,7 +35,6 @@ from balsadb.server.http.page import Page
 from balsadb.server.runtime.disk_budget import READER_SECONDS_MAX
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.metrics import CONTENT_TYPE, Metrics
-from balsadb.server.status.shard_survey import ShardSurvey
 from balsadb.server.status.survey import Survey
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
@@ -84,13 +83,12 @@ def create_app(
     access: Access | None = None,
     console: Console | None = None,
     survey: Survey | None = None,
-    shards: ShardSurvey | None = None,
 ) -> web.Application:
     """Return the application.
 
     `ready` is called for every request to /readyz, `backups` provides snapshots, `introspection` the metrics.
     `access` says who may have a backup; without it every caller may. `console` runs the dashboard's commands,
-    `survey` gets it the figures of the other members, and `shards` the health of all shards.
+    `survey` gets it the figures of the other members, and the health of all shards.
     """
     app = web.Application(client_max_size=BODY_BYTES_MAX)
     app[_READY] = ready
@@ -101,7 +99,7 @@ def create_app(
         app[_BACKUPS] = backups
         app.router.add_post("/backup", _backup)
     if introspection is not None:
-        _add_monitoring(app, introspection, Events(introspection, survey, shards))
+        _add_monitoring(app, introspection, Events(introspection, survey))
     if console is None:
         app.router.add_get("/session", _no_session, allow_head=False)
     else:

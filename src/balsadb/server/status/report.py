@@ -42,6 +42,11 @@ class Figures(msgspec.Struct, frozen=True):
     http_address: str = ""
     certificate: str = ""
     certificate_expiry_ms: int = 0
+    shard: str | None = None
+    """The report of release 0.5.0 lacks this field and the following ones."""
+    keys: int | None = None
+    state_bytes: int | None = None
+    writes_refused: int = 0
 
 
 class Report(msgspec.Struct, frozen=True):

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from prometheus_client.core import GaugeMetricFamily, Metric
 
-from balsadb.kv.protocol.shard_map import ShardMap
+from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.kv.state.ownership import Ownership
 from balsadb.raft.types import Millis
 from balsadb.server.clients.commands.facts import Facts
@@ -50,8 +50,19 @@ class ShardFacts:
 def list_shards(shards: ShardMap) -> list[Facts]:
     """Return the shards as /status lists them."""
     return [
-        {"name": one.name, "databases": shards.owned_by(one), "servers": one.servers} for one in shards.shards
+        {
+            "name": one.name,
+            "databases": shards.owned_by(one),
+            "servers": one.servers,
+            "slots": _slots(shards, one),
+        }
+        for one in shards.shards
     ]
+
+
+def _slots(shards: ShardMap, shard: Shard) -> dict[str, tuple[int, int]]:
+    spread = {number: shards.slots_of(shard, number) for number in filter(shards.is_spread, shard.databases)}
+    return {str(number): (slots[0], slots[-1]) for number, slots in spread.items() if slots}
 
 
 def shard_metrics(ownership: Ownership) -> Iterator[Metric]:

@@ -1,6 +1,6 @@
-// The shards: their table in the Status view, and pointers to the one that has a database.
+// The shards: their table by machines in the Status view, and pointers to the one that has a database.
 
-import {byId, count, make} from "./dom.js";
+import {byId, bytes, count, make} from "./dom.js";
 import {isElsewhere} from "./redis.js";
 
 /** A fence and a shard that lacks a change of the users are normal for less than this. */
@@ -51,33 +51,81 @@ function judge(shard) {
 export function notices(status) {
   const found = otherShards().map((shard) => [shard.name, ...judge(shard)]).filter(([, level]) => level === "bad" || level === "warn")
     .map(([name, level, words]) => [level, `The shard ${name} ${words}.`]);
+  if (found.some(([level]) => level === "bad")) found.push(["bad", "balsadb doctor says what to do, also if a shard is lost for good."]);
   if (status.fence_age_ms > LASTING_MS) found.push(["bad", `Database ${spell(status.fenced_databases)} pauses for a split that is not decided.`]);
   if (status.shards_behind_ms > LASTING_MS) found.push(["warn", `The newest users and functions have not reached ${status.shards_behind}.`]);
   return found;
 }
 
-function row(shard) {
-  const health = healthOf(shard), [level, words] = judge(shard);
-  const line = make("tr", "", make("td", "", shard.name === latest.shard ? `${shard.name} (this one)` : linked(shard)), make("td", "", spell(shard.databases)),
-    make("td", "health", words), make("td", "", health ? `${health.ready} of ${shard.servers.length}` : "–"), make("td", "", health?.leader ? `node ${health.leader}` : "–"), make("td", "number"));
+/** Return a shard's voters. One that does not answer has the role null, and one that is still being asked has none. */
+const nodesOf = (shard) => healthOf(shard)?.nodes ?? shard.servers.map((address) => ({address}));
+const hostOf = ({address}) => address.slice(0, address.lastIndexOf(":"));
+const leads = (shard, node) => node.role === "leader" && node.id === healthOf(shard).leader;
+const shown = (value, format) => value === null || value === undefined ? "–" : format(value);
+const rounded = (value) => count(Math.round(value));
+const load = (nodes) => nodes.some(({role}) => role) ? rounded(nodes.reduce((sum, {rate}) => sum + (rate ?? 0), 0)) : "–";
+
+/** Return the sentence about the nodes of all shards, given how many members of this one are `there`. */
+export function presence(status, there) {
+  if (!otherShards().every(healthOf)) return `Asking the nodes of ${status.shards} shards…`;
+  const others = otherShards().flatMap(nodesOf), all = status.members.length + others.length;
+  const answering = there + others.filter(({role}) => role).length;
+  return `${answering === all ? "All" : answering + " of"} ${all} nodes in ${status.shards} shards are there.`;
+}
+
+/** Return the columns of nodes, each with its head and what picks a shard's nodes for it. */
+function columns(shards) {
+  const nodes = shards.flatMap(nodesOf), hosts = [...new Set(nodes.map(hostOf))].sort((one, other) => one.localeCompare(other, "en", {numeric: true}));
+  // On one machine, or with a host name for each node as on Kubernetes, machines would not order anything.
+  if (hosts.length === 1 || hosts.length === nodes.length) {
+    const length = Math.max(...shards.map((shard) => nodesOf(shard).length));
+    return Array.from({length}, (_, at) => ({head: [at ? "" : "Nodes"], pick: (shard) => nodesOf(shard).slice(at, at + 1)}));
+  }
+  return hosts.map((host) => {
+    const pick = (shard) => nodesOf(shard).filter((node) => hostOf(node) === host);
+    const led = shards.filter((shard) => pick(shard).some((node) => leads(shard, node))).length;
+    return {head: [make("b", "", host), make("small", "", `leads ${led} · ${load(shards.flatMap(pick))}/s`)], pick, host};
+  });
+}
+
+function place(shard, node, host = "") {
+  const [style, word] = node.role === null ? ["absent", "not there"] : node.unready ? ["unready", "can't serve"]
+    : leads(shard, node) ? ["leader", "leader"] : ["", node.role ?? "asking…"];
+  const figures = node.role ? [make("small", "", `${shown(node.rate, rounded)}/s · ${bytes(node.memory_bytes)} RAM`)] : [];
+  return make("div", "place", make("span", "badge " + style, word), " " + node.address.slice(host.length), ...figures);
+}
+
+function row(shard, machines) {
+  const [level, words] = judge(shard), nodes = nodesOf(shard), sizes = nodes.map((node) => node.state_bytes).filter(Number.isInteger);
+  const whole = spell(shard.databases.filter((number) => !shard.slots[number]));
+  const spread = Object.entries(shard.slots).map(([number, [first, last]]) => make("div", "", `${number}: slots ${first}–${last}`));
+  const line = make("tr", "",
+    make("td", "", shard.name === latest.shard ? `${shard.name} (this one)` : linked(shard), make("small", "health", words.split(/[:,]/)[0])),
+    make("td", "", whole, ...spread),
+    ...machines.map(({pick, host}) => make("td", "", ...pick(shard).map((node) => place(shard, node, host)))),
+    ...[shown(healthOf(shard)?.keys, count), sizes.length ? bytes(Math.max(...sizes)) : "–", load(nodes)].map((text) => make("td", "number", text)));
   line.dataset.level = level;
   return line;
 }
 
-/** Take a status update. Links are redrawn only if something has changed, so that they keep the focus. */
+/** Take a status update. Only what has changed is redrawn, so that links keep the focus. */
 export function showShards(status) {
   latest = status;
-  const box = byId("shards"), facts = JSON.stringify([status.shard, status.shard_list, status.shard_list.map((shard) => ({...healthOf(shard), keys: 0}))]);
-  box.hidden = status.shards < 2;
+  const box = byId("shards"), shards = status.shard_list;
+  box.hidden = byId("own-shard").hidden = status.shards < 2;
   if (box.hidden) return;
-  if (facts !== before) {
-    before = facts;
-    const heads = ["Shard", "Databases", "Health", "Ready nodes", "Leader", "Keys"].map((head) => make("th", head === "Keys" ? "number" : "", head));
-    box.replaceChildren(make("h2", "", "Shards"), make("table", "rows", make("thead", "", make("tr", "", ...heads)), make("tbody", "", ...status.shard_list.map(row))));
-    for (const span of document.querySelectorAll(".pointer")) drawers.get(span)();
+  const machines = columns(shards);
+  const heads = [make("th", "", "Shard"), make("th", "", "Databases"), ...machines.map(({head}) => make("th", "", ...head)),
+    ...["Keys", "On disk", "Commands/s"].map((head) => make("th", "number", head))];
+  const table = make("table", "rows", make("thead", "", make("tr", "", ...heads)), make("tbody", "", ...shards.map((shard) => row(shard, machines))));
+  const facts = JSON.stringify([status.shard, shards, machines.length, shards.map((shard) => [judge(shard)[0], healthOf(shard)?.dashboard])]);
+  if (facts === before) {
+    const cells = table.querySelectorAll("th, td");
+    box.querySelectorAll("th, td").forEach((cell, at) => cell.isEqualNode(cells[at]) || cell.replaceWith(cells[at]));
+    return;
   }
-  box.querySelectorAll("td.number").forEach((cell, at) => {
-    const keys = healthOf(status.shard_list[at])?.keys ?? null;
-    cell.textContent = keys === null ? "–" : count(keys);
-  });
+  before = facts;
+  box.replaceChildren(make("h2", "", "Shards"), table);
+  byId("own-shard").textContent = `The shard ${status.shard}`;
+  for (const span of document.querySelectorAll(".pointer")) drawers.get(span)();
 }

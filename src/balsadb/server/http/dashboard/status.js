@@ -3,7 +3,7 @@
 import {charts, colourOf, millis, rateOf, record} from "./charts.js";
 import {byId, bytes, clock, count, make, span, when} from "./dom.js";
 import {longReadsOf, memoryNotices, memoryOf, showMemory} from "./memory.js";
-import {notices, showShards} from "./shards.js";
+import {notices, presence, showShards} from "./shards.js";
 
 const SILENT_MS = 2000, STALE_MS = 3000, FRESH_MS = 3000, RECONNECT_MS = 10000, WINDOW_MIN = 100, RECENT_MS = 600000;
 const EXPIRY_WARNING_MS = 28 * 86400000;
@@ -130,7 +130,8 @@ function headline(status) {
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
   const found = [...faults(status), ...disks(status), ...memoryNotices(status), ...certificates(status), ...others(status), ...backups(status), ...upgrade(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
-  if (known("headline", found, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
+  const everywhere = status.shards > 1 ? presence(status, there) : "";
+  if (known("headline", found, everywhere, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
   // The members don't talk to a node outside the cluster, so their silence says nothing about them.
   const outside = status.unready === REMOVED ? "was removed from the cluster"
@@ -142,7 +143,8 @@ function headline(status) {
     : !led ? `Node ${status.leader} led last and does not answer.` : `Node ${status.leader} leads in term ${status.term}.`;
   const rest = silent.length ? ` ${there} of ${status.members.length} nodes are there; ${names(silent)} ${silent.length === 1 ? "does" : "do"} not answer.`
     : status.members.length === 1 ? " It is the only node." : ` All ${status.members.length} nodes are there.`;
-  box.replaceChildren(head + rest);
+  if (everywhere) box.replaceChildren(everywhere, make("p", "", `This shard, ${status.shard}: ${head}${silent.length ? rest : ""}`));
+  else box.replaceChildren(head + rest);
   if (!status.ready) box.append(make("p", "", `This node can't serve now: ${status.unready}.`));
   box.append(...found.map((one) => make("p", "", one[1])));
 }
