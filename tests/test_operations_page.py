@@ -64,9 +64,10 @@ def constant_parts(expression: ast.expr) -> list[str]:
 
 
 def findings() -> list[list[str]]:
-    trees = [ast.parse(path.read_text()) for path in sorted((SOURCE / "cli").rglob("diagnosis.py"))]
+    trees = [ast.parse(path.read_text()) for path in sorted((SOURCE / "cli/diagnosis").glob("*.py"))]
     calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call)]
     found = [call for call in calls if isinstance(call.func, ast.Name) and call.func.id == "Finding"]
+    assert found
     return [constant_parts(call.args[1]) for call in found]
 
 
