@@ -10,7 +10,7 @@ from balsadb.server.clients.commands.facts import Facts
 from balsadb.server.status.history import Sample
 from balsadb.server.status.report import Figures
 
-_SHOWN: Final = ("id", "role", "unready", "memory_bytes", "state_bytes")
+_SHOWN: Final = ("id", "role", "unready", "memory_bytes", "memory_used_bytes", "state_bytes")
 
 
 class NodeHealth(NamedTuple):

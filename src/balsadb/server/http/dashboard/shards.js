@@ -91,7 +91,7 @@ function columns(shards) {
 function place(shard, node, host = "") {
   const [style, word] = node.role === null ? ["absent", "not there"] : node.unready ? ["unready", "can't serve"]
     : leads(shard, node) ? ["leader", "leader"] : ["", node.role ?? "asking…"];
-  const figures = node.role ? [make("small", "", `${shown(node.rate, rounded)}/s · ${bytes(node.memory_bytes)} RAM`)] : [];
+  const figures = node.role ? [make("small", "", `${shown(node.rate, rounded)}/s · ${bytes(node.memory_used_bytes || node.memory_bytes)} RAM`)] : [];
   return make("div", "place", make("span", "badge " + style, word), " " + node.address.slice(host.length), ...figures);
 }
 
