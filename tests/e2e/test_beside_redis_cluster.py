@@ -33,7 +33,6 @@ FOR_MASTERS = (
     ("FLUSHALL", "ASYNC"),
     ("DBSIZE",),
     ("KEYS", "*"),
-    ("MEMORY PURGE",),
 )
 FOR_ALL = (
     ("PING",),

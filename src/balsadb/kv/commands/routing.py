@@ -16,7 +16,7 @@ _POLICIES: Final = {
     (b"all_shards", b"agg_min"): b"WAIT WAITAOF",
     (b"all_shards", b"agg_sum"): b"DBSIZE",
     (b"all_shards", b"all_succeeded"): (
-        b"FLUSHALL FLUSHDB FUNCTION|DELETE FUNCTION|FLUSH FUNCTION|LOAD FUNCTION|RESTORE MEMORY|PURGE PING"
+        b"FLUSHALL FLUSHDB FUNCTION|DELETE FUNCTION|FLUSH FUNCTION|LOAD FUNCTION|RESTORE PING"
     ),
     (b"all_shards", b"one_succeeded"): b"FUNCTION|KILL SCRIPT|KILL",
     (b"all_shards", b"special"): b"FUNCTION|STATS INFO MEMORY|DOCTOR MEMORY|STATS",

@@ -112,11 +112,9 @@ class Relay:
         requests = [one for one in requests if one.replies is None]
         await self._authorize([one for one in requests if one.asker is not None and one.asker[1]])
         await self._publish(link, [one for one in requests if one.replies is None])
-        try:
+        with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PING_SECONDS):
                 await self._due.wait()
-        except TimeoutError:
-            await link.ask([_PING], ANSWER_SECONDS)
 
     async def _subscribe(self, link: Link) -> None:
         audience = self._audience
@@ -152,7 +150,8 @@ class Relay:
         link.check_open()
         for request in requests:
             request.sent = True
-        replies = await link.ask([argv for one in requests for argv in one.commands], ANSWER_SECONDS)
+        commands = [argv for one in requests for argv in one.commands]
+        replies = await link.ask(commands or [_PING], ANSWER_SECONDS)  # every round notices a frozen node
         remaining = iter(replies)
         for request in requests:
             self._answer(request, list(itertools.islice(remaining, request.answers)))
