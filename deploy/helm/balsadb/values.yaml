@@ -13,7 +13,7 @@ fullnameOverride: ""
 # Three tolerate one failure, five tolerate two. Change it with `helm upgrade`, not with `kubectl scale`.
 replicas: 3
 
-# Further Raft groups by name, such as {cache: {}}; see docs/shards.md. Each may have its own `replicas`, `storage`,
+# Further Raft groups by name, such as {cache: {}}; see docs/shards-reference.md. Each may have its own `replicas`, `storage`,
 # `resources`, `settings`, `nodeSelector` and `tolerations`, and a `parent` if its database is not in home.
 shards: {}
 

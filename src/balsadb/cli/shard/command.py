@@ -57,7 +57,8 @@ def split(
     """Move a database to a new shard while it serves. A split can't be undone.
 
     First start the shard's nodes with `balsadb serve --join ADDRESS --shard NAME`. The command waits until
-    they have copied the data. It can be interrupted and repeated at any time. See docs/shards.md.
+    they have copied the data. It can be interrupted and repeated at any time. See
+    docs/shards-reference.md.
 
     \b
     balsadb shard split cache --database 1 --dry-run
