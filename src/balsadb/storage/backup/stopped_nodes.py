@@ -5,7 +5,6 @@ The choice and its proof are those of `balsadb recover` (`storage.repair.survivo
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -15,6 +14,7 @@ from balsadb.errors import UsageError
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.storage.backup.moment import is_data_directory
 from balsadb.storage.directory.datadir import SPLIT
+from balsadb.storage.directory.service import shard_path, shards_with_data
 from balsadb.storage.repair.inspect import Report, Start, inspect
 from balsadb.storage.repair.survivors import Judgement, judge, survivor
 
@@ -35,9 +35,8 @@ class Choice(NamedTuple):
 
 def nodes_in(directory: str) -> list[str]:
     """Return the directories with a node's data: the given one, and those of the shards of its service."""
-    shards = f"{directory}/shards"
-    names = sorted(os.listdir(shards)) if os.path.isdir(shards) else []
-    return list(filter(is_data_directory, [directory, *[f"{shards}/{name}" for name in names]]))
+    shards = [shard_path(directory, name) for name in shards_with_data(directory)]
+    return list(filter(is_data_directory, [directory, *shards]))
 
 
 def choose_logs(directories: Iterable[str], warn: Callable[[str], None]) -> dict[str, Choice]:
