@@ -82,7 +82,9 @@ def test_every_finding_of_the_doctor_has_a_row_that_says_what_it_means(parts):
 def events_said() -> set[str]:
     """Return the first argument of everything that is said to the event log."""
     trees = [
-        ast.parse(path.read_text()) for part in ("server", "shards") for path in (SOURCE / part).rglob("*.py")
+        ast.parse(path.read_text())
+        for part in ("server", "shards", "cli/service")
+        for path in (SOURCE / part).rglob("*.py")
     ]
     calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call) and node.args]
     said = [call for call in calls if getattr(call.func, "attr", "") in ("say", "say_always", "_say")]

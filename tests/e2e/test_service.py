@@ -150,6 +150,7 @@ def test_a_machine_without_its_disk_finds_its_ports_and_rejoins_every_shard(tmp_
         lost.start("--shards d,b,c")
         lost.await_ready("home", "b", "c", "d")
         assert [parse_address(lost.address(one))[1] - port for one in "cdb"] == [1, 2, 3]
+        assert not any("no cluster answers" in str(lost.events("not-added-yet", one)) for one in "bc")
 
         def votes(shard: str) -> bool:
             status = lost.status(shard)

@@ -31,9 +31,9 @@ class Layout(NamedTuple):
     """The nodes of a cluster."""
 
     nodes: dict[str, list[Member]]
-    """By shard, including home and future shards. The peer addresses of a silent shard are empty."""
+    """By shard, with home, and with future ones if current. A silent shard has no peer addresses."""
     is_current: bool
-    """True if home serves, so that no shard is missing."""
+    """True if this machine's node of home serves. Then no shard is missing, and new nodes can join there."""
 
 
 def stored_member(directory: str) -> Member | None:
@@ -55,11 +55,13 @@ def stored_member(directory: str) -> Member | None:
 async def ask_for_layout(service: ServeConfig, ports: ClientPorts) -> Layout:
     """Ask home's nodes for the shards, and each shard for their members."""
     port = parse_address(service.advertise)[1]
-    homes = {service.advertise, *(format_address(one, port) for one in service.peers if one != service.name)}
-    answers = [one for one in await asyncio.gather(*(_ask_home(one, ports) for one in homes)) if one]
+    homes = [service.advertise, *(format_address(one, port) for one in service.peers if one != service.name)]
+    own, *others = await asyncio.gather(*(_ask_home(one, ports) for one in homes))
+    answers = [one for one in (own, *others) if one is not None]
     if not answers:
         return Layout({}, is_current=False)
-    serves, report, members = max(answers, key=lambda one: (one[0], one[1].applied_index))
+    serves = own is not None and own[0]
+    _, report, members = max(answers, key=lambda one: (one[0], one[1].applied_index))
     nodes: dict[str, list[Member]] = {}
     for new in report.map.newcomers:
         nodes.setdefault(new.shard, []).append(Member(new.id, new.peer_address, new.client_address))
@@ -68,7 +70,7 @@ async def ask_for_layout(service: ServeConfig, ports: ClientPorts) -> Layout:
     nodes |= {shard.name: one for shard, one in zip(shards, found, strict=True)}
     of_shards = {one.client_address for group in nodes.values() for one in group}
     nodes[HOME] = [one for one in members if one.client_address and one.client_address not in of_shards]
-    return Layout(nodes, serves)
+    return Layout({name: one for name, one in nodes.items() if serves or report.map.named(name)}, serves)
 
 
 async def _ask_home(server: str, ports: ClientPorts) -> tuple[bool, Report, list[Member]] | None:
