@@ -129,9 +129,10 @@ class Bootstrap:
         """Wait until the cluster rejects the node's data directory, and return why."""
         is_abandoned = node.shards.is_abandoned
         reason = await _unless(self._watch_removal(node), is_abandoned.wait())
-        if reason is None:
-            await is_abandoned.wait()
-        return reason or ABANDONED_REASON
+        if reason is not None and not node.replica.queues.shards.is_abandoned:
+            return reason
+        await is_abandoned.wait()
+        return ABANDONED_REASON
 
     async def _watch_removal(self, node: Node) -> str | None:
         """Return why the node is no member and must join again, or None if that will never be so.

@@ -68,6 +68,8 @@ class HomeWatch:
         """Look at home's addresses, until cancelled or until the shard turns out to be abandoned."""
         if self._requests.is_home_replaced:
             self._log_home()
+        if self._requests.is_abandoned:
+            self._replica.note_removed()
         while not self._requests.is_abandoned:
             seconds = QUIET_SECONDS
             try:
@@ -146,6 +148,7 @@ class HomeWatch:
             return report
         if ours.is_outdated_by(report.map):
             self._requests.is_abandoned = True
+            self._replica.note_removed()  # or it would help a node to serve that has not heard the news
             self._process.refusal_changed()
         elif not self._succession.is_home_present and _has_home_moved(ours, report.map):
             self._proposer.propose(b"MERGE", encode_map(report.map))

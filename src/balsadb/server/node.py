@@ -319,7 +319,7 @@ class Node:
         self._admission.configuration_changed()
         self._update_addresses()
         self._peers.follow(alone=self.replica.removed)
-        if self.replica.removed and not self._told_removed:
+        if self.replica.removed and not (self._told_removed or self.replica.queues.shards.is_abandoned):
             self._told_removed = True
             sentence = (
                 "this node was removed from its cluster, refuses all requests, and can be stopped for good"

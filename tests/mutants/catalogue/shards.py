@@ -4,6 +4,7 @@ from mutants.catalogue.mutant import LOSSES, ROUGH_SPLITS, SPLITS, SPREADS, muta
 
 _ANY_INDEX = ("shards.birth:make_child", "fence is None or fence.index != parent.index", "fence is None")
 _NO_WAIT = ("shards.newcomer:Newcomer._prepare", "replica.repair.is_confirmed(index)", "True")
+_STAYS_IN_RAFT = ("server.home_watch:HomeWatch._learn", "self._replica.note_removed()", "pass")
 
 SHARD_BUGS = (
     mutant(
@@ -278,7 +279,15 @@ SHARD_BUGS = (
         "D11",
         20,
         ("replica.requests.shard_requests:ShardRequests.takes", "refusal is not None and", "False and"),
+        _STAYS_IN_RAFT,
         focus=LOSSES,
+    ),
+    mutant(
+        "a node of an abandoned shard votes and leads",
+        "D11",
+        100,
+        _STAYS_IN_RAFT,
+        focus=LOSSES | {"losses": 2},
     ),
     mutant(
         "a node opens its port before it has asked home",

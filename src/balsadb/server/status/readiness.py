@@ -12,10 +12,10 @@ BUSY_READY_MS = 60_000
 
 def why_unready(replica: Replica, now_ms: int) -> str | None:
     """Return why a node can't serve now, or None when it can."""
-    if replica.removed:
-        return "this node was removed from the cluster"
     if replica.queues.shards.is_abandoned:
         return ABANDONED_REASON
+    if replica.removed:
+        return "this node was removed from the cluster"
     if replica.queues.shards.is_home_replaced:
         return HOME_REPLACED_REASON
     if replica.gate.diverged:

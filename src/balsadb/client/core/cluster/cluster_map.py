@@ -196,6 +196,8 @@ class ClusterMap:
         shard = self.find(row.key)
         if row.divides:
             self._dividing.update(row.databases)
+        if shard.is_failing:  # the members may be from a stale node, which has reported after the hints
+            shard.hints = [one for one in shard.hints if one in shard.members]
         if with_addresses and row.addresses != shard.hints:
             new = [one for one in row.addresses[-MEMBERS_MAX:] if one not in shard.hints]
             shard.members = list(dict.fromkeys([*shard.members, *new]))[-MEMBERS_MAX:]
