@@ -189,9 +189,11 @@ def test_a_limit_is_shared_and_lowering_it_never_raises_it_silently(shards, run)
         client.config_set("maxmemory-db1", "200mb")
     out = run("shard limit --database 1", home)[1]
     assert "a limit of 500mb, and the policy allkeys-lru\nthe limits are not in proportion" in out
+    assert "slots: home 200mb, c 100mb" in run("doctor --timeout 30", home)[1]
     assert (
         json.loads(run("shard limit --database 1 --maxmemory 200mb --json", home)[1])["maxmemory"] == 200 * MB
     )
+    assert "memory limits" not in run("doctor --timeout 30", home)[1]
     assert run("shard limit --database 1 --maxmemory much", home)[0] == 2
     assert limits(shards, "maxmemory-db1") == dict.fromkeys(["home", *"bcd"], 50)
 

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 
 from balsadb.cli.answers import Cluster
 from balsadb.cli.diagnosis.findings import Finding, Severity
 from balsadb.cli.diagnosis.rules import diagnose
 from balsadb.cli.output import print_json
 from balsadb.cli.own_certificates import own_certificates
+from balsadb.cli.shard.limit import describe_uneven_limit
 from balsadb.cli.survey import survey, survey_shards
 from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import AuthenticationError
@@ -34,6 +36,7 @@ def doctor(contact: Contact, seconds: float, as_json: bool) -> int:
         for group in groups
         for finding in diagnose(group, own if group is groups[0] else (), now_s)
     ]
+    findings += [("", finding) for finding in _check_limits(contact, groups, seconds)]
     findings.sort(key=lambda found: -found[1].severity)
     worst = findings[0][1].severity if findings else Severity.NOTE
     if as_json:
@@ -41,6 +44,16 @@ def doctor(contact: Contact, seconds: float, as_json: bool) -> int:
     else:
         _print(groups, findings, worst)
     return STATUS_OF[worst]
+
+
+def _check_limits(contact: Contact, groups: Sequence[Cluster], seconds: float) -> Iterator[Finding]:
+    """Compare the shards of each spread database, unless a silent node would delay that."""
+    if not all(answer.facts for group in groups for answer in group.answers):
+        return
+    for number, shards in Counter(number for group in groups for number in group.databases).items():
+        if shards > 1 and (problem := describe_uneven_limit(contact, number, seconds)):
+            command = f"balsadb shard limit --database {number} --maxmemory BYTES"
+            yield Finding(Severity.NOTE, problem, f"CONFIG SET changes one shard. Set the total: {command}")
 
 
 def _print(groups: Sequence[Cluster], findings: Sequence[tuple[str, Finding]], worst: Severity) -> None:

@@ -12,13 +12,14 @@ from balsadb.cli.shard.shares import Part, Share, find_parts
 from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import BalsaError, ClientError, CommandError, UsageError
-from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.setting_types import BadSettingError
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY, of_database, share_of
 from balsadb.util.printable import say
 
 ASK_SECONDS: Final = 3.0
 PAUSE_SECONDS: Final = 0.2
+ROUNDING_BYTES: Final = 1024
+"""A share may differ from its exact value by this much."""
 
 
 class Limit:
@@ -102,6 +103,28 @@ class Limit:
         self._contact.ask(share.server, ["CONFIG", "SET", *words], ASK_SECONDS)
 
 
+def describe_uneven_limit(contact: Contact, database: int, seconds: float) -> str:
+    """Say if a CONFIG SET has changed a database's own limit in only some shards; empty if not known."""
+    try:
+        parts = find_parts(contact, database, seconds)
+    except ClientError:
+        return ""
+    shares = {part.name: part.share for part in parts if part.share is not None}
+    if not (_is_uneven(parts) and any(share.is_own for share in shares.values())):
+        return ""
+    limits = ", ".join(f"{name} {_limit(share.limit)}" for name, share in shares.items())
+    return f"the memory limits of database {database} are not in proportion to the slots: {limits}"
+
+
+def _is_uneven(parts: list[Part]) -> bool:
+    total = _total(parts)
+    return total is not None and any(
+        abs(part.share.limit - share_of(total, len(part.slots))) > ROUNDING_BYTES
+        for part in parts
+        if part.share is not None
+    )
+
+
 def _parse(flag: str, name: bytes, text: str | None) -> bytes | None:
     try:
         return (
@@ -157,7 +180,7 @@ def _cells(part: Part) -> tuple[str, ...]:
         part.name,
         spell_slots(part.slots),
         used,
-        _size(share.limit) if share.limit else "none",
+        _limit(share.limit),
         share.policy,
     )
 
@@ -174,8 +197,12 @@ def _summarize(database: int, parts: list[Part]) -> Iterator[str]:
         yield f"in {', '.join(names)} the limit is maxmemory, which any other databases there share"
     if names := [part.name for part, share in shares if share.stored_slots > len(part.slots)]:
         yield f"moved keys are still being deleted in {', '.join(names)}; the limit is higher meanwhile"
-    if any(abs(share.limit - share_of(total, len(part.slots))) > SLOTS for part, share in shares):
+    if _is_uneven(parts):
         yield "the limits are not in proportion to the slots; --maxmemory sets them all"
+
+
+def _limit(count: int) -> str:
+    return _size(count) if count else "none"
 
 
 def _size(count: int) -> str:
