@@ -33,6 +33,7 @@ SAMPLE = {
     "removed keys stay on disk",
     "ownership is checked only on arrival",
     "a split is decided before all newcomers have synced",
+    "a node of an abandoned shard serves",
     "an installed snapshot is acknowledged before it is durable",
     "a retried write gets a new sequence number",
     "an error on a tagged connection is judged by its text",

@@ -304,7 +304,7 @@ SHARD_BUGS = (
         "the new log of an abandoned shard begins where the old one did",
         "D11",
         10,
-        ("kv.apply.abandoning:abandon", "+ INDEX_GAP + space.log_time_ms", "+ 1"),
+        ("kv.apply.abandoning:_restarted", "+ INDEX_GAP + log_time_ms", "+ 1"),
         focus=LOSSES,
     ),
     mutant(

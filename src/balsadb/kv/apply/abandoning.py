@@ -11,7 +11,7 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.crossing import set_map
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.kv.protocol.shard_map import HOME_KEY, INDEX_GAP, ShardMap, encode_map
+from balsadb.kv.protocol.shard_map import HOME_KEY, INDEX_GAP, Shard, ShardMap, encode_map
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.metadata import StateMetadata, encode_metadata, version_of
 
@@ -36,15 +36,18 @@ def abandon(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
         return _NOT_AT_HOME
     if lost.log_start != take_integer(words[1]):
         return _ALREADY
-    # With log time, neither number is used again after `balsadb recover` has lost this entry.
-    start = max(lost.log_start, take_integer(words[2])) + INDEX_GAP + space.log_time_ms
-    version = max(lost.servers_version + 1, space.log_time_ms)
-    if start > INDEX_MAX:
+    new = replace(_restarted(lost, take_integer(words[2]), space.log_time_ms), catalog=shards.itself.catalog)
+    if new.log_start > INDEX_MAX:
         return _TOO_OFTEN
-    new = replace(lost, restarted=start, servers_version=version, catalog=shards.itself.catalog)
     shards = shards.having(new)
     set_map(space, shards)
     return encode_metadata(_first_state(space, ShardMap(shards.family, new.key, shards.shards)))
+
+
+def _restarted(lost: Shard, index: int, log_time_ms: int) -> Shard:
+    # With log time, neither number is used again after `balsadb recover` has lost this entry.
+    start = max(lost.log_start, index) + INDEX_GAP + log_time_ms
+    return replace(lost, restarted=start, servers_version=max(lost.servers_version + 1, log_time_ms))
 
 
 def _first_state(space: Keyspace, shards: ShardMap) -> StateMetadata:
