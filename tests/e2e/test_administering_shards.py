@@ -156,7 +156,6 @@ def test_clients_refuse_what_would_reach_another_shard(shards, kind):
             (0, "SCRIPT FLUSH"),
             (0, "RAFT SNAPSHOT" if kind == "clerk" else "CLIENT PAUSE 1"),
             (1, "CONFIG SET maxmemory 1mb"),
-            (1, "CONFIG GET maxmemory-db1"),
             (2, "CONFIG SET maxmemory-db1 1mb"),
             (3, "CONFIG SET maxmemory-db2 1mb"),
         ]:
@@ -165,6 +164,7 @@ def test_clients_refuse_what_would_reach_another_shard(shards, kind):
         for database in range(3):
             for line in "CONFIG SET notify-keyspace-events Ex", "CONFIG GET maxmemory-policy", "INFO server":
                 assert send(database, line)
+        assert send(1, "CONFIG GET maxmemory-db1")
         send(2, "CONFIG SET maxmemory 9mb")
     assert limits(shards) == {"jobs": 9}
     assert limits(shards, "maxmemory-db1") == limits(shards, "maxmemory-db2") == {}

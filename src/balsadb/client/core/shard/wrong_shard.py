@@ -16,13 +16,15 @@ def check_shard(commands: list[list[bytes]], cursor: Cursor) -> str:
     """Return the error for commands that must not go to the cursor's shard; empty if they may."""
     for argv in commands:
         if problem := _check_limits(argv, cursor) or _check_addresses(argv, cursor):
-            return f"ERR {problem}; nothing was done"
+            if changes_shard(argv):
+                return f"ERR {problem}; nothing was done"
+            cursor.cluster.warn_once(problem)
     return ""
 
 
 def _check_limits(argv: list[bytes], cursor: Cursor) -> str:
     cluster = cursor.cluster
-    # Libraries read `maxmemory` and its policy when they start, so that must not fail.
+    # Libraries read `maxmemory` and its policy when they start, which needs no warning.
     for number in limited_databases(argv, [cursor.database] if changes_shard(argv) else []):
         command = f"balsadb shard limit --database {number}"
         if number in cluster.spreads:
@@ -45,14 +47,10 @@ def _check_addresses(argv: list[bytes], cursor: Cursor) -> str:
     # Home's addresses stand for the whole cluster.
     if is_clear or _was_given(cursor.shard, cursor) or _was_given(cluster.owner(0), cursor):
         return ""
-    problem = (
+    return (
         f"{name} in database {cursor.database} goes to another shard than that of this client's addresses; "
         "use balsadb shell --shard NAME, or add an address of home"
     )
-    if changes_shard(argv):
-        return problem
-    cluster.warn_once(problem)
-    return ""
 
 
 def _was_given(shard: Shard, cursor: Cursor) -> bool:
