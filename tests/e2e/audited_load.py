@@ -20,7 +20,7 @@ from balsadb import Clerk
 from balsadb.errors import ClientError
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 
-PAUSE_SECONDS = 0.1
+PAUSE_SECONDS = 0.2
 TAGS = 8
 """How many slots one writer uses."""
 

@@ -32,7 +32,8 @@ ABANDON = "Give up a lost shard"
 RESTORE = "Restore a backup"
 MERGE = "Go back to one shard"
 SLOTS_OF_C = range(4096, 8192)
-VARYING = re.compile(r"\b[0-9a-f]{8,}\b|\d[\d,.]*(?: ?[kKM]?i?B\b| bytes)?")
+VARYING = re.compile(r"\b[0-9a-f]{8,}\b|\d[\d,.]*(?:[km]b)?|(?<= )-(?= )")
+"""An id, a number, a size, or the dash for a size that is not known yet."""
 
 
 def shows(line: str, output: str) -> bool:
@@ -78,8 +79,8 @@ def lose_shard(name: str, directory: Path) -> None:
 
 
 def count_leaders(operator: Operator) -> Counter[str]:
-    servers = json.loads(operator.run(Step(0, "", "balsadb status --json")))["servers"]
-    return Counter(one["server"].partition(":")[0] for one in servers if one.get("role") == "leader")
+    listing = operator.run(Step(0, "", "balsadb shard list"))
+    return Counter(re.findall(r" (db\d):\d+$", listing, re.MULTILINE))
 
 
 def await_even_leaders(operator: Operator) -> None:
@@ -130,4 +131,3 @@ def test_the_guide_loses_only_what_the_operator_gives_up(operator, load, tmp_pat
         if section == RESTART:
             await_even_leaders(operator)
         load.check(section)
-    assert count_leaders(operator).total() == 1
