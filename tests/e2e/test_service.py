@@ -35,7 +35,7 @@ def alone(tmp_path, **environment: str) -> closing[Service]:
     flags = (
         f"--data-dir {tmp_path}/data --listen {HOST}:{client} --peer-listen {HOST}:{peer} --http-listen off"
     )
-    return closing(Service(tmp_path / "log", flags, BALSADB_SHARDS=f"b={shard}", **environment))
+    return closing(Service(tmp_path / "log", flags, BALSADB_SHARDS_LIST=f"b={shard}", **environment))
 
 
 def limit(service: Service, shard: str) -> int:

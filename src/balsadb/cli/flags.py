@@ -54,7 +54,7 @@ Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print
 
 def option(setting: Setting) -> Any:
     """Return the flag, with its variable, for a setting of a server."""
-    variable = f"BALSADB_{setting.name.upper()}"
+    variable = setting.variable
     return typer.Option(
         flag(setting.name), metavar=setting.metavar or None, envvar=variable, help=setting.help
     )

@@ -22,7 +22,7 @@ def own_flags() -> dict[str, str]:
 
     settings = read_config_file(path)
     for setting in SETTINGS.values():
-        if value := os.environ.get(f"BALSADB_{setting.name.upper()}"):
+        if value := os.environ.get(setting.variable):
             settings[setting.name] = value
     flags: dict[str, str] = {
         name: str(settings[name]) for name in ("certs", "password_file") if name in settings

@@ -29,6 +29,13 @@ class Setting(NamedTuple):
     """The value to suggest when the setting is missing; by default `metavar`."""
     field: str = ""
     """Set by `settings_of`."""
+    variable_suffix: str = ""
+    """Needed if another command reads a variable with the setting's name."""
+
+    @property
+    def variable(self) -> str:
+        """The name of its environment variable."""
+        return f"BALSADB_{self.name.upper()}{self.variable_suffix}"
 
 
 def number(metavar: str, help: str, low: int, high: int, needs: str = "", example: str = "") -> Setting:

@@ -14,12 +14,13 @@ def test_the_cause_of_a_handover_is_a_stop_a_slow_disk_or_unknown(tmp_path):
     async def scenario() -> None:
         async with lone_node(tmp_path / "data") as node:
             introspection, driver = node._introspection, node._driver
+            role = node.replica.node.core.state
             driver._write_took = 0.001
-            assert introspection._why_handing_over() == ""
+            assert introspection._why_handing_over(role) == ""
             driver._write_took = 1.25
-            assert introspection._why_handing_over() == "its disk is slow, a write to the log takes 1.2 s"
+            assert introspection._why_handing_over(role) == "its disk is slow, a write to the log takes 1.2 s"
             introspection.stopping = True
-            assert introspection._why_handing_over() == "it stops"
+            assert introspection._why_handing_over(role) == "it stops"
 
     asyncio.run(scenario())
 

@@ -84,7 +84,7 @@ def _make_trust(config: ServeConfig) -> PeerTrust:
 
 def warn_of_unused(config: ServeConfig, passwords: Passwords | None) -> None:
     """Log each credential that the server was given and does not use."""
-    known = {f"BALSADB_{setting.name.upper()}" for setting in SETTINGS.values()}
+    known = {setting.variable for setting in SETTINGS.values()}
     for name, value in sorted(os.environ.items()):
         if not value or name in known or not _CREDENTIAL_VARIABLE.fullmatch(name):
             continue
