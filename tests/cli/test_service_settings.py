@@ -128,3 +128,10 @@ def test_an_embedded_node_does_not_ignore_the_setting(tmp_path):
     given = {"id": 1, "cluster": f"1={peer}", "listen": client, "data_dir": str(tmp_path), "shards": "b"}
     with pytest.raises(UsageError, match="only balsadb serve runs --shards"):
         asyncio.run(Node(make_config(given)).__aenter__())
+
+
+def test_a_single_machine_founds_no_new_home_beside_the_data_of_a_shard(tmp_path):
+    (tmp_path / "shards/b").mkdir(parents=True)
+    (tmp_path / "shards/b/META").touch()
+    with pytest.raises(UsageError, match="but not that of home"):
+        supervise(service("b", name="localhost", peers="localhost", data_dir=str(tmp_path)))

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import shutil
+from contextlib import ExitStack
 
 import pytest
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster, free_ports
 from e2e.load import wait_until
-from e2e.splits import fill, split
+from e2e.splits import fill, restored, split
 from e2e.test_backup import balsadb, succeed
 from e2e.test_replaced_home import KEY, answer, wait_for
 
@@ -82,13 +83,21 @@ def test_a_part_of_a_spread_database_starts_from_a_backup_with_todays_users(tmp_
         clerk.put(KEY, "given up")
         clerk.put("b", "at home")
         clerk.execute("ACL", "DELUSER", "gone")
+        succeed("shard", "limit", "--database", 1, "--maxmemory", "8mb", "--policy", "volatile-ttl", *contact)
         lose(half, tmp_path)
+        with ExitStack() as stack:
+            staging = restored(stack, tmp_path / "backup", tmp_path / "staging")
+            succeed("backup", tmp_path / "foreign", "--servers", staging.servers[0])
+        foreign = "--data-dir", half.nodes[1].data_dir, "--from", tmp_path / "foreign"
+        assert "another cluster" in balsadb("shard", "abandon", "half", *foreign, *contact).stderr
         abandon(home, "half", "--from", tmp_path / "backup")
         half.start()
         assert (clerk.get(KEY), clerk.get("b")) == (b"saved", b"at home")
         assert clerk.lrange(f"{{{KEY}}}list", 0, -1) == [b"%d" % number for number in range(2000)]
         assert clerk.execute("DBSIZE") == keys + 1
         assert answer(half.servers[0], command=("ACL", "USERS")) == "[b'default']"
+        limits = balsadb("shard", "limit", "--database", 1, *contact).stdout
+        assert "a limit of 8mb, and the policy volatile-ttl" in limits
         clerk.put(KEY, "new")
         half.restart(1)
         wait_for("new", half)

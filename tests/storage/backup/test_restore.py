@@ -305,3 +305,13 @@ def test_sessions_stay_with_the_old_cluster(tmp_path):
     assert (len(restored.state.sessions), len(restored)) == (0, len(RECORDS))
     assert restored.next_deadline_ms is None
     store.close()
+
+
+def test_the_directories_of_a_services_shards_may_stay_if_they_have_no_data(file, tmp_path):
+    (tmp_path / "d/shards/b").mkdir(parents=True)
+    (tmp_path / "d/shards/b/META").touch()
+    with pytest.raises(UsageError, match="it holds shards"):
+        run(file, tmp_path / "d")
+    (tmp_path / "d/shards/b/META").unlink()
+    run(file, tmp_path / "d")
+    assert (tmp_path / "d/META").exists()

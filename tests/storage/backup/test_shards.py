@@ -411,3 +411,18 @@ def test_a_spread_database_has_each_key_from_its_owner(family, database, is_swep
     pages = sum(is_page(name) for name, _ in new.machine.store.sorted_items(new.machine.meter))
     assert new.machine.databases.pages[database] == pages
     assert new.machine.state.settings.memory.pool_of[database].limit == 2**30
+
+
+@pytest.mark.parametrize(
+    ("home", "child", "limit"),
+    [
+        ("maxmemory=4", "maxmemory-db1=5", 9),
+        ("maxmemory=4", "maxmemory=5", 9),
+        ("maxmemory-db1=4", "maxmemory=5", 9),
+        ("maxmemory=3 maxmemory-db1=4", "", 0),
+        ("", "maxmemory-db1=5", 0),
+    ],
+)
+def test_a_spread_database_keeps_its_room_however_each_shard_limits_it(home, child, limit):
+    found = merge_settings([(settings(home), range(16)), (settings(child), [1])])
+    assert found.memory.pool_of[1].limit == limit

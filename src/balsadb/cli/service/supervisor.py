@@ -22,7 +22,7 @@ from balsadb.server.runtime.failure import EXIT_FAULT
 from balsadb.server.runtime.watchdog import STOP_SECONDS_MAX
 from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log, forward_logging
-from balsadb.storage.directory.service import lock_service
+from balsadb.storage.directory.service import lock_service, shards_with_data
 from balsadb.storage.io.files import OsFiles
 
 KILL_SECONDS: Final = STOP_SECONDS_MAX + 2
@@ -33,6 +33,7 @@ def supervise(service: ServeConfig) -> int:
     """Run all nodes until SIGTERM or SIGINT, and return the exit status. Raises UsageError."""
     protection.check(service, warn=False)
     _refuse_pipes(service)
+    _refuse_new_home(service)
     # No node has the id 0, so only a certificate for any id passes.
     credentials = Credentials(replace(service, id=0))
     forward_logging()
@@ -40,6 +41,16 @@ def supervise(service: ServeConfig) -> int:
         status = asyncio.run(Supervisor(service, Placement(service, credentials.client_ports)).run())
     event_log.say("stopped", "error" if status else "info", status=status)
     return status
+
+
+def _refuse_new_home(service: ServeConfig) -> None:
+    """Keep a single node from founding a cluster that would own the databases of its old shards too."""
+    names = shards_with_data(service.data_dir)
+    if names and len(service.cluster) == 1 and not os.path.exists(f"{service.data_dir}/META"):
+        raise UsageError(
+            f"{service.data_dir} has the data of the shard {names[0]}, but not that of home. Put home's data "
+            "back. Or move the shards' data away, and restore a backup or start empty"
+        )
 
 
 def _refuse_pipes(service: ServeConfig) -> None:

@@ -7,9 +7,8 @@ import shlex
 import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
-
-from msgspec.structs import replace
 
 from balsadb.cli.backup.text import show_time
 from balsadb.cli.shard.family import Found, ask_all, find_shards
@@ -19,8 +18,8 @@ from balsadb.client.protocol.encoding import Word
 from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.shard_map import HOME
-from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.memory_limits import LIMIT, POLICY, of_database
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
@@ -30,7 +29,7 @@ from balsadb.storage.backup.file import verify_backup
 from balsadb.storage.backup.into_shard import Source, check_target, writing_first_state
 from balsadb.storage.directory.datadir import SHARDS
 from balsadb.storage.directory.first_state import has_first_state
-from balsadb.storage.directory.service import shard_path
+from balsadb.storage.directory.service import read_offsets, shard_path
 from balsadb.storage.io.files import OsFiles
 from balsadb.util.address import parse_address
 from balsadb.util.printable import say
@@ -51,7 +50,7 @@ def abandon(
     shards = find_shards(contact, ASK_SECONDS)
     lost = _find_lost(shards, name)
     source = None if backup is None else _verify(backup, shards[0], lost, seconds)
-    directory = shard_path(data_dir, name) if os.path.isdir(f"{data_dir}/{SHARDS}") else data_dir
+    directory = _find_directory(data_dir, name)
     check_target(OsFiles(), directory, source)
     token = f"{name}-log-{lost.shard.log_start}-of-{shards[0].map.family[:8]}"
     if confirm is None:
@@ -63,11 +62,11 @@ def abandon(
         )
     with stopped_like_ctrl_c(), writing_first_state(OsFiles(), directory, source) as state:
         _find_lost(find_shards(contact, ASK_SECONDS), name)  # copying the backup may have taken long
-        limits = _limits_of_siblings(contact, lost)
+        limits = _limits_of_siblings(contact, lost, source)
         first = _log_at_home(shards[0], lost, source, seconds)
         say(f"The old data of {name} is given up. If this command fails now, run it again without --confirm.")
         time.sleep(NOTICE_SECONDS)
-        state.publish(replace(first, settings=ClusterSettings(first.settings).updated(limits).changed))
+        state.publish(first, limits)
     _await_start(contact, name, directory, seconds)
     say(f"Check its memory limit and policy: balsadb shard limit --database {lost.databases[0]}")
 
@@ -93,6 +92,20 @@ def _find_lost(shards: list[Found], name: str) -> Found:
     return lost
 
 
+def _find_directory(data_dir: str, name: str) -> str:
+    """Return the directory of the shard's node, given that or the directory of its service."""
+    if os.path.isdir(f"{data_dir}/{SHARDS}"):
+        return shard_path(data_dir, name)
+    path = Path(data_dir).absolute()
+    if (
+        path.parent.name == SHARDS
+        and path.name != name
+        and path.name in read_offsets(str(path.parent.parent))
+    ):
+        raise UsageError(f"{data_dir} belongs to the shard {path.name}; give --data-dir {path.parent.parent}")
+    return data_dir
+
+
 def _alive(found: Found) -> list[str]:
     """Return the addresses of the nodes that have a shard's present log."""
     return [at for at, one in found.reports.items() if one.map.itself.log_start == found.shard.log_start]
@@ -103,12 +116,14 @@ def _verify(path: str, home: Found, lost: Found, seconds: float) -> Source:
     summary = verify_backup(path, seconds)
     info = summary.info
     report = next(iter(home.reports.values()))
-    if {report.cluster_id, *report.ancestors}.isdisjoint(one.hex() for one in info.lineage):
+    if info.cluster_id.hex() not in (report.cluster_id, *report.ancestors):
         raise UsageError(f"{path} is the backup of another cluster")
     is_included = lost.shard.name in [part.name for part in info.shards]
     for part in info.missing:
         if not is_included and set(part.databases) & set(lost.databases):
-            raise UsageError(f"{path} is a partial backup without the shard {part.name}; choose an older one")
+            raise UsageError(
+                f"{path} is a partial backup without the keys of {lost.shard.name}; choose an older one"
+            )
     databases = Databases()
     databases.load(info.databases, info.births, info.kinds)
     for number in lost.slots:
@@ -140,15 +155,14 @@ def _report(lost: Found, source: Source | None, token: str) -> None:
     say(f"    {shlex.join(['balsadb', *sys.argv[1:], '--confirm', token])}")
 
 
-def _limits_of_siblings(contact: Contact, lost: Found) -> dict[bytes, bytes]:
+def _limits_of_siblings(contact: Contact, lost: Found, source: Source | None) -> dict[bytes, bytes]:
     """Return a limit and a policy for each spread database, like those of its other shards."""
     values = {}
     for number, slots in lost.slots.items():
+        stored = len(slots) if source is None else SLOTS  # the sweep of a backup lowers the limit at its end
         for part in find_parts(contact, number, ASK_SECONDS):
             if part.share is not None:
-                values[of_database(LIMIT, number)] = b"%d" % (
-                    part.share.limit * len(slots) // len(part.slots)
-                )
+                values[of_database(LIMIT, number)] = b"%d" % (part.share.limit * stored // len(part.slots))
                 values[of_database(POLICY, number)] = part.share.policy.encode()
     return values
 

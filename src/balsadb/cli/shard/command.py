@@ -104,6 +104,7 @@ def spread(
     from balsadb.cli.shard.series import Series
     from balsadb.cli.shard.spread import Spread
 
+    names = [name for word in names for name in word.split(",")]  # as `serve --shards` takes them
     spreads = [Spread(contact, name, database, divide, nodes, timeout) for name in names]
     work = spreads[0] if len(spreads) == 1 else Series(contact, database, spreads)
     work.run(dry_run=dry_run, force=force)

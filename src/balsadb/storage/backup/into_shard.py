@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import os.path
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from balsadb.errors import StorageError, UsageError
+from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.metadata import StateMetadata, encode_metadata
 from balsadb.storage.backup.file import Summary
 from balsadb.storage.backup.restore import check_room, fill, hand_over, has_records, metadata_of
@@ -31,10 +34,11 @@ def check_target(files: Files, directory: str, source: Source | None) -> None:
     """Raise unless a first state can be written into a data directory."""
     check_name(directory)
     if not os.path.isdir(directory):
-        raise UsageError(f"{directory} does not exist; start the shard's node on it, or create it")
+        raise UsageError(f"{directory} does not exist; start the shard's node, or restart its service")
     if {"META", "group-0"} & set(files.list(directory)):
         raise UsageError(
-            f"{directory} has the data of a node; name an empty directory, or run balsadb recover"
+            f"{directory} has the data of a node. Run balsadb recover on it. If it is damaged, move it away, "
+            "and restart the node or its service"
         )
     check_ours(directory, files)
     check_room(directory, 0 if source is None else source.summary.length)
@@ -57,11 +61,12 @@ class FirstState:
             if not has_records(self._path, checksum):
                 raise StorageError(f"{directory}: what was written is not what is there; check the disk")
 
-    def publish(self, first: StateMetadata) -> None:
-        """Complete the state with what home has logged, and hand it to the node."""
+    def publish(self, first: StateMetadata, settings: Mapping[bytes, bytes]) -> None:
+        """Complete the state with what home has logged and some settings, and hand it to the node."""
         directory = self._directory
         if self._backup is not None:
             first = with_data(first, self._backup)
+        first = replace(first, settings=ClusterSettings(first.settings).updated(settings).changed)
         with closing(StateStore(self._path)) as store:
             batch = store.batch()
             batch.metadata(encode_metadata(first))

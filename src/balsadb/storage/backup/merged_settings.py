@@ -33,6 +33,8 @@ def merge_settings(shards: Sequence[tuple[ClusterSettings, Sequence[int]]]) -> C
     assert isinstance(limit, Number)
     for number, own in limits.items():
         values[of_database(LIMIT, number)] = b"%d" % (min(sum(own), limit.most) if all(own) else 0)
+        if any(own) and not all(own):  # the database joins the shared pool, with the room that it had
+            shared.append(0 if own[0] else sum(own))
     if shared:
         values[LIMIT] = b"%d" % (min(sum(shared), limit.most) if all(shared) else 0)
     return first.updated({name: value for name, value in values.items() if value != first.shown[name]})

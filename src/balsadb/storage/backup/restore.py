@@ -29,9 +29,10 @@ from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
 from balsadb.storage.backup.file import BackupInfo, BackupReader, Pair, Summary, open_backup, verify_backup
-from balsadb.storage.directory.datadir import RESTORING, check_name, random_store_id
+from balsadb.storage.directory.datadir import RESTORING, SHARDS, check_name, random_store_id
 from balsadb.storage.directory.meta import Meta, encode_meta
 from balsadb.storage.directory.opening import open_log
+from balsadb.storage.directory.service import shards_with_data
 from balsadb.storage.io.files import Files, free_bytes
 from balsadb.storage.repair.inspect import inspect
 from balsadb.storage.state.checkpoint_batch import stored_name
@@ -89,6 +90,8 @@ def restore(
 
 def _check_empty(files: Files, directory: str) -> None:
     found = set(files.list(directory)) - _HARMLESS
+    if not shards_with_data(directory):
+        found.discard(SHARDS)  # it may hold the mount points of a service
     if found == {"group-0"} and files.exists(f"{directory}/{RESTORING}/META"):
         return  # a restore was killed after it moved `group-0` into place and before it moved `META`
     if found:
