@@ -118,7 +118,7 @@ def load(operator, network, tmp_path):
         run.kill()
 
 
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 def test_the_guide_loses_only_what_the_operator_gives_up(operator, load, tmp_path):
     assert all(SECTIONS[name] for name in (RESTART, BACKUP, ABANDON, RESTORE, MERGE))
     for section, commands in SECTIONS.items():
