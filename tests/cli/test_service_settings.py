@@ -134,4 +134,4 @@ def test_a_single_machine_founds_no_new_home_beside_the_data_of_a_shard(tmp_path
     (tmp_path / "shards/b").mkdir(parents=True)
     (tmp_path / "shards/b/META").touch()
     with pytest.raises(UsageError, match="but not that of home"):
-        supervise(service("b", name="localhost", peers="localhost", data_dir=str(tmp_path)))
+        supervise(service("b", name="localhost", peers="localhost", insecure=True, data_dir=str(tmp_path)))

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import shutil
+import time
 from contextlib import ExitStack
 
 import pytest
+import redis
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster, free_ports
 from e2e.load import wait_until
 from e2e.splits import fill, restored, split
 from e2e.test_backup import balsadb, succeed
-from e2e.test_replaced_home import KEY, answer, wait_for
+from e2e.test_replaced_home import KEY, answer, connect, wait_for
 
 
 def lose(shard: LocalCluster, keep_in) -> None:
@@ -102,6 +104,24 @@ def test_a_part_of_a_spread_database_starts_from_a_backup_with_todays_users(tmp_
         half.restart(1)
         wait_for("new", half)
         assert "db0" not in answer(half.servers[0], command=("INFO", "keyspace"))
+
+
+@pytest.mark.long
+def test_a_node_that_was_only_frozen_acknowledges_nothing_when_it_resumes(tmp_path):
+    with LocalCluster(1) as home:
+        cache = split(home, "cache", 1)
+        with connect(cache.servers[0]) as client:
+            assert client.set(KEY, "old")
+            connection = client.connection_pool.get_connection()
+            cache.pause(1)
+            abandon(home, "cache", "--data-dir", tmp_path)
+            connection.send_command("SET", KEY, "lost")
+            home.pause(1)
+            cache.resume(1)
+            time.sleep(0.3)  # the node would answer in this time, which is less than it waits for home
+            home.resume(1)
+            with pytest.raises(redis.RedisError):
+                connection.read_response()
 
 
 @pytest.mark.extra

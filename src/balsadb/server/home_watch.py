@@ -33,6 +33,9 @@ QUIET_SECONDS: Final = 1.0
 URGENT_SECONDS: Final = 0.02
 """The pause between two looks while home is absent. It is multiplied by the number of shards, to limit the
 load on what is left of home."""
+CHECKED_MS: Final = 8_000
+"""If the last look began longer ago, the process was frozen, and requests wait for the next one. This exceeds
+a pause and two looks at a silent home. Abandoning a shard whose nodes are silent takes longer."""
 REFUSED_SECONDS: Final = 5.0
 """For this long an address that has refused the login is not asked, since failed logins delay others."""
 
@@ -74,7 +77,7 @@ class HomeWatch:
             seconds = QUIET_SECONDS
             try:
                 if self._replica.view.shards.is_child:
-                    seconds = await self._look()
+                    seconds = await self._check()
             except Exception as error:
                 event_log.unexpected("asking for this shard's home failed and will be tried again", error)
             self.has_looked.set()
@@ -82,6 +85,15 @@ class HomeWatch:
                 await asyncio.sleep(seconds)
         self.has_looked.set()
         event_log.say("shard-abandoned", "error", message=f"{ABANDONED_REASON}. {ABANDONED_ADVICE}")
+
+    async def _check(self) -> float:
+        """Look at home, and let requests pass for a while. A look that spans a freeze does not count."""
+        until_ms = self._replica.now_ms + CHECKED_MS
+        try:
+            seconds = await self._look()
+        finally:
+            self._requests.note_checked(until_ms)
+        return seconds if self._replica.now_ms + 1000 * seconds < until_ms else URGENT_SECONDS
 
     async def _look(self) -> float:
         """Ask home, act on its answers, and return the seconds until the next look."""

@@ -23,6 +23,7 @@ from balsadb.client.tools.contact import Contact
 from balsadb.errors import AuthenticationError, DataError, LocalFault, UsageError
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import Configuration, NodeId
+from balsadb.storage.directory.service import shard_path, shards_with_data
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.repair.inspect import Report, at_rest, inspect
 from balsadb.storage.repair.sole_voter import make_sole_voter
@@ -62,7 +63,7 @@ def from_directories(
         shards, users = _try_log(report)
         splits = find_splits(chosen, report, shards, contact, seconds)
         undone = find_undone(users, shards, splits.others, judgement.lossless, contact, seconds)
-        return splits, [*splits.findings(), *undone]
+        return splits, [*_name_shard(chosen.place, shards), *splits.findings(), *undone]
 
     if confirm is None:
         command = shlex.join(["balsadb", "recover", *places, *(["--force"] if force else [])])
@@ -93,6 +94,18 @@ def from_directories(
     if gone := set(new.removed) - splits.moved:
         say(f"Never start {_nodes(gone)} again; the data of these ids counts no more.")
     return True
+
+
+def _name_shard(place: str, shards: ShardMap) -> list[str]:
+    """Return the lines that say which shard a directory belongs to, and where its service has the others."""
+    if len(shards.shards) < 2:
+        return []
+    lines = [f"This recovers only the shard {shards.itself.name}."]
+    if others := [shard_path(place, name) for name in shards_with_data(place)]:
+        lines.append(
+            f"If another shard has lost its majority, name its directory instead: {' '.join(others)}"
+        )
+    return lines
 
 
 def from_servers(contact: Contact, confirm: str | None, seconds: float, as_json: bool) -> bool:

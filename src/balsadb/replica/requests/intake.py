@@ -143,7 +143,7 @@ class Intake:
             refusal = BEHIND_REFUSAL  # rule P9
         elif request.deadline_ms <= deadlines.now_ms - deadlines.excused_ms:
             refusal = NOT_APPLIED  # the request timed out in its connection's backlog
-        elif self._shards.diverts and self._shards.takes(request):
+        elif self._shards.diverts and self._shards.takes(request, deadlines.now_ms):
             pass
         elif kind is _WRITE:
             refusal = self._queue_write(request)

@@ -78,6 +78,7 @@ class ShardRequests(RequestQueue):
         """True while this node serves no data, because another cluster has taken the place of its home."""
         self.is_abandoned = False
         """True if this node serves no data any more, because its shard has begun a new log (rule D11)."""
+        self._checked_until_ms = 0
         self._awaited = ""
         """The shard that this node is or was a newcomer of."""
         self.held = 0
@@ -92,10 +93,7 @@ class ShardRequests(RequestQueue):
         own = shards.map.named(self._awaited)
         self.held = shards.fenced | (0 if own is None else sum([1 << number for number in own.databases]))
         self.diverts = self.held != 0 or shards.is_child
-        if not self.held:
-            for request in self._fenced:
-                self._put_back(request)
-            self._fenced = []
+        self._release()
         least = min([shard.catalog for shard in shards.map.shards], default=0)
         for request, replies, version in self._applied:
             if version <= least:
@@ -104,19 +102,30 @@ class ShardRequests(RequestQueue):
         self.on_change()
         return shards
 
+    def note_checked(self, until_ms: int) -> None:
+        """Let requests pass until a time. Later ones wait for the next call, as after a freeze (rule D11)."""
+        self._checked_until_ms = until_ms
+        self._release()
+
+    def _release(self) -> None:
+        if not self.held:
+            for request in self._fenced:
+                self._put_back(request)
+            self._fenced = []
+
     @property
     def refusal(self) -> ErrorReply | None:
         """The error for all requests, if other nodes have taken over this one's databases."""
         return ABANDONED if self.is_abandoned else HOME_REPLACED if self.is_home_replaced else None
 
-    def takes(self, request: Request) -> bool:
+    def takes(self, request: Request, now_ms: int) -> bool:
         """Keep a new request that is `held` or for another shard, or answer it with `refusal`."""
         refusal = self.refusal
         if refusal is not None and not _is_merge(request):
             self._requests.refuse(request, refusal)
             return True
         database = database_of(request)
-        if self.held >> database & 1:
+        if self.held >> database & 1 or 0 < self._checked_until_ms < now_ms:
             self._fenced.append(request)
         elif is_for_relay(request) and self.ownership.relayed >> database & 1:
             if self.relayed.add(request):

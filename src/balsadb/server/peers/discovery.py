@@ -189,10 +189,14 @@ class Discovery:
 
     def tell_no_leader(self, view: View) -> None:
         """Log why this node can't join, and what an operator can do."""
+        shard = self._shard
+        where = (
+            "" if shard is None else f". Recover only the shard {shard.name}, as in {self._config.data_dir}"
+        )
         self.tell(
             f"this node has no data, and the cluster at {view.server} has no leader that could add it. Start "
             "the other nodes. If the disks of a majority are lost, run balsadb recover on a surviving node, "
-            "or restore a backup"
+            f"or restore a backup{where}"
         )
 
     def tell(self, message: str) -> None:
