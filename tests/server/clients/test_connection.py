@@ -13,6 +13,7 @@ from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.net import memory_limit, scheduler
 from balsadb.server.clients.net.connection import OUTPUT_BYTES_HIGH
 from balsadb.server.clients.net.flow_control import UNANSWERED_BYTES_MAX
+from balsadb.server.clients.net.memory_limit import BUFFERED_BYTES_MAX
 from balsadb.server.clients.net.scheduler import HEAVY_HELD_BYTES_HIGH, HELD_BYTES_HIGH
 from server.client_rig import Rig
 
@@ -76,6 +77,17 @@ def test_reads_with_many_arguments_leave_room_for_other_requests(server):
     assert submitted() == [(b"EXISTS", 1), (b"UNLINK", 20_000)]
     server.replica.requests.held_bytes = 0
     assert (b"EXISTS", 20_000) in submitted()
+
+
+def test_reads_with_many_arguments_are_finished_one_after_another_when_memory_is_tight(server):
+    server.replica.long_reads.share.contend(0.0)
+    server.registry.buffers.total_bytes = BUFFERED_BYTES_MAX - 8 * 2**20
+    for _ in range(20):
+        connection, _ = server.connect()
+        connection.data_received(b"*20001\r\n$6\r\nEXISTS\r\n" + b"$1\r\nk\r\n" * 20_000)
+    for _ in range(5_000):
+        server.registry.flush()
+    assert len(server.requests) == 20
 
 
 def test_many_commands_that_the_node_answers_by_itself_take_many_turns(server, monkeypatch):

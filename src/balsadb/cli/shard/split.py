@@ -214,7 +214,10 @@ class Split:
             return "no server of the database's shard answers"
         server = "ADDRESS" if parent is None else _first(parent)
         flags = f"--join {server} --shard {self.name} --listen HOST:PORT --data-dir DIR"
-        return f"no node waits for the shard {self.name}; start them with: balsadb serve {flags}"
+        return (
+            f"no node waits for the shard {self.name}; start them with: balsadb serve {flags}, "
+            "or add the name to --shards"
+        )
 
     def _find_stray(self, shards: list[Found], parent: Found | None) -> Found | None:
         """Return another shard than the parent that the new nodes have joined."""

@@ -21,7 +21,7 @@ from balsadb.replica.requests.request import ConnectionOrder
 from balsadb.server.auth.passwords import NO_USER
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.client_input import ClientInput
-from balsadb.server.clients.net.memory_limit import PIPELINE_BYTES_MAX
+from balsadb.server.clients.net.memory_limit import HEAVY_READS_BYTES_HIGH, PIPELINE_BYTES_MAX
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import ReplyQueue
 
@@ -134,8 +134,9 @@ class FlowControl:
             return False
         if (incoming.backlog and not incoming.gathered_bytes) or self._replies.awaited is not None:
             return False
-        if self._registry.scheduler.is_crowded and self._is_heavy_reader():
-            self._registry.scheduler.hold_back(client)
+        scheduler = self._registry.scheduler
+        is_tight = scheduler.is_crowded or self._registry.buffers.total_bytes > HEAVY_READS_BYTES_HIGH
+        if is_tight and self._is_heavy_reader() and scheduler.holds_back(client):
             return False
         commands_max = UNANSWERED_COMMANDS_MAX if self.stall is None else COMMANDS_AHEAD_MAX
         return (

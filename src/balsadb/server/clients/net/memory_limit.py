@@ -26,6 +26,8 @@ PIPELINES_BYTES_HIGH: Final = 32 * 1024 * 1024
 """When all client buffers together exceed this, the node reads from only one of the clients that are not
 reading their replies: the one that stopped first. So these clients finish writing their pipelines one by
 one."""
+HEAVY_READS_BYTES_HIGH: Final = 32 * 1024 * 1024
+"""When all client buffers together exceed this, reads with many arguments are parsed one after another."""
 RESCHEDULED_MAX: Final = 16
 """When a write-blocked client catches up or disconnects, this many other write-blocked clients get a time
 slice at once. The rest get one from `timeouts.Sweeper`."""

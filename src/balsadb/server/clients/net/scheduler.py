@@ -48,7 +48,9 @@ class Scheduler:
         self._waiting: dict[Client, None] = {}
         """Clients with deferred input or paused reading, longest waiting first (an ordered set)."""
         self._held_back: dict[Client, None] = {}
-        """Heavy readers whose input waits for `HEAVY_HELD_BYTES_HIGH`, longest waiting first."""
+        """Heavy readers whose input waits for memory."""
+        self._released: Client | None = None
+        """The one of them that may go on in this turn."""
         self._gathering: dict[Client, None] = {}
         """Clients with commands that were parsed in their time slices and still have to be dispatched."""
         self._writing: dict[Client, None] = {}
@@ -66,9 +68,23 @@ class Scheduler:
         """Whether the node has too many requests in flight to take more from heavy readers."""
         return self._requests.held_bytes > HEAVY_HELD_BYTES_HIGH and self._share.is_contended
 
-    def hold_back(self, connection: Client) -> None:
-        """Queue a connection for a time slice after the node has ceased to be crowded."""
+    def holds_back(self, connection: Client) -> bool:
+        """Let a heavy reader's input wait for memory, unless it is its turn; tell whether it waits."""
+        if connection is self._released and not self.is_crowded:
+            return False
         self._held_back[connection] = None
+        return True
+
+    def _release_one(self) -> None:
+        """Let the largest command be finished. If all grew in turn, none would fit into memory."""
+        if self._released in self._waiting:
+            return
+        self._released = None
+        if self._held_back and not self.is_crowded:
+            largest = max(self._held_back, key=lambda one: one.buffered_bytes)
+            del self._held_back[largest]
+            self._waiting[largest] = None
+            self._released = largest
 
     @property
     def has_room_for_small(self) -> bool:
@@ -114,9 +130,8 @@ class Scheduler:
         self._resumes_left = TURN_RESUMES_MAX
         self.commands_processed_max = self.commands_processed + TURN_COMMANDS_MAX
         self._until = 0.0
-        if self._held_back and not self.is_crowded:
-            self._waiting = self._held_back | self._waiting
-            self._held_back = {}
+        if self._held_back or self._released is not None:
+            self._release_one()
         if self._waiting and not self.overloaded:
             self._serve_waiting()
 
