@@ -54,7 +54,7 @@ def split(
     force: Force = False,
     timeout: Patience = 60.0,
 ) -> None:
-    """Move a database to a new shard while it serves. A split can't be undone.
+    """Move a database to a new shard while it serves. To undo that, you must stop the cluster.
 
     First start the shard's nodes with `balsadb serve --join ADDRESS --shard NAME`. The command waits until
     they have copied the data. It can be interrupted and repeated at any time. See
@@ -90,7 +90,7 @@ def spread(
     force: Force = False,
     timeout: Patience = 60.0,
 ) -> None:
-    """Spread a database's hash slots over new shards. This can't be undone.
+    """Spread a database's hash slots over new shards. To undo that, you must stop the cluster.
 
     Each new shard takes half of the slots of the largest one, so three names make four equal parts. First
     start their nodes with `balsadb serve --shards NAME,...`. From then on, a command, transaction or script

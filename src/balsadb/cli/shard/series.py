@@ -31,7 +31,7 @@ class Series:
         if dry_run:
             self._foretell(shards)
             return
-        # A spread can't be undone, so a mistyped name must stop the command before the first.
+        # Undoing a spread needs downtime, so a mistyped name must stop the command before the first.
         for spread in self._spreads.values():
             shards = spread.await_nodes(shards)
         left = dict(self._spreads)
