@@ -62,6 +62,7 @@ def test_there_is_a_fixture_and_each_is_small():
             parts |= {fixture / "indexes": {"node.tar.xz"}, fixture / "shards": {"nodes.tar.xz"}}
         if fixture.name not in BEFORE_ANCESTORS:
             parts[fixture].add("ancestors")
+            parts[fixture / "shards"].add("partial.balsa")
             parts[fixture / "ancestors"] = {"node.tar.xz"}
         for part, names in parts.items():
             assert sum(path.stat().st_size for path in part.iterdir() if path.is_file()) < FIXTURE_BYTES_MAX

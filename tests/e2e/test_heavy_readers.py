@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from balsadb.testing import LocalCluster
-from fairness import is_overload
+from fairness import is_expected
 from heavy_data import DataSet
 from heavy_mixes import Mix, Trial, load
 from heavy_reads import catalogue
@@ -46,4 +46,4 @@ def test_a_hundred_heavy_readers_stay_within_the_memory_of_a_node(tmp_path):
     assert trial.deaths == []
     assert 0 < trial.peak_mib <= CAP_MIB
     assert list(trial.outcomes.answered) == [names[0] for names in MIXES]
-    assert [error for error in trial.outcomes.errors if not is_overload(error)] == []
+    assert [error for error in trial.outcomes.errors if not is_expected(error)] == []

@@ -24,7 +24,7 @@ while order := os.read(0, 1):
     connection.connect({address!r})
     if order == b"x":
         os.dup2(connection.fileno(), 0)
-        os.execvp("sh", ["sh", "-c", "echo >&0; read line"])
+        os.execv("/bin/sh", ["sh", "-c", "echo >&0; read line"])
     connection.send(b"!")
     if is_child:
         connection.recv(1)

@@ -13,7 +13,7 @@ def test_an_id_from_before_a_referral_is_given_up(monkeypatch, members):
     async def find():
         return SimpleNamespace(server="parent:1", members=members)
 
-    monkeypatch.setattr(entering, "make_discovery", lambda *_: SimpleNamespace(find=find))
+    monkeypatch.setattr(entering, "Discovery", lambda *_: SimpleNamespace(find=find))
     config = SimpleNamespace(join="home:1", name=None, shard="cache", id=15, peer_address="own:1")
     with pytest.raises(joining.RemovedError):
         asyncio.run(entering.find_cluster(config, None))

@@ -3,8 +3,8 @@
 advertise auto-finish-upgrades backup-dir backup-every backup-keep cache-bytes certs client-idle-ms cluster cluster-enabled
 dashboard-commands data-dir dial election-timeout-ms heartbeat-ms http-listen id insecure join listen log-format
 master-names max-clients max-clients-per-address maxmemory maxmemory-policy memory-bytes name password-file peer-listen
-peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after request-timeout-ms
-sentinel-listen shard skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional
+peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after repair-shard request-timeout-ms
+sentinel-listen shard shards skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional
 trust-node unix-socket unix-socket-mode vector-cache-bytes watchdog-ms
 {{- end }}
 
@@ -44,6 +44,8 @@ trust-node unix-socket unix-socket-mode vector-cache-bytes watchdog-ms
 {{- if kindIs "invalid" $value }}
 {{- else if not (has $name $flags) }}
 {{- fail (printf "settings.%s is no flag of balsadb serve" $key) }}
+{{- else if eq $name "shards" }}
+{{- fail "settings.shards would run all shards in one pod; use the value shards" }}
 {{- else if and (hasKey $ports $name) (not (hasSuffix (print ":" (get $ports $name)) (toString $value))) }}
 {{- fail (printf "settings.%s must have the port %s" $key (get $ports $name)) }}
 {{- else }}
