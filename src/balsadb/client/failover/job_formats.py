@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Final, cast
 
 from balsadb.client.failover.routes import name_of
 from balsadb.client.protocol.encoding import Command
-from balsadb.resp.parser import CommandParser
+from balsadb.resp.decode import ReplyParser
 
 SEARCHED_BYTES: Final = 16 * 1024
 """Celery's headers are in so many last bytes of a message, and a record of RQ is no larger."""
@@ -64,7 +64,9 @@ def is_rq_record(command: Command) -> bool:
 
 
 def _decoded(command: Command) -> list[list[bytes]]:
-    return CommandParser().feed(command.encoded()) if command.size <= SEARCHED_BYTES else []
+    if command.size > SEARCHED_BYTES:
+        return []
+    return cast(list[list[bytes]], ReplyParser().feed(command.encoded()))  # commands are arrays too
 
 
 def _is_idempotent(argv: list[bytes]) -> bool:
