@@ -7,13 +7,11 @@ not seen are read from the database, so an answer is always whole (rule X2).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from heapq import merge
-from itertools import islice
-from operator import itemgetter
 from typing import Final
 
 from balsadb.kv.search.conditions import Condition, Terms
 from balsadb.kv.search.index import Index
+from balsadb.kv.search.nearest import Filter, nearest_rows
 from balsadb.kv.search.query import Query
 from balsadb.kv.search.terms import Row, expired_by, row_of
 from balsadb.kv.search.upkeep import keys_from, stored_document
@@ -21,12 +19,9 @@ from balsadb.kv.search.vector_query import Nearest
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
 from balsadb.kv.types.hashes import Hash, has_deadlines
-from balsadb.kv.types.long_lists import sort
 
 _CANDIDATE_UNITS: Final = 16
 """Counted in advance for each candidate, so that a search with thousands moves to a read view at once."""
-_GROWTH: Final = 4
-"""Each round of a search for the nearest documents looks at this many times as many."""
 
 
 class Matcher:
@@ -91,39 +86,11 @@ class Matcher:
             return False
         return not self._space.has_overdue or self._space.header(key) is not None
 
-    # ------------------------------------------------------------------ the nearest
-
     def _nearest(self, condition: Condition, nearest: Nearest) -> Iterator[Row]:
-        unstored: list[tuple[float, Row]] = []
-        for row in self._unstored():
-            if self._accepts(condition, row) and (distance := nearest.search.distance(row)) is not None:
-                unstored.append((distance, row))
-                if len(unstored) > 2 * nearest.count:
-                    unstored = sort(self._space.meter, unstored, itemgetter(0))[: nearest.count]
-        unstored = sort(self._space.meter, unstored, itemgetter(0))
-        every = merge(self._by_distance(condition, nearest), unstored, key=itemgetter(0))
-        for distance, row in islice(every, nearest.count):
-            nearest.latest = distance
-            yield row
-
-    def _by_distance(self, condition: Condition, nearest: Nearest) -> Iterator[tuple[float, Row]]:
-        """Yield the stored rows that meet a condition, looking at more and more of the nearest vectors."""
-        index, meter, search = self._index, self._space.meter, nearest.search
-        source, count, among = condition.narrowest(index, meter), nearest.count, None
-        # Most documents meet a broad condition, so listing them pays only if the nearest have failed it.
-        is_broad = source is not None and source.count(index) * _GROWTH > search.count
-        count *= _GROWTH if is_broad else 1
-        seen: set[int] = set()
-        is_all = False
-        while not is_all:
-            if source is not None and among is None and not is_broad:
-                among = source.numbers(index)
-            found, is_all = search.nearest(count, among)
-            for number, distance in found:
-                meter.add(_CANDIDATE_UNITS)
-                if number not in seen:
-                    seen.add(number)
-                    row = index.row(number)
-                    if not self._outdated.holds(row, meter) and self._accepts(condition, row):
-                        yield distance, row
-            count, is_broad = count * _GROWTH, False
+        meter = self._space.meter
+        filter = Filter(
+            condition.narrowest(self._index, meter),
+            lambda row: not self._outdated.holds(row, meter) and self._accepts(condition, row),
+            (row for row in self._unstored() if self._accepts(condition, row)),
+        )
+        return nearest_rows(self._index, nearest, filter, meter)
