@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import combinations
 
@@ -23,6 +26,21 @@ def test_a_run_without_workers_has_all_ports():
 def test_a_port_that_is_not_bound_yet_is_not_picked_twice():
     ports = [port for _ in range(100) for port in free_ports(9)]
     assert len(set(ports)) == 900
+
+
+def test_threads_that_begin_together_get_different_ports(monkeypatch):
+    both = threading.Barrier(2, timeout=30)
+
+    def sample(_, ports, count):
+        both.wait()
+        return list(ports)
+
+    monkeypatch.setattr(random.SystemRandom, "sample", sample)
+    monkeypatch.setattr(testing, "_own_ports", lambda worker: range(6))
+    monkeypatch.setattr(testing, "is_free", lambda host, port: True)
+    with ThreadPoolExecutor(2) as pool:
+        one, other = pool.map(free_ports, [3, 3])
+    assert sorted(one + other) == list(range(6))
 
 
 def test_ports_are_picked_again_after_all_others(monkeypatch):

@@ -13,7 +13,6 @@ parent closes, which the kernel does even if the parent is killed with SIGKILL.
 from __future__ import annotations
 
 import contextlib
-import functools
 import itertools
 import json
 import os
@@ -486,11 +485,16 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     return list(itertools.islice((port for port in drawn if is_free(host, port)), count))
 
 
-@functools.cache
+_port_cycles: dict[tuple[range, int], Iterator[int]] = {}
+
+
 def _shuffled_cycle(ports: range, pid: int) -> Iterator[int]:
     """Return the order in which a process picks ports. `pid` gives a forked process an order of its own."""
-    # Use SystemRandom, so that tests that seed the global generator don't pick the same ports.
-    return itertools.cycle(random.SystemRandom().sample(ports, len(ports)))
+    if (ports, pid) not in _port_cycles:
+        # Use SystemRandom, so that tests that seed the global generator don't pick the same ports.
+        order = random.SystemRandom().sample(ports, len(ports))
+        _port_cycles.setdefault((ports, pid), itertools.cycle(order))  # another thread may have been quicker
+    return _port_cycles[ports, pid]
 
 
 def _own_ports(worker: str) -> range:
