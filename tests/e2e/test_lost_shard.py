@@ -107,6 +107,26 @@ def test_a_part_of_a_spread_database_starts_from_a_backup_with_todays_users(tmp_
 
 
 @pytest.mark.long
+def test_a_partial_backup_keeps_its_limit_if_no_other_part_of_the_database_answers(tmp_path):
+    with LocalCluster(1) as home:
+        contact = "--servers", home.servers[0]
+        fill(home.servers, 1)
+        cache = split(home, "cache", 1)
+        half = home.start_shard("half", 1)
+        half.wait_ready()
+        succeed("shard", "spread", "half", "--database", 1, "--force", *contact)
+        succeed("shard", "limit", "--database", 1, "--maxmemory", "8mb", "--policy", "allkeys-lru", *contact)
+        cache.kill()
+        succeed("backup", tmp_path / "backup", "--without", "cache", *contact)
+        lose(half, tmp_path)
+        abandon(home, "half", "--from", tmp_path / "backup")
+        for shard in half, cache:
+            shard.start()
+            shard.wait_ready()
+        assert "a limit of 8mb" in balsadb("shard", "limit", "--database", 1, *contact).stdout
+
+
+@pytest.mark.long
 def test_a_node_that_was_only_frozen_acknowledges_nothing_when_it_resumes(tmp_path):
     with LocalCluster(1) as home:
         cache = split(home, "cache", 1)

@@ -20,6 +20,7 @@ from balsadb.errors import BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.shard_map import HOME
+from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.memory_limits import LIMIT, POLICY, of_database
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
@@ -62,7 +63,7 @@ def abandon(
         )
     with stopped_like_ctrl_c(), writing_first_state(OsFiles(), directory, source) as state:
         _find_lost(find_shards(contact, ASK_SECONDS), name)  # copying the backup may have taken long
-        limits = _limits_of_siblings(contact, lost, source)
+        limits = _limits_of_partial_backup(lost, source) | _limits_of_siblings(contact, lost, source)
         first = _log_at_home(shards[0], lost, source, seconds)
         say(f"The old data of {name} is given up. If this command fails now, run it again without --confirm.")
         time.sleep(NOTICE_SECONDS)
@@ -153,6 +154,22 @@ def _report(lost: Found, source: Source | None, token: str) -> None:
         "they serve their old data, which is a split brain. To confirm that they are gone, run:"
     )
     say(f"    {shlex.join(['balsadb', *sys.argv[1:], '--confirm', token])}")
+
+
+def _limits_of_partial_backup(lost: Found, source: Source | None) -> dict[bytes, bytes]:
+    """Keep the limit of each spread database of which the backup lacks a shard.
+
+    That limit is the sum of only some shares. The sweep would divide it among all slots, and evict keys.
+    """
+    if source is None:
+        return {}
+    info = source.summary.info
+    pools = ClusterSettings(info.settings).memory.pool_of
+    return {
+        of_database(LIMIT, number): b"%d" % (pools[number].limit * SLOTS // len(slots))
+        for number, slots in lost.slots.items()
+        if any(number in part.databases for part in info.missing)
+    }
 
 
 def _limits_of_siblings(contact: Contact, lost: Found, source: Source | None) -> dict[bytes, bytes]:
