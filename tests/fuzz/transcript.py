@@ -19,7 +19,7 @@ from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.search.text import lower_case
 from balsadb.resp.inline import split_arguments
-from fuzz import json_texts, search_queries
+from fuzz import code_points, json_texts, search_queries
 from fuzz.commands.machines import encoded
 from fuzz.commands.seeds import run_seed
 from fuzz.commands.steps import START_MS
@@ -158,6 +158,8 @@ def inline_commands(seed: int) -> Iterator[str]:
 
 def main(first: int, count: int) -> None:
     print("lower case", brief(repr(lower_case()).encode()))
+    for plane in range(code_points.PLANES):
+        print("words of plane", plane, code_points.digest(plane))
     for seed in range(first, first + count):
         for kind in commands, scripts, memory, searches, documents, inline_commands:
             for text in kind(seed):

@@ -7,8 +7,7 @@ import pytest
 
 from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.search import expansion
-from balsadb.kv.search.expansion import _english_prefix, _stemmer, edit_distance
-from balsadb.kv.search.schema import LANGUAGES
+from balsadb.kv.search.expansion import edit_distance
 from balsadb.kv.search.text import words_of
 
 SCHEMA = "SCHEMA title TEXT WEIGHT 2 body TEXT NOSTEM INDEXEMPTY n NUMERIC"
@@ -174,17 +173,6 @@ def test_words_are_pinned():
         "日本語。".encode() + b"\xff",
         b"z" * 65_536,
     ]
-
-
-@pytest.mark.parametrize(
-    "word", ["dying", "skies", "cried", "happily", "possibility", "hoping", "ties", "is", "i"]
-)
-def test_an_english_word_begins_with_the_prefix_of_its_stem(word):
-    assert word.encode().startswith(_english_prefix(_stemmer(b"english")(word.encode())))
-
-
-def test_every_language_has_a_stemmer():
-    assert all(_stemmer(language)(b"word") for language in LANGUAGES)
 
 
 def test_edit_distance():

@@ -3,13 +3,13 @@
 What is stored:
     arguments          the arguments of the commands
     schema             what FT.CREATE defines; `vector_format` for VECTOR fields
-    terms              what a document contributes to an index; `text` divides it into words
+    terms              what a document contributes to an index; `words` and `text` divide it into words
     index              the B+-trees of one index
     catalog            a database's indexes and aliases
     upkeep             follows changed keys, and indexes existing ones
 
 Queries:
-    query              parses one, with `scanner`, `value_query`, `vector_query` and the command's `options`
+    query              parses one, with `scanner`, `word_query`, `value_query`, `vector_query` and `options`
     conditions         what it asks of a document; `text_conditions` for words
     expansion          the indexed words that a word of a query stands for
     scoring            BM25 and the other scores

@@ -1,140 +1,199 @@
-"""Finds the indexed words that a word of a query stands for: by stem, suffix, infix or edit distance."""
+"""Finds the indexed words that a word of a query stands for: by accents, stem, part or edit distance."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import cache
-from itertools import pairwise
-from typing import Any, Final, TypeAlias
+import re
+from collections.abc import Callable, Iterable, Iterator
+from itertools import pairwise, takewhile
+from typing import Final, TypeAlias
 
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.index import Index
-from balsadb.kv.search.schema import ENGLISH, NO_STEM
+from balsadb.kv.search.schema import NO_STEM
 from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
 from balsadb.kv.search.text_conditions import Word
+from balsadb.kv.search.words.stems import LIKE_ENGLISH, StemTable, english_prefixes, stem_table, stemmer
+from balsadb.kv.search.words.tokenizers import ASCII, decoded, encoded, term_of
+from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import Range, end_of
-from balsadb.kv.store.work_meter import WorkMeter
 
 DISTANCE_MAX: Final = 3
 FUZZY_BYTES_MAX: Final = 128
 LISTED_MAX: Final = 65_536
-"""Once a query's expansions have listed this many terms, further ones test each word of a document."""
+"""Once a query's expansions have listed this many terms, further ones test each word that they meet."""
+_FIRST_LETTERS: Final = re.compile(rb"[\0-\x7f]*")
 _Test: TypeAlias = Callable[[bytes], bool]
+"""Tells whether a query's word stands for a term."""
 
 
 class Expansion:
-    """Makes the conditions for the words of one query."""
+    """Makes the conditions for the words of one query. All of them compare folded words."""
 
-    def __init__(self, index: Index, meter: WorkMeter) -> None:
+    def __init__(self, space: Keyspace, index: Index) -> None:
+        self._space = space
         self._index = index
-        self._meter = meter
+        self._meter = space.meter
+        self._fold = index.tokenizer.folded
         self.fields: list[int] = []
         """The TEXT fields of the next word."""
         self._listed = 0
         """How many terms and prefixes the conditions have."""
+        self._stems: StemTable | None = None
 
     def exact(self, word: bytes) -> Word:
-        """Return the condition for a word as it is."""
-        return self.prefixed(word + WORD_END)
+        """Return the condition for a word without its other forms."""
+        return self._beginning(self._fold(word) + WORD_END)
 
     def prefixed(self, prefix: bytes) -> Word:
         """Return the condition for the words that begin with a prefix."""
-        self._count_fields()
-        return Word([_range(words_in(field) + prefix) for field in self.fields])
+        return self._beginning(self._fold(prefix))
 
-    def _count_fields(self) -> None:
+    def may_have_accents(self, word: bytes) -> bool:
+        """Tell whether a document may have a word with accents."""
+        return self._index.tokenizer is not ASCII and (
+            self._index.unindexed is not None or any(self._accented(self._fold(word) + WORD_END))
+        )
+
+    def containing(self, part: bytes, at_end: bool) -> Word:
+        """Return the condition for the words that have a part, anywhere or at their end."""
+        part = self._fold(part) + WORD_END * at_end
+        return self._word([], self._having([part]), [b""], lambda term: part in self._folded(term))
+
+    def stemmed(self, word: bytes, language: bytes) -> Word:
+        """Return the condition for a word, and for those with its stem in a language unless NOSTEM."""
+        schema = self._index.schema
+        exact = self._fold(word) + WORD_END
+        stems = stemmer(language, self._index.tokenizer)(word)
+        stems_of = stemmer(schema.language, self._index.tokenizer)
+        stemming = {one for one in self.fields if NO_STEM not in schema.fields[one].flags}
+        is_english = schema.language in LIKE_ENGLISH
+        prefixes = tuple(
+            sorted({p for stem in stems for p in english_prefixes(stem)} if is_english else [b""])
+        )
+
+        def candidates() -> Iterator[list[bytes]]:
+            yield from self._accented(exact)
+            for field in sorted(stemming):
+                if is_english:
+                    yield from (list(map(term_of, keys)) for keys in self._keys([field], prefixes))
+                else:
+                    self._stems = self._stems or stem_table(self._space, self._index)
+                    yield from self._stems.candidates(field, stems)
+
+        def passes(term: bytes) -> bool:
+            folded = self._folded(term)
+            return folded == exact or (
+                not stems.isdisjoint(stems_of(term[FIELD_BYTES:-1]))
+                and folded.startswith(prefixes)
+                and field_of(term) in stemming
+            )
+
+        return self._word(self._ranges(exact), candidates(), [exact, *prefixes], passes)
+
+    def similar(self, word: bytes, distance: int) -> Word:
+        """Return the condition for the words within a Levenshtein distance."""
+        letters = decoded(self._fold(word))
+        distinct = set(letters)
+        # Each edit touches one piece, so one piece is in every similar word.
+        cuts = [len(letters) * at // (distance + 1) for at in range(distance + 2)]
+        pieces = [encoded(letters[start:end]) for start, end in pairwise(cuts)]
+
+        def is_similar(term: bytes) -> bool:
+            theirs = decoded(self._folded(term)[:-1])
+            if abs(len(theirs) - len(letters)) > distance or len(distinct.difference(theirs)) > distance:
+                return False
+            self._meter.add(1 + len(theirs) * len(letters) // 16)
+            return edit_distance(letters, theirs) <= distance
+
+        return self._word([], self._having(pieces), [b""], is_similar)
+
+    def _beginning(self, prefix: bytes) -> Word:
+        ranges = self._ranges(prefix)
+        if self._index.tokenizer is ASCII or prefix in (b"", WORD_END):
+            return Word(ranges)
+        return self._word(
+            ranges, self._accented(prefix), [prefix], lambda term: self._folded(term).startswith(prefix)
+        )
+
+    def _folded(self, term: bytes) -> bytes:
+        """Return the folded word of a term, with WORD_END."""
+        return term[FIELD_BYTES:] if term.isascii() else self._fold(term[FIELD_BYTES:-1]) + WORD_END
+
+    # ------------------------------------------------------------------ the vocabulary
+
+    def _keys(self, fields: list[int], prefixes: Iterable[bytes]) -> Iterator[list[bytes]]:
+        for prefix in prefixes:
+            for field in fields:
+                for keys in self._index.vocabulary(words_in(field) + prefix):
+                    self._meter.add(1 + len(keys) // 16)
+                    yield keys
+
+    def _accented(self, prefix: bytes) -> Iterator[list[bytes]]:
+        """Yield at least the terms that have a prefix only once they are folded."""
+        for keys in () if self._index.tokenizer is ASCII else self._keys(self.fields, [prefix]):
+            yield [term_of(key) for key in keys if key.find(0, FIELD_BYTES, -1) >= 0]
+
+    def _having(self, parts: list[bytes]) -> Iterator[list[bytes]]:
+        """Yield at least the terms that have any of some parts once they are folded."""
+        for keys in self._keys(self.fields, [b""]):
+            joined = b"".join(keys)
+            found = {key for part in parts if part in joined for key in keys if key.find(part) >= 0}
+            yield sorted(map(term_of, found))
+
+    # ------------------------------------------------------------------ conditions
+
+    def _word(
+        self, ranges: list[Range], candidates: Iterable[list[bytes]], prefixes: list[bytes], passes: _Test
+    ) -> Word:
+        """Return the condition for the terms that pass a test. Folded, each has one of the `prefixes`.
+
+        Those of the vocabulary are in `ranges`, or among the `candidates`.
+        """
+        # The vocabulary of an unfinished index lacks the words of the remaining keys.
+        listed = self._list(candidates, passes) if self._index.unindexed is None else None
+        if listed is None:
+            return Word(self._unfolded_ranges(prefixes), passes)
+        return Word([*ranges, *map(_range, listed)])
+
+    def _list(self, candidates: Iterable[list[bytes]], passes: _Test) -> set[bytes] | None:
+        """Return the candidates that pass a test; None if the query has too many."""
+        found: set[bytes] = set()
+        for terms in candidates:
+            self._meter.add(len(terms) // 2)
+            found.update(filter(passes, terms))
+            if found and self._listed + len(found) > LISTED_MAX:
+                return None
+        self._listed += len(found)
+        return found
+
+    def _unfolded_ranges(self, prefixes: list[bytes]) -> list[Range]:
+        """Return ranges with at least the terms that have any of some prefixes once they are folded."""
+        common = _common_prefix(prefixes)
+        if self._index.tokenizer is ASCII:
+            return self._ranges(common)
+        first = _FIRST_LETTERS.findall(common[:3])[0]
+        # Any of these letters may be the first with an accent, and so beyond ASCII.
+        starts = [words_in(field) + first[:at] for field in self.fields for at in range(len(first))]
+        return [*self._ranges(first), *[(start + b"\x80", end_of(start)) for start in starts]]
+
+    def _ranges(self, prefix: bytes) -> list[Range]:
+        """Return the range of the terms with a prefix in each field."""
         self._meter.add(len(self.fields))
         self._listed += len(self.fields)
         if self._listed > 2 * LISTED_MAX:
             raise search_error(
                 b"ERR a query may have %d words, counted for each of their fields" % LISTED_MAX
             )
-
-    def containing(self, part: bytes, at_end: bool) -> Word:
-        """Return the condition for the words that have a part, anywhere or at their end."""
-        return self._passing(self.fields, b"", lambda word: word.endswith(part) if at_end else part in word)
-
-    def stemmed(self, word: bytes, language: bytes) -> Word:
-        """Return the condition for the words whose stem is that of a word in a language, unless NOSTEM."""
-        schema, stem = self._index.schema, _stemmer(language)(word)
-        stem_of, stemming = (
-            _stemmer(schema.language),
-            [one for one in self.fields if NO_STEM not in schema.fields[one].flags],
-        )
-        prefix = _english_prefix(stem) if schema.language == ENGLISH else b""
-        return self._passing(stemming, prefix, lambda other: stem_of(other) == stem, word)
-
-    def similar(self, word: bytes, distance: int) -> Word:
-        """Return the condition for the words within a Levenshtein distance."""
-        letters, meter = _letters(word), self._meter
-        # Each edit touches one piece, so one piece is in every similar word.
-        cuts = [len(letters) * at // (distance + 1) for at in range(distance + 2)]
-        pieces = [letters[start:end] for start, end in pairwise(cuts)]
-
-        def is_similar(other: bytes) -> bool:
-            theirs = _letters(other)
-            if abs(len(theirs) - len(letters)) > distance or not any(piece in theirs for piece in pieces):
-                return False
-            meter.add(1 + len(theirs) * len(letters) // 16)
-            return edit_distance(letters, theirs) <= distance
-
-        return self._passing(self.fields, b"", is_similar)
-
-    def _passing(self, fields: list[int], prefix: bytes, test: _Test, exact: bytes | None = None) -> Word:
-        """Return the condition for the word `exact`, and the words in `fields` that pass a test."""
-        ranges = [] if exact is None else self.exact(exact).ranges
-
-        def passes(term: bytes) -> bool:
-            word = term[FIELD_BYTES : -len(WORD_END)]
-            return word == exact or (field_of(term) in fields and word.startswith(prefix) and test(word))
-
-        # The vocabulary of an unfinished index lacks the words of the remaining keys.
-        listed = self._list(fields, prefix, test) if self._index.unindexed is None else None
-        if listed is None:
-            self._count_fields()
-            return Word([*ranges, *[_range(words_in(field) + prefix) for field in fields]], passes)
-        return Word([*ranges, *map(_range, listed)])
-
-    def _list(self, fields: list[int], prefix: bytes, test: _Test) -> list[bytes] | None:
-        """Return the vocabulary's terms whose words pass a test; None if the query has too many."""
-        found: list[bytes] = []
-        for field in fields:
-            for terms in self._index.vocabulary(words_in(field) + prefix):
-                self._meter.add(len(terms) // 2)
-                found += [term for term in terms if test(term[FIELD_BYTES : -len(WORD_END)])]
-                if self._listed + len(found) > LISTED_MAX:
-                    return None
-        self._listed += len(found)
-        return found
+        return [_range(words_in(field) + prefix) for field in self.fields]
 
 
 def _range(prefix: bytes) -> Range:
     return prefix, end_of(prefix)
 
 
-def _letters(word: bytes) -> str:
-    return word.decode(errors="surrogateescape")
-
-
-def _english_prefix(stem: bytes) -> bytes:
-    """Return what all words with a stem begin with. The stemmer rewrites endings, as in "dying" to "die"."""
-    return stem[:1] if len(stem) == 3 and stem.endswith(b"ie") else stem[: max(2, len(stem) - 1)]
-
-
-@cache
-def _stemmer(language: bytes) -> Callable[[bytes], bytes]:
-    import Stemmer
-
-    stemmer: Any = Stemmer.Stemmer(language.decode(), 0)
-
-    def stem_of(word: bytes) -> bytes:
-        try:
-            stem: str = stemmer.stemWord(word.decode())
-        except UnicodeError:
-            return word
-        return stem.encode()
-
-    return stem_of
+def _common_prefix(words: list[bytes]) -> bytes:
+    pairs = zip(min(words), max(words), strict=False)
+    return bytes(one for one, _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
 
 
 def edit_distance(one: str, other: str) -> int:

@@ -23,6 +23,9 @@ from balsadb.errors import InvariantError
 from balsadb.kv.search.catalog import Definition
 from balsadb.kv.search.schema import Schema
 from balsadb.kv.search.terms import Row, field_of, is_word
+from balsadb.kv.search.words.stems import note_word
+from balsadb.kv.search.words.tokenizers import ASCII
+from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import Range, end_of, page_name, pages_of
 from balsadb.kv.store.pages import SEARCH_INDEX, UNFINISHED_INDEX, Collection, empty_leaf
@@ -66,8 +69,9 @@ def _count_bytes(space: RecordSpace, size: int) -> None:
 class Index:
     """An index of the selected database, for the duration of one command."""
 
-    def __init__(self, space: RecordSpace, definition: Definition) -> None:
+    def __init__(self, space: Keyspace, definition: Definition) -> None:
         self.id, self.schema = definition.id, definition.schema
+        self.tokenizer = ASCII
         self._space = space
         self._name = page_name(space.generation, definition.id, 0)
         self._use(space.page(self._name))
@@ -158,6 +162,7 @@ class Index:
                 self._entries.add(term + number)
                 if is_word(term) and self._vocabulary.get(term) is ABSENT:
                     self._vocabulary.add(term)
+                    note_word(self._space, self.id, term)
         self._root.extra[_WORDS] += (0 if row is None else row.length) - (0 if old is None else old.length)
         self._replace_vectors(number, {} if old is None else old.vectors, {} if row is None else row.vectors)
         if row is None:

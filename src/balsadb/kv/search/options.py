@@ -30,7 +30,7 @@ class QueryOptions:
         self.dialect = 1
         self.language: bytes | None = schema.language
         """None if words are not stemmed."""
-        self.stop_words = frozenset(schema.stop_words)
+        self.stop_words = schema.stop_words
         self.fields: list[int] | None = None
         """The fields of the words that name none; None for all TEXT fields."""
         self.slop = ANY_SLOP
@@ -55,7 +55,7 @@ class QueryOptions:
             language = parse_language(arguments)
             self.language = self.language and language
         elif option == b"NOSTOPWORDS":
-            self.stop_words = frozenset()
+            self.stop_words = ()
         elif option == b"INFIELDS":
             self.fields = (
                 sorted({field_number(self._schema, name, TEXT) for name in arguments.counted()}) or None

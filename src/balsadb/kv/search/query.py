@@ -15,21 +15,17 @@ from dataclasses import dataclass
 from math import isfinite
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import search_error, unsupported
 from balsadb.kv.search.conditions import EVERYTHING, NOTHING, AllOf, AnyOf, Condition, Not, Optional
-from balsadb.kv.search.expansion import DISTANCE_MAX, FUZZY_BYTES_MAX, Expansion
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.options import QueryOptions, check_unlogged
-from balsadb.kv.search.scanner import NESTING_MAX, PARAMETER, QUOTED, Scanner
-from balsadb.kv.search.schema import INDEX_EMPTY, NO_INDEX, TEXT
+from balsadb.kv.search.scanner import NESTING_MAX, Scanner
+from balsadb.kv.search.schema import NO_INDEX, TEXT
 from balsadb.kv.search.scoring import Scorer
 from balsadb.kv.search.terms import Row
-from balsadb.kv.search.text import WORD, normal_word, words_of
 from balsadb.kv.search.text_conditions import ANY_SLOP, Near
 from balsadb.kv.search.value_query import (
-    NO_EMPTY,
     NO_WILDCARDS,
     WILDCARD,
     field_number,
@@ -46,20 +42,14 @@ from balsadb.kv.search.vector_query import (
     parse_nearest,
     parse_within,
 )
+from balsadb.kv.search.word_query import SUFFIX, Parts, WordParser, literal, near, positioned
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.util.repetition import Repetition
 
 VECTOR_CLAUSES_MAX: Final = 16
 
 _COMPARISON: Final = re.compile(rb"[=!<>]=|[<>]")
-_PUNCTUATION: Final = Repetition(
-    rb"[\s,.!#&+/<>?^`\x00-\x1f\x7f]+|=(?!>)|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'|AND(?=\s+[-@(~])"
-)
-"""What separates words and means nothing. Clients write AND, which Redis skips as a stop word."""
 _END: Final = re.compile(rb"\)|=>\s*\[|\Z")
 _ATTRIBUTES: Final = re.compile(rb"=>\s*(?=\{)")
-_SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
-_FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
 _VECTOR_RANGE: Final = re.compile(rb"VECTOR_RANGE\b", re.IGNORECASE)
 
 
@@ -95,13 +85,13 @@ class _Parser:
         self._options = options
         self._fields = self._group_fields = options.fields
         """The fields of the words that come next, and those at the start of their parentheses."""
-        self._expansion = Expansion(index, space.meter)
+        self._words = WordParser(self._scanner, space, index, options)
         self._clauses: list[VectorClause] = []
         self._has_words = False
 
     def whole(self) -> Query:
         scanner = self._scanner
-        scanner.match(_PUNCTUATION)
+        self._words.skip_punctuation()
         condition, nearest = None if scanner.sees(_END) else self._union(), None
         if scanner.take(b"=>"):
             self._clauses.append(nearest := parse_nearest(scanner, self._space, self._index))
@@ -121,7 +111,7 @@ class _Parser:
         self._group_fields = self._fields
         groups = [[self._single()]]
         while True:
-            scanner.match(_PUNCTUATION)
+            self._words.skip_punctuation()
             if scanner.sees(_END):
                 break
             if scanner.take(b"|"):
@@ -133,14 +123,14 @@ class _Parser:
 
     def _intersection(self, parts: list[Condition]) -> Condition:
         slop, in_order = self._options.slop, self._options.in_order
-        if len(parts) == 1:
+        if len(parts) == 1 and not isinstance(parts[0], Parts):
             return parts[0]
-        return Near(parts, slop, in_order) if in_order or slop != ANY_SLOP else AllOf(parts)
+        return near(parts, slop, in_order) if in_order or slop != ANY_SLOP else AllOf(parts)
 
     def _single(self) -> Condition | None:
         scanner = self._scanner
         with scanner.nested():
-            scanner.match(_PUNCTUATION)
+            self._words.skip_punctuation()
             if scanner.take(b"@"):
                 condition = self._of_field(name := scanner.name())
                 field = self._schema.fields[field_number(self._schema, name)]
@@ -155,7 +145,7 @@ class _Parser:
                 condition = Optional(self._single() or NOTHING)
             elif scanner.take(b"ismissing("):
                 condition = parse_missing(scanner, self._schema)
-            elif not scanner.sees(_SUFFIX) and scanner.take(b"*"):
+            elif not scanner.sees(SUFFIX) and scanner.take(b"*"):
                 condition = EVERYTHING
             else:
                 condition = self._text()
@@ -165,9 +155,9 @@ class _Parser:
         return condition
 
     def _attributed(self, condition: Condition | None) -> Condition | None:
-        slop, in_order = (
-            (condition.slop, condition.in_order) if isinstance(condition, Near) else (ANY_SLOP, False)
-        )
+        first = literal(condition)
+        slop = first.slop if isinstance(first, Near) else ANY_SLOP
+        in_order = isinstance(first, Near) and first.in_order
         weight = 1.0
         for name, value in parse_attributes(self._scanner):
             number = parse_score(value)
@@ -183,8 +173,10 @@ class _Parser:
                 weight = number
             elif number >= 0:
                 slop = int(number)
-        if isinstance(condition, AllOf) and (in_order or slop != ANY_SLOP):
-            return Near(condition.parts, slop, in_order, weight * condition.weight)
+        if condition is not None and (in_order or slop != ANY_SLOP):
+            condition = positioned(condition, slop, in_order)
+            if isinstance(condition, Near):
+                return Near(condition.parts, slop, in_order, weight * condition.weight)
         return condition if condition is None or weight == 1 else AllOf([condition], weight)
 
     # ------------------------------------------------------------------ fields
@@ -226,39 +218,5 @@ class _Parser:
         if scanner.sees(WILDCARD):
             scanner.fail(NO_WILDCARDS)
         check_unlogged(self._space, b"a search by words")
-        self._has_words, expansion = True, self._expansion
-        expansion.fields = fields
-        if quoted := scanner.match(QUOTED):
-            return (
-                self._phrase(expansion, quoted[1:-1]) if len(quoted) > 2 else self._empty(expansion, fields)
-            )
-        marks = scanner.match(_FUZZY) or scanner.match(_SUFFIX)
-        is_parameter, text = scanner.sees(PARAMETER), scanner.value(WORD)
-        word = normal_word(text)
-        if marks.startswith(b"%"):
-            scanner.expect(marks)
-            if len(word) > FUZZY_BYTES_MAX:
-                scanner.fail(b"a fuzzy word may have %d bytes" % FUZZY_BYTES_MAX)
-            return expansion.similar(word, len(marks))
-        is_prefix = scanner.take_adjacent(b"*")
-        if marks or is_prefix:
-            return expansion.containing(word, not is_prefix) if marks else expansion.prefixed(word)
-        if is_parameter and not (text and WORD.end(text) == len(text)):
-            return self._phrase(expansion, text) if text else self._empty(expansion, fields)
-        if word in self._options.stop_words:
-            return NOTHING if is_parameter else None
-        language = self._options.language
-        return expansion.exact(word) if language is None else expansion.stemmed(word, language)
-
-    def _phrase(self, expansion: Expansion, text: bytes) -> Condition:
-        words: list[Condition] = []
-        for word in words_of(text):
-            self._scanner.meter.add(1)
-            if word not in self._options.stop_words:
-                words.append(expansion.exact(word))
-        return Near(words, 0, True) if len(words) > 1 else words[0] if words else NOTHING
-
-    def _empty(self, expansion: Expansion, fields: list[int]) -> Condition:
-        if not any(INDEX_EMPTY in self._schema.fields[field].flags for field in fields):
-            raise CommandFailed(NO_EMPTY)
-        return expansion.exact(b"")
+        self._has_words = True
+        return self._words.parse(fields)

@@ -32,6 +32,7 @@ NO_INDEX: Final = b"NOINDEX"
 NO_STEM: Final = b"NOSTEM"
 UNNORMALIZED: Final = b"UNF"
 ENGLISH: Final = b"english"
+CHINESE: Final = b"chinese"
 LANGUAGES: Final = (
     b"arabic armenian basque catalan danish dutch english finnish french german greek hindi hungarian "
     b"indonesian irish italian lithuanian nepali norwegian portuguese romanian russian serbian spanish "

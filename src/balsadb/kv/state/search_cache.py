@@ -19,6 +19,12 @@ class SearchCache:
         """The memory budget of `vectors`."""
         self.vectors: dict[tuple[int, int, int], Any] = {}
         """By generation, index id and field, the least recently used first."""
+        self.stems: dict[tuple[int, int], Any] = {}
+        """The tables of words by their stems, by generation and index id."""
+        self.views_opened = 0
+        """Orders the states that searches read, for `stems`."""
+        self.last_new_word = 0
+        """`views_opened` when a word was last added to any vocabulary."""
         self.cursors: dict[int, Any] = {}
         self.cursors_opened = 0
         self._changes: dict[object, list[tuple[int, object, object]]] = {}
@@ -48,10 +54,13 @@ class SearchCache:
             freed += table.drop_vectors(size - freed)
         for table in self.vectors.values():
             freed += table.drop_blocks(size - freed)
+        while self.stems and freed < size:
+            freed += self.stems.popitem()[1].size
         return freed
 
     def forget_index(self, id: int) -> None:
         """Free the memory of an index that is being dropped."""
+        self.stems = {name: table for name, table in self.stems.items() if name[1] != id}
         for name in [name for name in self.vectors if name[1] == id]:
             self.vectors.pop(name).close()
 

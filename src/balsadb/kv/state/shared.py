@@ -55,6 +55,8 @@ class SharedState:
     search_cache: SearchCache = field(default_factory=SearchCache)
     budget: MemoryBudget = field(default_factory=MemoryBudget)
     """Not replicated, so only reads outside the log may consult it."""
+    view_number: int = 0
+    """For a read view: how many were opened before it."""
 
     @property
     def is_view(self) -> bool:
@@ -66,4 +68,6 @@ class SharedState:
 
         Sessions, digests, parts and all that is not replicated remain the node's own.
         """
-        return replace(self, users=self.users.copy(), scripts=self.scripts.for_view())
+        number = self.search_cache.views_opened
+        self.search_cache.views_opened += 1
+        return replace(self, users=self.users.copy(), scripts=self.scripts.for_view(), view_number=number)

@@ -156,7 +156,8 @@ class JobQueue:
         """Stop the jobs whose clients have left, and keep the process within its memory."""
         if self.jobs:
             self._stop_abandoned(now_ms)
-        if (self.jobs or self._machine.state.search_cache.vectors) and self._memory.budget.room() < 0:
+        cache = self._machine.state.search_cache
+        if (self.jobs or cache.vectors or cache.stems) and self._memory.budget.room() < 0:
             self._memory.relieve(self.jobs, now_ms)
 
     def _stop_abandoned(self, now_ms: int) -> None:

@@ -1,0 +1,234 @@
+"""Parses the words and phrases of a query, and divides them as the index's tokenizer divides a document."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from itertools import product
+from typing import Final
+
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.search.conditions import NOTHING, AllOf, AnyOf, Condition
+from balsadb.kv.search.expansion import DISTANCE_MAX, FUZZY_BYTES_MAX, Expansion
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.options import QueryOptions
+from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
+from balsadb.kv.search.schema import INDEX_EMPTY
+from balsadb.kv.search.text import WORD, WORD_BYTES_MAX, normal_word, unescaped
+from balsadb.kv.search.text_conditions import Near, Word
+from balsadb.kv.search.value_query import NO_EMPTY
+from balsadb.kv.search.words.tokenizers import ASCII, escaped, paired_characters
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.util.repetition import Repetition
+
+SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
+OPTIONAL_WORDS_MAX: Final = 3
+"""How many words of a phrase may be stop words or not, depending on their accents. Each doubles its cost."""
+
+_FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
+_MEANINGLESS: Final = rb"[\s,.!#&+/<>?^`\x00-\x1f\x7f]+|=(?!>)|AND(?=\s+[-@(~])"
+"""Clients write AND, which Redis skips as a stop word."""
+_SPACES: Final = rb"\xc2[\x85\xa0]", rb"\xe2\x80[\x80-\x8a\xa8\xa9\xaf]|\xe2\x81\x9f|\xe3\x80\x80"
+"""The spaces beyond ASCII, of two and of three bytes."""
+_ASCII_PUNCTUATION: Final = Repetition(_MEANINGLESS + rb"|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'")
+_UNICODE_PUNCTUATION: Final = Repetition(
+    _MEANINGLESS + rb"|%b|%b|(?<=[\w\x80-\xff])(?<!%b)(?<!%b)(?:'|-(?=[\w\x80-\xff]))" % (_SPACES * 2)
+)
+_UNICODE_WORD: Final = Repetition(rb"\w+|(?!%b|%b)[\x80-\xff][\x80-\xbf]*|\\[^\0]" % _SPACES)
+_PROSE_ESCAPE: Final = re.compile(rb"""\\[ !"'(),:;?]|(?<=[^ ])\\[-.]""")
+"""Escaped punctuation of sentences. That of `c\\+\\+`, `\\.net` and `\\-1` is part of their meaning."""
+_WORD_OBJECT_BYTES: Final = 64
+
+
+class Parts(AllOf):
+    """The words into which the tokenizer divides one word of a query."""
+
+
+class Readings(AnyOf):
+    """What a word or a phrase may mean. The first reading is the literal one."""
+
+    def __init__(self, readings: list[Condition]) -> None:
+        super().__init__(readings)
+        self.readings = readings
+
+
+def near(parts: list[Condition], slop: int, in_order: bool, weight: float = 1.0) -> Near:
+    """Return an intersection with a limit on positions, which applies only to parts that are single words."""
+    words: list[Condition] = []
+    for part in parts:
+        if isinstance(part, Readings) and not all(isinstance(one, Word) for one in part.readings):
+            words.append(part.readings[0] if isinstance(part.readings[0], Word) else part)
+        else:
+            words += part.parts if isinstance(part, Parts) else [part]
+    return Near(words, slop, in_order, weight)
+
+
+def literal(condition: Condition | None) -> Condition | None:
+    """Return the first reading of a condition."""
+    return condition.readings[0] if isinstance(condition, Readings) else condition
+
+
+def positioned(condition: Condition, slop: int, in_order: bool) -> Condition:
+    """Return an intersection or a phrase with another limit on positions, and anything else as it is."""
+    if isinstance(condition, Readings) and isinstance(literal(condition), AllOf):
+        return Readings([positioned(one, slop, in_order) for one in condition.readings])
+    if isinstance(condition, AllOf):
+        return near(condition.parts, slop, in_order, condition.weight)
+    return condition
+
+
+class WordParser:
+    """Its methods return None for what is dropped: stop words, and text without a word."""
+
+    def __init__(self, scanner: Scanner, space: Keyspace, index: Index, options: QueryOptions) -> None:
+        self._scanner = scanner
+        self._schema = index.schema
+        self._tokenizer = index.tokenizer
+        self._is_ascii = index.tokenizer is ASCII
+        self._language = options.language
+        self._stop_words = index.tokenizer.stop_words(options.stop_words)
+        self._expansion = Expansion(space, index)
+
+    def skip_punctuation(self) -> None:
+        """Take what separates words and means nothing."""
+        self._scanner.match(_ASCII_PUNCTUATION if self._is_ascii else _UNICODE_PUNCTUATION)
+
+    def parse(self, fields: list[int]) -> Condition | None:
+        """Take a word with its marks, a parameter or a phrase, which is to be found in some fields."""
+        scanner = self._scanner
+        self._expansion.fields = fields
+        if quoted := scanner.match(QUOTED):
+            return self._quoted(quoted[1:-1])
+        marks = scanner.match(_FUZZY) or scanner.match(SUFFIX)
+        is_parameter = scanner.sees(PARAMETER)
+        text = scanner.value(WORD if self._is_ascii else _UNICODE_WORD)
+        if marks.startswith(b"%"):
+            scanner.expect(marks)
+            return _all_of([self._fuzzy(unit, len(marks)) for unit in self._marked_units(text)])
+        is_prefix = scanner.take_adjacent(b"*")
+        if marks or is_prefix:
+            return self._partial(self._marked_units(text), bool(marks), is_prefix) or NOTHING
+        units = self._units(self._words(text))
+        if is_parameter and (len(units) != 1 or WORD.end(text) < len(text)):
+            return self._quoted(text)
+        readings = [_all_of([self._whole(unit) for unit in units])]
+        if words := self._without_escapes(text):
+            readings += self._phrases(words) if len(words) > 1 else [self._whole(words)]
+        return _any_of(readings) or (NOTHING if is_parameter else None)
+
+    # ------------------------------------------------------------------ dividing
+
+    def _words(self, text: bytes) -> list[bytes]:
+        words: list[bytes] = []
+        for some in self._tokenizer.words(text, self._scanner.meter):
+            self._scanner.meter.reserve(len(some) * _WORD_OBJECT_BYTES)
+            words += some
+        return words
+
+    def _without_escapes(self, text: bytes) -> list[bytes]:
+        """Return the words that a person may have typed before a library escaped the punctuation."""
+        if self._is_ascii or b"\\" not in text or len(text) > WORD_BYTES_MAX:
+            return []
+        plain = _PROSE_ESCAPE.sub(b" ", text)
+        words = [] if plain == text else self._words(plain)
+        # A phrase ignores stop words at its ends, so `a\-1` would find every 1.
+        return words if self._stop_words.isdisjoint(words[:1] + words[-1:]) else []
+
+    def _paired(self, word: bytes) -> int:
+        return 0 if self._is_ascii else paired_characters(word)
+
+    def _units(self, words: list[bytes]) -> list[list[bytes]]:
+        """Group words: those of one run of Han, kana or Hangul belong together, and others stand alone."""
+        units: list[list[bytes]] = []
+        for word in words:
+            self._scanner.meter.add(1)
+            if units and self._paired(units[-1][-1]) == 2:
+                units[-1].append(word)
+            else:
+                units.append([word])
+        return units
+
+    def _marked_units(self, text: bytes) -> list[list[bytes]]:
+        """Divide a fuzzy word or a part of a word. If it is a parameter, its ASCII punctuation is kept."""
+        if self._is_ascii or text.isascii():
+            return [[normal_word(text)]]
+        return self._units(self._words(escaped(unescaped(text[: 2 * WORD_BYTES_MAX]))))
+
+    # ------------------------------------------------------------------ words
+
+    def _whole(self, unit: list[bytes]) -> Condition | None:
+        word = unit[0]
+        if self._paired(word):
+            return self._phrases(unit)[0]
+        if word in self._stop_words:
+            self._scanner.meter.add(1)
+            return None
+        language = self._language
+        return self._expansion.exact(word) if language is None else self._expansion.stemmed(word, language)
+
+    def _fuzzy(self, unit: list[bytes], distance: int) -> Condition | None:
+        if len(unit[0]) > FUZZY_BYTES_MAX:
+            self._scanner.fail(b"a fuzzy word may have %d bytes" % FUZZY_BYTES_MAX)
+        return self._whole(unit) if self._paired(unit[0]) else self._expansion.similar(unit[0], distance)
+
+    def _partial(self, units: list[list[bytes]], is_suffix: bool, is_prefix: bool) -> Condition | None:
+        parts: list[Condition | None] = []
+        for unit in units:
+            open_start = is_suffix and unit is units[0]
+            open_end = is_prefix and unit is units[-1]
+            if self._paired(unit[0]) or not (open_start or open_end):
+                parts.append(self._whole(unit))
+            elif open_start:
+                parts.append(self._expansion.containing(unit[0], not open_end))
+            else:
+                parts.append(self._expansion.prefixed(unit[0]))
+        return _all_of(parts)
+
+    # ------------------------------------------------------------------ phrases
+
+    def _quoted(self, text: bytes) -> Condition:
+        if text:
+            readings = [*self._phrases(self._words(text)), *self._phrases(self._without_escapes(text))]
+            return _any_of(readings) or NOTHING
+        if not any(INDEX_EMPTY in self._schema.fields[field].flags for field in self._expansion.fields):
+            raise CommandFailed(NO_EMPTY)
+        return self._expansion.exact(b"")
+
+    def _phrases(self, words: list[bytes]) -> list[Condition]:
+        """Return the readings of a phrase. A document keeps "à" but drops "a", and each finds the other."""
+        expansion = self._expansion
+        kept = [at for at, word in enumerate(words) if word not in self._stop_words]
+        if len(kept) > 1 and self._paired(words[kept[-2]]) == 2:
+            kept.pop()  # the last pair has the last character
+        if not kept:
+            return []
+        choices: list[tuple[Word | None, ...]] = []
+        optional = 0
+        for at in range(kept[0], kept[-1] + 1):
+            self._scanner.meter.add(1)
+            word = words[at]
+            may_vary = kept[0] < at < kept[-1] and optional < OPTIONAL_WORDS_MAX
+            if word in self._stop_words:
+                if may_vary and expansion.may_have_accents(word):
+                    choices.append((None, expansion.exact(word)))
+                    optional += 1
+            elif may_vary and self._tokenizer.folded(word) in self._stop_words:
+                choices.append((expansion.exact(word), None))
+                optional += 1
+            else:
+                # A single character is the last of its run, or the first of a pair.
+                choices.append(
+                    (expansion.prefixed(word) if self._paired(word) == 1 else expansion.exact(word),)
+                )
+        phrases: list[list[Condition]] = [[one for one in chosen if one] for chosen in product(*choices)]
+        return [Near(parts, 0, True) if len(parts) > 1 else parts[0] for parts in phrases]
+
+
+def _all_of(parts: Sequence[Condition | None]) -> Condition | None:
+    kept = [part for part in parts if part]
+    return Parts(kept) if len(kept) > 1 else kept[0] if kept else None
+
+
+def _any_of(readings: Sequence[Condition | None]) -> Condition | None:
+    kept = [one for one in readings if one]
+    return Readings(kept) if len(kept) > 1 else kept[0] if kept else None

@@ -1,0 +1,160 @@
+"""Finds the words of a vocabulary that may have a stem, without reading all of them.
+
+Stems depend on a library's version, so they are never stored (rule S4). English words begin almost like their
+stem. Other stemmers also change the beginning or the middle of a word, so a node keeps a `StemTable`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Callable, Iterator
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from zlib import crc32
+
+from balsadb.kv.search.schema import CHINESE, ENGLISH, NO_STEM, TEXT
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
+from balsadb.kv.search.words.tokenizers import Tokenizer, term_of
+from balsadb.kv.state.keyspace import Keyspace
+
+if TYPE_CHECKING:
+    from balsadb.kv.search.index import Index
+
+LIKE_ENGLISH: Final = ENGLISH, CHINESE
+"""Chinese has no stems, and its texts have English words."""
+BUCKETS: Final = 16_384
+NEW_BYTES_MAX: Final = 2 * 1024 * 1024
+"""A table is dropped if the words that were added since its last search take more memory."""
+_OBJECT_BYTES: Final = 48
+_BUCKET_BYTES: Final = 128
+_SHORT_STEM: Final = re.compile(rb"[^aeiouy]+|[^aeiouy]?[aeiouy]")
+_INFLECTIONS: Final = WORD_END, b"'", b"ed", b"es", b"ing"
+"""How an English word goes on after a `_SHORT_STEM`."""
+
+Stems: TypeAlias = Callable[[bytes], set[bytes]]
+
+
+@cache
+def stemmer(language: bytes, tokenizer: Tokenizer) -> Stems:
+    """Return a function that gives the folded stems of a word, as it is written and without its accents."""
+    import Stemmer
+
+    snowball: Any = Stemmer.Stemmer((ENGLISH if language in LIKE_ENGLISH else language).decode(), 0)
+
+    def stem_of(word: bytes) -> bytes:
+        try:
+            return tokenizer.folded(snowball.stemWord(word.decode()).encode())
+        except UnicodeError:
+            return tokenizer.folded(word)
+
+    def stems_of(word: bytes) -> set[bytes]:
+        folded = tokenizer.folded(word)
+        return {stem_of(word)} if folded == word else {stem_of(word), stem_of(folded)}
+
+    return stems_of
+
+
+def english_prefixes(stem: bytes) -> list[bytes]:
+    """Return what the words with a stem begin with. The stemmer rewrites endings, as in "dying" to "die"."""
+    if _SHORT_STEM.fullmatch(stem):
+        return [stem + ending for ending in _INFLECTIONS]
+    if len(stem) == 3 and stem.endswith(b"ie"):
+        return [stem[:2], stem[:1] + b"y"]
+    return [stem[:-1] if len(stem) > 2 and stem[-1] in b"eily" else stem]
+
+
+class StemTable:
+    """The words of an index by a hash of their stems. None is ever removed, so read views can share it."""
+
+    def __init__(self, noted_since: int) -> None:
+        self.noted_since = noted_since
+        """`note_word` has reported every word that was added after the view with this number."""
+        self.whole_since: int | None = None
+        """With `new_keys`, the table has all words of the live state, and of the views from this one on."""
+        self.new_keys: deque[bytes] = deque()
+        self.new_bytes = 0
+        self.entries = 0
+        self._buckets: dict[int, bytes] = {}
+        """Words, each between two WORD_END."""
+        self._word_bytes = 0
+
+    @property
+    def size(self) -> int:
+        """The table's memory."""
+        return self.new_bytes + self._word_bytes + len(self._buckets) * _BUCKET_BYTES
+
+    def add(self, key: bytes, stems_of: Stems) -> None:
+        """Add the word of a vocabulary key."""
+        ended = term_of(key)[FIELD_BYTES:]
+        for stem in stems_of(ended[:-1]):
+            bucket = _bucket(field_of(key), stem)
+            words = self._buckets.get(bucket, WORD_END)
+            if WORD_END + ended not in words:
+                self._buckets[bucket] = words + ended
+                self._word_bytes += len(ended)
+                self.entries += 1
+
+    def candidates(self, field: int, stems: set[bytes]) -> Iterator[list[bytes]]:
+        """Yield the terms of a field that have any of some stems, among a few others."""
+        prefix = words_in(field)
+        for stem in sorted(stems):
+            words = self._buckets.get(_bucket(field, stem), WORD_END).split(WORD_END)
+            yield [prefix + word + WORD_END for word in words[1:-1]]
+
+
+def _bucket(field: int, stem: bytes) -> int:
+    return field * BUCKETS + crc32(stem) % BUCKETS
+
+
+def note_word(space: Keyspace, index_id: int, key: bytes) -> None:
+    """Tell this node's table of an index, if it has one, of a new key in the vocabulary."""
+    shared = space.state.search_cache
+    shared.last_new_word = shared.views_opened
+    table: StemTable | None = shared.stems.get((space.generation, index_id))
+    if table is not None:
+        table.new_keys.append(key)
+        table.new_bytes += _OBJECT_BYTES + len(key)
+        if table.new_bytes > NEW_BYTES_MAX:
+            del shared.stems[space.generation, index_id]
+
+
+def stem_table(space: Keyspace, index: Index) -> StemTable:
+    """Return a table with at least the stemmed words of an index. The first call reads its vocabulary."""
+    table = _shared_table(space, index)
+    stems_of = stemmer(index.schema.language, index.tokenizer)
+
+    def add(key: bytes) -> None:
+        size = table.size
+        table.add(key, stems_of)
+        space.meter.reserve(table.size - size)
+        space.meter.add(1 + len(key) // 32)
+
+    now = space.state.view_number if space.state.is_view else space.state.search_cache.views_opened
+    if table.whole_since is None or now < table.whole_since:
+        for number, field in enumerate(index.schema.fields):
+            if field.type == TEXT and NO_STEM not in field.flags:
+                for keys in index.vocabulary(words_in(number)):
+                    for key in keys:
+                        add(key)
+        if now >= table.noted_since:
+            table.whole_since = now
+    # The oldest first, since writes go on while a search is suspended.
+    for _ in range(len(table.new_keys)):
+        if table.new_keys:
+            key = table.new_keys.popleft()
+            table.new_bytes -= _OBJECT_BYTES + len(key)
+            add(key)
+    return table
+
+
+def _shared_table(space: Keyspace, index: Index) -> StemTable:
+    """Return an index's table, which is a new one if most of its words have been deleted."""
+    shared = space.state.search_cache
+    generations = space.databases.generations
+    for name in [name for name in shared.stems if name[0] not in generations]:
+        del shared.stems[name]  # its database was flushed
+    table: StemTable | None = shared.stems.get((space.generation, index.id))
+    if table is None or table.entries > 4 * index.words[1]:
+        table = shared.stems[space.generation, index.id] = StemTable(shared.last_new_word)
+    return table
