@@ -31,6 +31,11 @@ def order(number: int) -> Words:
     return "JSON.SET", f"order:{number}", "$", json.dumps(document)
 
 
+def chapter(number: int, words: int) -> Words:
+    """Return the command that stores a text. Long ones are sealed, and fill a segment."""
+    return "HSET", f"chapter:{number}", "text", "la " * words + f"“Café” 東京都 n{number}"
+
+
 def line(text: str, *more: str) -> Words:
     return *text.split(), *more
 
@@ -51,6 +56,9 @@ ON_DISK: tuple[Words, ...] = (
         "text TEXT embedding VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC IP"
     ),
     line("FT.CREATE dropped PREFIX 1 note: SCHEMA user TAG"),
+    line("FT.CREATE book PREFIX 1 chapter: SCHEMA text TEXT"),
+    *(chapter(number, words) for number, words in enumerate([9_000, 260_000, 9_000, 1])),
+    line("DEL chapter:1"),
     line("FT.ALIASADD shop orders"),
     *(order(number) for number in range(12)),
     ("JSON.SET", "order:unfit", "$", '{"total": "much"}'),
@@ -67,6 +75,7 @@ IN_THE_LOG: tuple[Words, ...] = (
     line("JSON.DEL order:5 $.labels"),
     line("JSON.ARRAPPEND plain $.list null"),
     line("DEL order:3"),
+    chapter(4, 2),
     line("HSET note:3 user Bob stars 4 text", "im Garten", "embedding", vector(8, 8)),
     line("FT.ALTER notes SCHEMA ADD stars NUMERIC"),
     line("FT.DROPINDEX dropped"),
@@ -74,7 +83,7 @@ IN_THE_LOG: tuple[Words, ...] = (
 )
 CHANGES: tuple[Words, ...] = (
     order(16),
-    line("DEL order:6 order:13 note:1"),
+    line("DEL order:6 order:13 note:1 chapter:0"),
     ("JSON.MERGE", "order:8", "$", '{"state": "open", "total": 1, "place": "2.3,48.9", "note": "maps"}'),
     ("JSON.SET", "order:unfit", "$.total", "50"),
     line("HSET note:2 user Ada embedding", vector(3, 3)),
@@ -97,6 +106,8 @@ QUESTIONS: tuple[Words, ...] = (
     search("orders", "@note:map* -@state:{paid}"),
     search("orders", "@state:{paid}=>[KNN 3 @embedding $v]", "PARAMS 2 v", vector(3, 2, 0.5)),
     search("orders", "@embedding:[VECTOR_RANGE 9 $v]", "SORTBY total PARAMS 2 v", vector(8, 0, 0)),
+    search("book", "cafe 京都"),
+    search("book", '"la la" -n2'),
     search("counts", "@count:[5 13]", "SORTBY count"),
     search("notes", "@user:{Ada}"),
     search("notes", "haus | garten", "SORTBY stars"),

@@ -54,6 +54,30 @@ def test_a_backup_is_restored_searched_and_changed(fixture, tmp_path):
     asyncio.run(search_and_change(tmp_path / "data", expected))
 
 
+async def convert(data: Path, expected: dict) -> None:
+    async with serving(data, expected["member"]) as node:
+        do = Client(node)
+        await check(do, expected["answers"])
+        assert node.replica.machine.databases.has_unsettled_index
+        await do("RAFT", "FINISH")
+        await check(do, expected["answers"])
+        async with asyncio.timeout(60):
+            while node.replica.machine.databases.has_unsettled_index:
+                await check(do, expected["answers"])
+    await search_and_change(data, expected)
+
+
+@pytest.mark.parametrize("source", ["node.tar.xz", "backup.balsa"])
+def test_the_indexes_of_0_5_0_are_converted_once_the_upgrade_is_finished(source, tmp_path):
+    file = Path(__file__).parent / "v0.5.0/indexes" / source
+    expected = expected_of(file.parent)
+    if source == "node.tar.xz":
+        unpack(file, tmp_path)
+    else:
+        restore(OsFiles(), str(file), str(tmp_path / "data"), 1, f"1={expected['member']}", [1])
+    asyncio.run(convert(tmp_path / "data", expected))
+
+
 @pytest.mark.extra
 def test_this_version_can_make_one(tmp_path):
     make_indexes(tmp_path / "new")

@@ -21,12 +21,13 @@ def indexed(timed):
 
 
 def build(timed):
-    timed.do(CREATE)
+    """Index the words as tags, each of which takes work to remove."""
+    timed.do("FT.CREATE i SCHEMA text TAG")
     while timed.machine.databases.has_unfinished_index:
         timed.do("RAFT.INDEX")
 
 
-@pytest.mark.parametrize(("words", "size", "documents"), [(1, 1, 19), (100, 1, 1), (100, 3, 3)])
+@pytest.mark.parametrize(("words", "size", "documents"), [(1, 1, 15), (100, 1, 4), (100, 3, 10)])
 def test_a_step_indexes_fewer_documents_the_longer_they_are(words, size, documents):
     timed = with_texts(NEWEST, 150, words)
     timed.do(CREATE)
@@ -50,7 +51,7 @@ def test_clients_do_not_wait_for_a_backlog_of_expired_documents():
     timed.do("SET lock mine PX 11")
     timed.clock(11)
     assert timed.do("SET lock yours NX") == "+OK"
-    assert (indexed(timed), timed.read("FT.SEARCH i w1 NOCONTENT")) == (4, [0])
+    assert (indexed(timed), timed.read("FT.SEARCH i @text:{w1} NOCONTENT")) == (4, [0])
     timed.restart()
     timed.expire_more()
     assert indexed(timed) == 3

@@ -105,10 +105,10 @@ def test_the_score_is_bm25_with_the_weights_of_fields_and_words(fed):
     assert find(fed, "small ~wild=>{$weight: 0}") == "cab"
 
 
-def test_a_word_leaves_the_vocabulary_with_its_last_document(fed):
+def test_a_word_leaves_the_vocabulary_with_its_last_segment(fed):
     fed.batch(f"FT.CREATE i {SCHEMA}", "HSET a title one,two", "HSET b title two", "HSET a title three")
-    assert (fed.read("FT.INFO i")["+num_terms"], find(fed, "*wo")) == (2, "b")
-    fed.do("DEL a b")
+    assert (fed.read("FT.INFO i")["+num_terms"], find(fed, "*wo")) == (3, "b")
+    fed.batch("DEL a b", "RAFT.STEP COMPACT 1")
     assert fed.read("FT.INFO i")["+num_terms"] == 0
 
 

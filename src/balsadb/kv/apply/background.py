@@ -16,7 +16,7 @@ from balsadb.kv.apply.sweeping import sweep
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, Reply
-from balsadb.kv.search.upkeep import BACKFILL, backfill_next
+from balsadb.kv.search.upkeep import BACKFILL, backfill_next, maintain_next
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.steps import Step
@@ -58,10 +58,11 @@ EXPIRING: Final = Job(
 )
 MEASURING: Final = Job(b"MEASURE", lambda now: now.databases.unmeasured is not None, measure, (MEASURE,))
 INDEXING: Final = Job(b"INDEX", lambda now: now.databases.has_unfinished_index, backfill_next, (BACKFILL,))
+COMPACTING: Final = Job(b"COMPACT", lambda now: now.databases.has_unsettled_index, maintain_next)
 SWEEPING: Final = Job(
     b"SWEEP", lambda now: bool(now.state.shards.map.sweeps), sweep, (b"RAFT.SHARD", b"SWEEP")
 )
-JOBS: Final = (EXPIRING, MEASURING, INDEXING, SWEEPING)
+JOBS: Final = (EXPIRING, MEASURING, INDEXING, COMPACTING, SWEEPING)
 
 
 def run_step(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -25,6 +25,7 @@ from balsadb.kv.search.options import check_unlogged
 from balsadb.kv.search.results import Search
 from balsadb.kv.search.schema import parse_schema, with_fields
 from balsadb.kv.search.upkeep import backfill, keys_from, stored_document, update_indexes
+from balsadb.kv.search.words.tokenizers import UNICODE
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import Step
 
@@ -64,11 +65,12 @@ def _change(space: Keyspace, old: Definition | None, new: Definition | None) -> 
             catalog.check_overlap(space, new.schema)
     catalog.check_room(space, indexes)
     if old is None or new is None or old.schema != new.schema:
+        tokenizer = UNICODE if old is None else Index(space, old).tokenizer
         if old is not None:
             Index(space, old).drop()
             space.state.search_cache.forget_index(old.id)
         if new is not None:
-            indexes[at] = replace(new, id=create_index(space, new.schema))
+            indexes[at] = replace(new, id=create_index(space, new.schema, tokenizer))
             backfill(space, indexes[at], Step(space.features, _FIRST_STEP_SIZE))
     catalog.store(space, indexes)
 

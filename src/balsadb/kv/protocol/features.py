@@ -154,6 +154,8 @@ class Features:
         """RESTORE accepts the JSON documents of Redis 8.8 and later, which are in CBOR."""
         self.work_steps = level >= LENIENT
         """A step of background work ends by its work (`kv.state.steps`). Before, by a count of keys."""
+        self.text_segments = level >= LENIENT
+        """A search index stores words in segments, its tokenizer, and its last failure."""
         self.abandoned_shards = level >= LENIENT
         """A lost shard can start again with a new log (rule D11)."""
 

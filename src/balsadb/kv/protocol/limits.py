@@ -106,6 +106,16 @@ class Limits:
     measured_keys: int = 256
     """The most keys that a scan visits in one step of background work (`kv.state.steps`)."""
     step_work: int = STEP_WORK
+    segment_texts: int = 1_024
+    segment_words: int = 262_144
+    """The most texts and words in a segment of a search index. A longer text has a segment of its own."""
+    tail_texts: int = 128
+    tail_words: int = 8_192
+    """With this many texts or words, the tail of a segment is sealed."""
+    chunk_bytes: int = 3_584
+    """The most bytes of postings that are stored together, unless they are those of one word."""
+    listed_segments: int = 64
+    """The most segments that the vocabulary lists for a word."""
 
 
 CURRENT: Final = Limits()

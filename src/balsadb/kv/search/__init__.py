@@ -4,9 +4,11 @@ What is stored:
     arguments          the arguments of the commands
     schema             what FT.CREATE defines; `vector_format` for VECTOR fields
     terms              what a document contributes to an index; `words` and `text` divide it into words
-    index              the B+-trees of one index
+    rows               reads those terms from a document
+    index              one index; `layout` lists its B+-trees
+    segments           the postings of its words
     catalog            a database's indexes and aliases
-    upkeep             follows changed keys, and indexes existing ones
+    upkeep             follows changed keys, indexes existing ones, and compacts and converts indexes
 
 Queries:
     query              parses one, with `scanner`, `word_query`, `value_query`, `vector_query` and `options`

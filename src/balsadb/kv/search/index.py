@@ -1,11 +1,4 @@
-"""One index: six B+-trees in a collection that belongs to no key. Its root is its page 0.
-
-    numbers       key -> document number; 0 if the document can't be indexed
-    rows          document number -> `Row`, encoded
-    entries       term + document number
-    vocabulary    each term of an entry that is a word
-    vectors       field + serial number -> document number + the vector's bytes
-    blocks        field + block number -> a bit for each serial number of the block that is in `vectors`
+"""One index. `kv.search.layout` lists its B+-trees.
 
 Document numbers are given in order and never again. They keep entries short, and are the default order of
 results. Each new or changed vector gets its field's next serial number, so a serial number always stands for
@@ -15,39 +8,40 @@ the same bytes (rule X3).
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
-
-import msgspec
+from contextlib import contextmanager
+from typing import Final
 
 from balsadb.errors import InvariantError
+from balsadb.kv.search import layout
 from balsadb.kv.search.catalog import Definition
+from balsadb.kv.search.layout import NUMBER_BYTES, between
 from balsadb.kv.search.schema import Schema
-from balsadb.kv.search.terms import Row, field_of, is_word
+from balsadb.kv.search.segments.legacy import OldWords
+from balsadb.kv.search.segments.reader import Segments
+from balsadb.kv.search.segments.writer import SegmentWriter
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, Row, decode_row, field_of, is_word
 from balsadb.kv.search.words.stems import note_word
-from balsadb.kv.search.words.tokenizers import ASCII
+from balsadb.kv.search.words.tokenizers import ASCII, TOKENIZERS, Tokenizer
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import Range, end_of, page_name, pages_of
-from balsadb.kv.store.pages import SEARCH_INDEX, UNFINISHED_INDEX, Collection, empty_leaf
+from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, UNFINISHED_INDEX, Collection
 from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.types.btree import ABSENT, Tree
 
-NUMBER_BYTES: Final = 8
-_TREES: Final = 6
 _LEAF_ROWS: Final = 8
 """A search reads rows at random, and each cache miss decodes a whole leaf."""
-_LAST_NUMBER, _UNINDEXED, _WORDS, _SERIALS = range(4)
-"""Places in `Collection.extra`. The last has each field's next serial number."""
-
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Row).decode
+_NO_SEGMENTS: Final = layout.add_segments(layout.new_root(0), ASCII.number)
+"""Is read for what a root from below feature level 6 lacks."""
 
 
-def create_index(space: RecordSpace, schema: Schema) -> int:
-    """Store an index that has seen no key yet, and return its id."""
-    root = Collection(SEARCH_INDEX, [empty_leaf() for _ in range(_TREES)])
-    root.collection_id, root.extra = space.allocate_id(), [0, b"", 0, [0] * len(schema.fields)]
-    root.measure()
+def create_index(space: RecordSpace, schema: Schema, tokenizer: Tokenizer) -> int:
+    """Store an index that has seen no key yet, and return its id. Below level 6, its tokenizer is `ASCII`."""
+    root = layout.new_root(len(schema.fields))
+    root.collection_id = space.allocate_id()
+    if space.features.text_segments:
+        layout.add_segments(root, tokenizer.number)
+        space.count_kind(SETTLED_INDEX, 1)
     space.write_page(page_name(space.generation, root.collection_id, 0), root)
     space.count_pages(1)
     space.count_kind(SEARCH_INDEX, 1)
@@ -71,7 +65,6 @@ class Index:
 
     def __init__(self, space: Keyspace, definition: Definition) -> None:
         self.id, self.schema = definition.id, definition.schema
-        self.tokenizer = ASCII
         self._space = space
         self._name = page_name(space.generation, definition.id, 0)
         self._use(space.page(self._name))
@@ -80,15 +73,26 @@ class Index:
         if not isinstance(root, Collection):
             raise InvariantError(f"the root {self._name!r} of a search index is missing")
         self._root = root
-        trees = [Tree(self._space, root, which) for which in range(_TREES)]
+        self._new_root = root if layout.has_segments(root) else _NO_SEGMENTS
+        self.tokenizer = TOKENIZERS[self._new_root.extra[layout.TOKENIZER]]
+        trees = [Tree(self._space, root, which) for which in range(layout.OLD_TREES)]
         self._numbers, self._rows, self._entries, self._vocabulary, self._vectors, self._blocks = trees
         self._rows.leaf_items = min(self._rows.leaf_items, _LEAF_ROWS)
 
-    def _own(self) -> int:
-        """Prepare a change, and return the size before it."""
-        self._use(self._space.own_page(self._name))
-        self._space.checksum_input.append((self._space.database, self._root.collection_id))
-        return self.size
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        """Allow changes, and bring the counts of the database up to date after them."""
+        space = self._space
+        size = self.size
+        was_settled = self.is_settled
+        self._use(space.own_page(self._name))
+        space.checksum_input.append((space.database, self._root.collection_id))
+        if space.features.text_segments and not layout.has_segments(self._root):
+            self._use(layout.add_segments(self._root, ASCII.number))
+        yield
+        if self.is_settled != was_settled:
+            space.count_kind(SETTLED_INDEX, -1 if was_settled else 1)
+        _count_bytes(space, self.size - size)
 
     @property
     def size(self) -> int:
@@ -98,30 +102,86 @@ class Index:
     @property
     def unindexed(self) -> bytes | None:
         """The key from which on documents are not indexed yet; None once all are."""
-        start: bytes | None = self._root.extra[_UNINDEXED]
+        start: bytes | None = self._root.extra[layout.UNINDEXED]
         return start
 
     @property
     def counts(self) -> tuple[int, int, int]:
-        """How many documents are indexed, how many can't be, and how many entries there are."""
-        return len(self._rows), len(self._numbers) - len(self._rows), len(self._entries)
+        """How many documents are indexed, how many can't be, and how many terms they have."""
+        terms = len(self._entries) + self._new_root.extra[layout.RECORDS]
+        return len(self._rows), len(self._numbers) - len(self._rows), terms
 
     @property
     def words(self) -> tuple[int, int]:
         """How many words all documents have, and how many distinct ones the fields have."""
-        return self._root.extra[_WORDS], len(self._vocabulary)
+        return self._root.extra[layout.WORDS], max(len(self._vocabulary), len(self.texts.vocabulary.tree))
+
+    @property
+    def last_number(self) -> int:
+        """The greatest document number that was ever given."""
+        return int(self._root.extra[layout.LAST_NUMBER])
+
+    @property
+    def last_failure(self) -> tuple[bytes, bytes] | None:
+        """The last key that could not be indexed, and why."""
+        failure = self._new_root.extra[layout.FAILURE]
+        return (failure[0], failure[1]) if failure else None
+
+    @property
+    def conversion(self) -> float | None:
+        """The share of the conversion to feature level 6 that is done; None once it has ended."""
+        if not layout.has_segments(self._root):
+            return 0.0
+        left: list[int] = self._root.extra[layout.UNCONVERTED]
+        return (left[0] - 1) / (left[1] + 1) if left else None
+
+    @property
+    def has_queued_segments(self) -> bool:
+        """Whether any segment waits for its merge or its compaction."""
+        return self._new_root.roots[layout.QUEUE].count > 0
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether `maintain` has nothing to do."""
+        return self.conversion is None and not self.has_queued_segments
+
+    @property
+    def texts(self) -> Segments:
+        """The words that are in segments."""
+        return Segments(self._space, self._new_root, self.tokenizer)
+
+    @property
+    def old_words(self) -> OldWords:
+        """The words that are not converted yet."""
+        return OldWords(self._space, self._root)
 
     # ------------------------------------------------------------------ changes
 
     def advance(self, unindexed: bytes | None) -> None:
         """Note that all keys before `unindexed` are indexed."""
-        size = self._own()
-        self._root.extra[_UNINDEXED] = unindexed
-        self._root.measure()
+        with self._changing():
+            self._root.extra[layout.UNINDEXED] = unindexed
+            self._root.measure()
         self._space.checksum_input.append(unindexed)
         if unindexed is None:
             self._space.count_kind(UNFINISHED_INDEX, -1)
-        _count_bytes(self._space, self.size - size)
+
+    def note_failure(self, key: bytes, reason: bytes) -> None:
+        """Store why a key can't be indexed."""
+        if self._space.features.text_segments and self.last_failure != (key, reason):
+            with self._changing():
+                self._root.extra[layout.FAILURE] = [key, reason]
+                self._root.measure()
+            self._space.checksum_input.append(reason)
+
+    def maintain(self, work: int) -> bytes | None:
+        """Merge, compact or convert for up to about `work`. Return any key whose text needs a new slot."""
+        with self._changing():
+            if self.has_queued_segments:
+                number = SegmentWriter(self._space, self._root, self.tokenizer).advance(work)
+            else:
+                number = self.old_words.advance()
+        return None if number is None else self.row(number).key
 
     def lookup(self, key: bytes) -> tuple[bool, Row | None]:
         """Return whether a key is one of the documents, and its row if it could be indexed."""
@@ -137,38 +197,50 @@ class Index:
             row.vectors = {name: old.vectors.get(name, data) for name, data in row.vectors.items()}
         if row == old and is_document == was_document:
             return
-        size, space = self._own(), self._space
-        if old is None and row is not None:
-            number = row.number = self._root.extra[_LAST_NUMBER] = self._root.extra[_LAST_NUMBER] + 1
-        if not is_document:
-            self._numbers.pop(key)
-        elif old is None or row is None:
-            self._numbers.put(key, 0 if row is None else number)
-        if row is not None or old is not None:
-            self._replace_row(number.to_bytes(NUMBER_BYTES), old, row)
-        space.count_items(1)
-        _count_bytes(space, self.size - size)
+        with self._changing():
+            if old is None and row is not None:
+                self._root.extra[layout.LAST_NUMBER] += 1
+                number = row.number = self._root.extra[layout.LAST_NUMBER]
+            if not is_document:
+                self._numbers.pop(key)
+            elif old is None or row is None:
+                self._numbers.put(key, 0 if row is None else number)
+            if row is not None or old is not None:
+                self._replace_row(number.to_bytes(NUMBER_BYTES), old, row)
+        self._space.count_items(1)
 
     def _replace_row(self, number: bytes, old: Row | None, row: Row | None) -> None:
-        before, after = [] if old is None else old.terms, [] if row is None else row.terms
+        before = [] if old is None else old.terms
+        after = [] if row is None else row.terms
+        is_legacy = not layout.has_segments(self._root)
+        if not is_legacy and old is not None and old.words:  # the conversion deletes the entries of words
+            before = [term for term in before if not is_word(term) or term[FIELD_BYTES:] == WORD_END]
+            self._root.extra[layout.RECORDS] -= len(old.terms) - len(before)
         kept = set(before).intersection(after)
         for term in before:
             if term not in kept:
                 self._entries.pop(term + number)
-                if is_word(term) and not self.count([(term, end_of(term))]):
+                if is_legacy and is_word(term) and not self.count([(term, end_of(term))]):
                     self._vocabulary.pop(term)
         for term in after:
             if term not in kept:
                 self._entries.add(term + number)
-                if is_word(term) and self._vocabulary.get(term) is ABSENT:
+                if is_legacy and is_word(term) and self._vocabulary.get(term) is ABSENT:
                     self._vocabulary.add(term)
                     note_word(self._space, self.id, term)
-        self._root.extra[_WORDS] += (0 if row is None else row.length) - (0 if old is None else old.length)
+        self._replace_text(old, row)
+        self._root.extra[layout.WORDS] += (row.length if row else 0) - (old.length if old else 0)
         self._replace_vectors(number, {} if old is None else old.vectors, {} if row is None else row.vectors)
         if row is None:
             self._rows.pop(number)
         else:
-            self._rows.put(number, _encode(row))
+            self._rows.put(number, row.encode())
+
+    def _replace_text(self, old: Row | None, row: Row | None) -> None:
+        if row is not None and row.new_text is not None:
+            row.text = SegmentWriter(self._space, self._root, self.tokenizer).add(row.new_text, row.number)
+        if old is not None and old.text is not None and (row is None or row.text != old.text):
+            SegmentWriter(self._space, self._root, self.tokenizer).remove(old.text)
 
     def _replace_vectors(
         self, number: bytes, old: dict[bytes, int | bytes], new: dict[bytes, int | bytes]
@@ -180,7 +252,7 @@ class Index:
                 self._flip(field_of(name), serial)
         for name, data in new.items():
             if isinstance(data, bytes):
-                field, serials = field_of(name), self._root.extra[_SERIALS]
+                field, serials = field_of(name), self._root.extra[layout.SERIALS]
                 serial = new[name] = serials[field]
                 serials[field] += 1
                 self._vectors.put(_numbered(field, serial), number + data)
@@ -202,6 +274,8 @@ class Index:
         space, root = self._space, self._root
         _count_bytes(space, -self.size)
         space.count_kind(UNFINISHED_INDEX, -(self.unindexed is not None))
+        if self.is_settled:
+            space.count_kind(SETTLED_INDEX, -1)
         space.count_kind(SEARCH_INDEX, -1)
         space.writable.drop([pages_of(space.generation, root.collection_id)], root.pages + 1)
         space.count_pages(-root.pages - 1)
@@ -210,7 +284,7 @@ class Index:
 
     def row(self, number: int) -> Row:
         """Return the row of an indexed document."""
-        return _decode(self._rows.get(number.to_bytes(NUMBER_BYTES)))
+        return decode_row(self._rows.get(number.to_bytes(NUMBER_BYTES)))
 
     def load_rows(self, numbers: list[int]) -> None:
         """Cache the pages of some rows in one read. This counts no steps, as nodes cache different pages."""
@@ -224,7 +298,7 @@ class Index:
         for _, rows in self._rows.chunks(start, len(self._rows)):
             for row in rows:
                 self._space.look(1)
-                yield _decode(row)
+                yield decode_row(row)
 
     def keys(self) -> Iterator[bytes]:
         """Yield the keys of all documents, also of those that can't be indexed."""
@@ -240,7 +314,7 @@ class Index:
     def entries(self, ranges: list[Range]) -> Iterator[tuple[bytes, int]]:
         """Yield the term and the document's number of each entry in some ranges."""
         for first, end in ranges:
-            for entries, _ in _between(self._entries, first, end):
+            for entries, _ in between(self._entries, first, end):
                 for entry in entries:
                     self._space.look(1)
                     yield entry[:-NUMBER_BYTES], int.from_bytes(entry[-NUMBER_BYTES:])
@@ -249,17 +323,19 @@ class Index:
         """Return the document numbers of the entries in some ranges, one after the other."""
         found = bytearray()
         for first, end in ranges:
-            for entries, _ in _between(self._entries, first, end):
+            for entries, _ in between(self._entries, first, end):
                 found += b"".join([entry[-NUMBER_BYTES:] for entry in entries])
         return found
 
     def vocabulary(self, prefix: bytes) -> Iterator[list[bytes]]:
-        """Yield the words' terms that have a prefix, some at a time."""
-        return (terms for terms, _ in _between(self._vocabulary, prefix, end_of(prefix)))
+        """Yield the vocabulary's keys with a prefix, some at a time. In a conversion, some come twice."""
+        for tree in self._vocabulary, Tree(self._space, self._new_root, layout.VOCABULARY):
+            for keys, _ in between(tree, prefix, end_of(prefix)) if tree else ():
+                yield keys
 
     def blocks(self, field: int) -> Iterator[tuple[int, int]]:
         """Yield the number and the bits of each block in which a field has vectors."""
-        for names, bitmaps in _between(self._blocks, _numbered(field, 0), _numbered(field + 1, 0)):
+        for names, bitmaps in between(self._blocks, _numbered(field, 0), _numbered(field + 1, 0)):
             for name, bits in zip(names, bitmaps, strict=True):
                 yield int.from_bytes(name[2:]), int.from_bytes(bits, "little")
 
@@ -267,8 +343,3 @@ class Index:
         """Return a vector's document number and bytes."""
         found = self._vectors.get(_numbered(field, serial))
         return None if found is ABSENT else found
-
-
-def _between(tree: Tree, first: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[Any]]]:
-    start = tree.rank(first)
-    return tree.chunks(start, tree.rank(end) - start)

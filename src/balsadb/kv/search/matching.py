@@ -13,7 +13,8 @@ from balsadb.kv.search.conditions import Condition, Terms
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.nearest import Filter, nearest_rows
 from balsadb.kv.search.query import Query
-from balsadb.kv.search.terms import Row, expired_by, row_of
+from balsadb.kv.search.rows import row_of
+from balsadb.kv.search.terms import Row, expired_by
 from balsadb.kv.search.upkeep import keys_from, stored_document
 from balsadb.kv.search.vector_query import Nearest
 from balsadb.kv.state.keyspace import Keyspace
@@ -75,7 +76,7 @@ class Matcher:
         value = stored_document(self._space, key, self._index.schema)
         if value is None or (has_deadlines(value) and not Hash(self._space, value)):
             return
-        if (row := row_of(self._space, key, self._index.schema, value)) is not None:
+        if (row := row_of(self._space, key, self._index, value)) is not None:
             row.number = number  # keeps the document's place among the results
             yield row
 

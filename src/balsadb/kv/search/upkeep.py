@@ -1,4 +1,4 @@
-"""Keeps indexes equal to their documents (rule X1), and indexes the keys that are older than an index."""
+"""Keeps indexes equal to their documents (rule X1), and does their background work."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Final
 
 from balsadb.kv.search.catalog import Definition, definitions
 from balsadb.kv.search.index import Index
+from balsadb.kv.search.rows import row_or_reason
 from balsadb.kv.search.schema import Schema
-from balsadb.kv.search.terms import row_of
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import ELEMENT_WORK, Step
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import generation_of, keys_of
-from balsadb.kv.store.pages import UNFINISHED_INDEX, Collection
+from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, UNFINISHED_INDEX, Collection
 
 BACKFILL: Final = b"RAFT.INDEX"
 _BACKFILL_BYTES_MAX: Final = 1024 * 1024
@@ -24,6 +24,13 @@ _SLICE_KEYS: Final = 256
 """Slices grow up to this size, since a step may need only a few keys."""
 _PARSED_BYTES: Final = 32
 """Parsing this many bytes of a document is one unit of a step's work."""
+_WORD_BYTES: Final = 8
+"""What a word of a new text is charged to the write budget."""
+_TERM_WORK: Final = 5
+"""Looking up a word in the vocabulary, and its share of sealing."""
+_MAINTENANCE_FACTOR: Final = 4
+"""While segments are queued, to store a text also does this many times its own work for them. Each dead text
+causes at most one move, and the merging and deletion of two texts, so writers can't outrun compaction."""
 
 
 def stored_document(space: RecordSpace, key: bytes, schema: Schema) -> Collection | None:
@@ -55,27 +62,54 @@ def update_indexes(space: Keyspace) -> int:
             if key.startswith(definition.schema.prefixes):
                 index = Index(space, definition)
                 if index.unindexed is None or key < index.unindexed:
-                    size, work = _index_key(space, index, definition.schema, key)
-                    total += work
+                    size, work, owed = _index_key(space, index, key)
+                    total += work + _keep_up(space, index, owed)
                     if size:  # removing a document can take more than adding it
                         space.state.step_costs.written += work + work // 4
     space.select(selected)
     return total
 
 
-def _index_key(space: Keyspace, index: Index, schema: Schema, key: bytes) -> tuple[int, int]:
-    """Bring a key's row up to date, and return the size of the document and the work."""
+def _index_key(space: Keyspace, index: Index, key: bytes, *, moves: bool = False) -> tuple[int, int, int]:
+    """Bring a key's row up to date. Return the document's size, the work, and the work owed to `_keep_up`.
+
+    With `moves`, its text gets a new slot even if it is unchanged.
+    """
     before = _work_so_far(space)
     space.meter.add(8)
-    value = stored_document(space, key, schema)
+    value = stored_document(space, key, index.schema)
     was_document, old = index.lookup(key)
-    row = None if value is None else row_of(space, key, schema, value, old)
+    row = None if value is None else row_or_reason(space, key, index, value, None if moves else old)
+    if isinstance(row, bytes):
+        index.note_failure(key, row)
+        row = None
     if row is not None and row is not old:
         vectors = sum(len(data) for data in row.vectors.values() if isinstance(data, bytes))
         space.spent += 2 * (len(key) + sum(map(len, row.terms)) + len(row.words)) + vectors
     index.update(key, (was_document, old), row, value is not None)
     size = 0 if value is None else len(value)
-    return size, _work_so_far(space) - before + size // _PARSED_BYTES
+    work = _work_so_far(space) - before + size // _PARSED_BYTES
+    if row is not None and row.new_text is not None and row.text is not None:
+        space.spent += _WORD_BYTES * row.text.weight
+        work += _TERM_WORK * row.text.terms
+        return size, work, _MAINTENANCE_FACTOR * work
+    return size, work, 0
+
+
+def _keep_up(space: Keyspace, index: Index, owed: int) -> int:
+    """Do a writer's share of merging and compaction, and return the work."""
+    work = 0
+    while work < owed and index.has_queued_segments:
+        work += _maintain(space, index, owed - work)
+    return work
+
+
+def _maintain(space: Keyspace, index: Index, work_max: int) -> int:
+    """Do one piece of an index's merging, compaction or conversion, and return its work."""
+    before = _work_so_far(space)
+    key = index.maintain(min(work_max, space.limits.step_work))
+    work = ELEMENT_WORK + _work_so_far(space) - before
+    return work if key is None else work + _index_key(space, index, key, moves=True)[1]
 
 
 def _work_so_far(space: Keyspace) -> int:
@@ -113,9 +147,9 @@ def backfill(space: Keyspace, definition: Definition, step: Step) -> None:
         if is_over or space.looked > looked_max:
             index.advance(key)
             return
-        size, work = _index_key(space, index, definition.schema, key)
+        size, work, owed = _index_key(space, index, key)
         step.visit(size)
-        step.work += work
+        step.work += work + _keep_up(space, index, owed)
     index.advance(None)
 
 
@@ -127,6 +161,22 @@ def backfill_next(space: Keyspace, step: Step) -> None:
             space.select(database)
             unfinished = next(one for one in definitions(space) if Index(space, one).unindexed is not None)
             backfill(space, unfinished, step)
+            break
+    space.select(selected)
+
+
+def maintain_next(space: Keyspace, step: Step) -> None:
+    """Go on with the first index that has segments to merge or compact, or is not converted."""
+    selected = space.database
+    for database in range(DATABASES):
+        if space.databases.count_of(database, SEARCH_INDEX) > space.databases.count_of(
+            database, SETTLED_INDEX
+        ):
+            space.select(database)
+            indexes = (Index(space, one) for one in definitions(space))
+            index = next(one for one in indexes if not one.is_settled)
+            while not (step.is_over or index.is_settled):
+                step.work += _maintain(space, index, space.limits.step_work)
             break
     space.select(selected)
 

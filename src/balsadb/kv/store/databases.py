@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final, TypeAlias, TypeVar
 
 from balsadb.kv.store.key_encoding import Range, names_of
-from balsadb.kv.store.pages import SEARCH_INDEX, TYPE_NAMES, UNFINISHED_INDEX
+from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, TYPE_NAMES, UNFINISHED_INDEX
 from balsadb.kv.store.usage import PlainUsage
 
 DATABASES: Final = 16
@@ -146,6 +146,14 @@ class Databases:
     def has_unfinished_index(self) -> bool:
         """Tell whether any search index has yet to see some keys."""
         return any(len(row) > UNFINISHED_INDEX and row[UNFINISHED_INDEX] > 0 for row in self.kinds)
+
+    @property
+    def has_unsettled_index(self) -> bool:
+        """Tell whether any search index has segments to merge or compact, or has an older layout."""
+        for database, row in enumerate(self.kinds):
+            if len(row) > _SEARCH_INDEX and row[_SEARCH_INDEX] > self.count_of(database, SETTLED_INDEX):
+                return True
+        return False
 
     def note_stale(self, database: int, name: bytes) -> None:
         """Note that a collection changes, if its database has a search index."""

@@ -48,6 +48,8 @@ SEARCH_INDEX: Final = 7
 """The kind of a collection that belongs to no key (`kv.search`)."""
 UNFINISHED_INDEX: Final = 8
 """Counted beside `SEARCH_INDEX` in `Databases.kinds` until an index has seen all keys."""
+SETTLED_INDEX: Final = 9
+"""Likewise, while an index has the layout of feature level 6 and no segment to merge or compact."""
 
 _LEAF, _BRANCH, _COLLECTION = range(3)
 _NOTHING: Final[list[Any]] = []

@@ -10,7 +10,8 @@ from typing import Final
 
 import numpy as np
 
-from balsadb.kv.search.index import NUMBER_BYTES, Index
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.layout import NUMBER_BYTES
 from balsadb.kv.search.vector_format import VectorFormat
 from balsadb.kv.search.vectors.distances import Array, codes_of, decoded, element_type, squares_of
 from balsadb.kv.search.vectors.table import Block, Table

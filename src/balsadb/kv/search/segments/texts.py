@@ -1,0 +1,144 @@
+"""The words of one document, and their inversion into postings."""
+
+from __future__ import annotations
+
+import struct
+import sys
+from array import array
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from balsadb.kv.store.work_meter import WorkMeter
+
+POSITION_BITS: Final = 22
+SLOTS: Final = 1 << 32 - POSITION_BITS
+"""A posting is `slot << POSITION_BITS | position`, as an unsigned little-endian integer of 32 bits."""
+HEADER: Final = struct.Struct("<QII")
+"""The `number`, `length` and `peak` of a text."""
+_END: Final = b"\0"
+"""Ends a word in a term, and separates the words of a piece."""
+_PIECE_WORDS: Final = 1_024
+_WORD_BYTES: Final = 16
+"""Longer words count as several in a text's weight."""
+_SEARCHED_MAX: Final = 8
+"""Up to this many words, to search a piece for each is quicker than to split it."""
+
+
+class Text(msgspec.Struct, array_like=True, gc=False):
+    """The words of all TEXT fields of a document, without stop words."""
+
+    pieces: list[tuple[bytes, int, bytes]]
+    """Adjacent words of one field: the prefix of their terms, the first position, and the joined words."""
+    number: int = 0
+    """The document's number."""
+    length: int = 0
+    """The number of words."""
+    peak: int = 0
+    """How often the most frequent term occurs."""
+    positions: int = 0
+    """The number of words and gaps."""
+
+    @property
+    def weight(self) -> int:
+        """What the text counts towards the limits `tail_words` and `segment_words`."""
+        return max(self.positions, sum([len(piece[2]) for piece in self.pieces]) // _WORD_BYTES)
+
+
+class TextBuilder:
+    """Collects the words of a document."""
+
+    def __init__(self) -> None:
+        self._text = Text([])
+        self._prefix = b""
+        self._pending: list[bytes] = []
+        """The words of the next piece. Pieces are stored, so they don't depend on how words arrive."""
+        self.words: defaultdict[bytes, Counter[bytes]] = defaultdict(Counter)
+        """For the prefix of each field's terms, how often each word occurs."""
+        self.terms = 0
+        """The number of distinct terms."""
+
+    def add_gap(self) -> None:
+        """Skip a position, so that no phrase spans two values."""
+        self._add_piece()
+        self._text.positions += self._text.positions > 0
+
+    def add(self, prefix: bytes, words: list[bytes]) -> None:
+        """Append some words. Those of another field must follow a gap."""
+        if not words:
+            return
+        self._prefix = prefix
+        self._pending += words
+        while len(self._pending) >= _PIECE_WORDS:
+            self._add_piece()
+        counts = self.words[prefix]
+        self.terms -= len(counts)
+        counts.update(words)
+        self.terms += len(counts)
+
+    def _add_piece(self) -> None:
+        if words := self._pending[:_PIECE_WORDS]:
+            del self._pending[:_PIECE_WORDS]
+            self._text.pieces.append((self._prefix, self._text.positions, _END.join(words)))
+            self._text.positions += len(words)
+            self._text.length += len(words)
+
+    def finish(self, number: int) -> Text:
+        """Return the text of the document with a number. It must have a word."""
+        self._add_piece()
+        self._text.number = number
+        self._text.peak = max([max(counts.values()) for counts in self.words.values()])
+        return self._text
+
+
+def position_bits(positions: int) -> int:
+    """Return the bits of a posting that a text's positions take. With all 32, it must be in slot 0, alone."""
+    return 32 if positions >> POSITION_BITS else POSITION_BITS
+
+
+def header_of(texts: Iterable[Text]) -> bytes:
+    """Return a `HEADER` for each text."""
+    return b"".join([HEADER.pack(text.number, text.length, text.peak) for text in texts])
+
+
+def invert(
+    texts: Iterable[Text], meter: WorkMeter, first_slot: int = 0, wanted: set[bytes] | None = None
+) -> dict[bytes, bytes]:
+    """Return the postings of all terms, or of the `wanted` ones, for texts in consecutive slots."""
+    fields: dict[bytes, defaultdict[bytes, array[int]]] = {}
+    chosen: dict[bytes, set[bytes]] = {}
+    for slot, text in enumerate(texts, first_slot):
+        for prefix, position, joined in text.pieces:
+            if prefix not in fields:
+                fields[prefix] = defaultdict(partial(array, "I"))
+                chosen[prefix] = {term[len(prefix) : -1] for term in wanted or () if term.startswith(prefix)}
+                meter.add(len(wanted or ()) // 16)
+            postings = fields[prefix]
+            first = slot << POSITION_BITS | position
+            if wanted is None:
+                for posting, word in enumerate(joined.split(_END), first):
+                    postings[word].append(posting)
+                meter.add(1 + len(joined) // 64)
+            else:
+                _add_chosen(postings, first, joined, chosen[prefix])
+                meter.add(1 + len(joined) // 256)
+    inverted = {}
+    for prefix, postings in fields.items():
+        while postings:
+            word, some = postings.popitem()
+            if sys.byteorder == "big":
+                some.byteswap()
+            inverted[prefix + word + _END] = some.tobytes()
+            if len(postings) % 256 == 255:
+                meter.add(64)
+    return inverted
+
+
+def _add_chosen(postings: dict[bytes, array[int]], first: int, joined: bytes, chosen: set[bytes]) -> None:
+    if len(chosen) > _SEARCHED_MAX or any(map(joined.__contains__, chosen)):
+        for posting, word in enumerate(joined.split(_END), first):
+            if word in chosen:
+                postings[word].append(posting)
