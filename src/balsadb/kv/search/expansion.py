@@ -12,7 +12,8 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import NO_STEM
 from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
 from balsadb.kv.search.text_conditions import Word
-from balsadb.kv.search.words.stems import LIKE_ENGLISH, StemTable, english_prefixes, stem_table, stemmer
+from balsadb.kv.search.words.stem_cache import stem_table
+from balsadb.kv.search.words.stems import LIKE_ENGLISH, StemTable, english_prefixes, stemmer
 from balsadb.kv.search.words.tokenizers import ASCII, decoded, encoded, term_of
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import Range, end_of

@@ -10,16 +10,13 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 from zlib import crc32
 
-from balsadb.kv.search.schema import CHINESE, ENGLISH, NO_STEM, TEXT
+from balsadb.kv.search.schema import CHINESE, ENGLISH
 from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
 from balsadb.kv.search.words.tokenizers import Tokenizer, term_of
 from balsadb.kv.state.keyspace import Keyspace
-
-if TYPE_CHECKING:
-    from balsadb.kv.search.index import Index
 
 LIKE_ENGLISH: Final = ENGLISH, CHINESE
 """Chinese has no stems, and its texts have English words."""
@@ -117,44 +114,3 @@ def note_word(space: Keyspace, index_id: int, key: bytes) -> None:
         table.new_bytes += _OBJECT_BYTES + len(key)
         if table.new_bytes > NEW_BYTES_MAX:
             del shared.stems[space.generation, index_id]
-
-
-def stem_table(space: Keyspace, index: Index) -> StemTable:
-    """Return a table with at least the stemmed words of an index. The first call reads its vocabulary."""
-    table = _shared_table(space, index)
-    stems_of = stemmer(index.schema.language, index.tokenizer)
-
-    def add(key: bytes) -> None:
-        size = table.size
-        table.add(key, stems_of)
-        space.meter.reserve(table.size - size)
-        space.meter.add(1 + len(key) // 32)
-
-    now = space.state.view_number if space.state.is_view else space.state.search_cache.views_opened
-    if table.whole_since is None or now < table.whole_since:
-        for number, field in enumerate(index.schema.fields):
-            if field.type == TEXT and NO_STEM not in field.flags:
-                for keys in index.vocabulary(words_in(number)):
-                    for key in keys:
-                        add(key)
-        if now >= table.noted_since:
-            table.whole_since = now
-    # The oldest first, since writes go on while a search is suspended.
-    for _ in range(len(table.new_keys)):
-        if table.new_keys:
-            key = table.new_keys.popleft()
-            table.new_bytes -= _OBJECT_BYTES + len(key)
-            add(key)
-    return table
-
-
-def _shared_table(space: Keyspace, index: Index) -> StemTable:
-    """Return an index's table, which is a new one if most of its words have been deleted."""
-    shared = space.state.search_cache
-    generations = space.databases.generations
-    for name in [name for name in shared.stems if name[0] not in generations]:
-        del shared.stems[name]  # its database was flushed
-    table: StemTable | None = shared.stems.get((space.generation, index.id))
-    if table is None or table.entries > 4 * index.words[1]:
-        table = shared.stems[space.generation, index.id] = StemTable(shared.last_new_word)
-    return table
