@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.search import vector_format, vector_query
+from balsadb.kv.search import numpy_import, vector_format
 from balsadb.kv.search.vectors import search
 
 
@@ -220,7 +220,7 @@ def test_a_node_that_can_not_import_numpy_says_why_and_tries_only_once(fed, monk
         tries.append(name)
         raise failure("built for\n(X86_V2)")
 
-    monkeypatch.setattr(vector_query, "import_module", refuse)
+    monkeypatch.setattr(numpy_import, "import_module", refuse)
     create(fed, 2)
     store(fed, [[1, 2]])
     said = "-ERR a search by vectors needs numpy, which this node can't import: "

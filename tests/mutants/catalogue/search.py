@@ -19,7 +19,7 @@ SEARCH_BUGS = (
         "a search leaves out the keys that are not indexed yet",
         "X2",
         _TESTS + "test_a_search_is_whole_while_existing_keys_are_indexed",
-        ("kv.search.matching:Matcher._unstored", "if index.unindexed is None else", "if True else"),
+        ("kv.search.visibility:Visibility.unindexed_rows", "if index.unindexed is None else", "if True else"),
     ),
     scripted(
         "a search finds the deleted vectors of a block in memory",

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import all_keys
 from balsadb.kv.store.databases import DATABASES
-from balsadb.kv.store.pages import SEARCH_INDEX
 
 
 class Statistics:
@@ -58,7 +57,7 @@ class Statistics:
     @property
     def has_search_index(self) -> bool:
         """Whether any database has a search index."""
-        return any(self._space.databases.count_of(database, SEARCH_INDEX) for database in range(DATABASES))
+        return self._space.databases.has_index
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
         """Yield all keys of a database in byte order."""

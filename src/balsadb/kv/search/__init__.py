@@ -16,7 +16,8 @@ Queries:
     expansion          the indexed words that a word of a query stands for
     scoring            BM25 and the other scores
     vectors            the nearest vectors
-    matching           finds the documents
+    matching           finds the documents: by their rows, or by `evaluation` with numpy (`numpy_import`)
+    visibility         what is hidden from a caller, and what is not indexed yet
 
 Replies:
     content            reads the values of a document

@@ -5,16 +5,12 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.terms import Row
 from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.work_meter import WorkMeter
-from balsadb.util.doubles import plain_sum
-
-if TYPE_CHECKING:
-    from balsadb.kv.search.scoring import Scorer
 
 
 class Condition:
@@ -24,21 +20,14 @@ class Condition:
     """How many conditions this one consists of."""
     depth = 1
     """How deep they are nested."""
+    has_words = False
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
-        """Tell whether a document meets the condition."""
+        """Tell whether a document meets the condition, which must have no words."""
         return True
 
     def narrowest(self, index: Index, meter: WorkMeter) -> Source | None:
         """Return a cheap condition that this one implies, and that an index can answer; None if none is."""
-        return None
-
-    def score(self, row: Row, scorer: Scorer) -> float:
-        """Return how well the words of a document match, given that it meets the condition."""
-        return 0.0
-
-    def word_places(self, row: Row, meter: WorkMeter) -> set[int] | None:
-        """If this is a word or a union of words, return the places in `row.terms` that meet it."""
         return None
 
 
@@ -144,24 +133,22 @@ class Not(Condition):
     """A document does not meet a condition."""
 
     def __init__(self, inner: Condition) -> None:
-        self._inner = inner
+        self.inner = inner
+        self.has_words = inner.has_words
         self.size, self.depth = 1 + inner.size, 1 + inner.depth
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether the inner condition fails."""
-        return not self._inner.holds(row, meter)
+        return not self.inner.holds(row, meter)
 
 
 class Optional(Condition):
     """Met by every document. Those that meet the inner condition score higher."""
 
     def __init__(self, inner: Condition) -> None:
-        self._inner = inner
+        self.inner = inner
+        self.has_words = inner.has_words
         self.depth = 1 + inner.depth
-
-    def score(self, row: Row, scorer: Scorer) -> float:
-        """Return the inner condition's score if it holds."""
-        return self._inner.score(row, scorer) if self._inner.holds(row, scorer.meter) else 0.0
 
 
 class AllOf(Condition):
@@ -171,6 +158,7 @@ class AllOf(Condition):
         self.parts, self.weight = parts, weight
         self.size = sum(part.size for part in parts)
         self.depth = 1 + max(part.depth for part in parts)
+        self.has_words = any(part.has_words for part in parts)
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether all parts hold."""
@@ -184,29 +172,22 @@ class AllOf(Condition):
         found = [source for part in self.parts if (source := part.narrowest(index, meter)) is not None]
         return min(found, key=lambda source: source.count(index), default=None)
 
-    def score(self, row: Row, scorer: Scorer) -> float:
-        """Return the weighted sum."""
-        return self.weight * plain_sum(part.score(row, scorer) for part in self.parts)
-
-    def word_places(self, row: Row, meter: WorkMeter) -> set[int] | None:
-        """Return those of the only part."""
-        return self.parts[0].word_places(row, meter) if len(self.parts) == 1 else None
-
 
 class AnyOf(Condition):
     """A union."""
 
     def __init__(self, parts: list[Condition]) -> None:
         plain = [part for part in parts if type(part) is Terms and part.check is None]
-        self._parts = [part for part in parts if type(part) is not Terms or part.check is not None]
+        self.parts = [part for part in parts if type(part) is not Terms or part.check is not None]
         if plain:
-            self._parts.insert(0, Terms([one for part in plain for one in part.ranges]))
-        self.size = sum(part.size for part in self._parts)
+            self.parts.insert(0, Terms([one for part in plain for one in part.ranges]))
+        self.size = sum(part.size for part in self.parts)
         self.depth = 1 + max(part.depth for part in parts)
+        self.has_words = any(part.has_words for part in parts)
 
     def holds(self, row: Row, meter: WorkMeter) -> bool:
         """Tell whether any part holds."""
-        for part in self._parts:  # noqa: SIM110
+        for part in self.parts:  # noqa: SIM110
             if part.holds(row, meter):
                 return True
         return False
@@ -214,24 +195,9 @@ class AnyOf(Condition):
     def narrowest(self, index: Index, meter: WorkMeter) -> Source | None:
         """Return the ranges of all parts."""
         ranges: list[Range] = []
-        for part in self._parts:
+        for part in self.parts:
             if not isinstance(terms := part.narrowest(index, meter), Terms):
                 return None
             ranges += terms.ranges
         meter.add(len(ranges))
         return Terms(ranges)
-
-    def score(self, row: Row, scorer: Scorer) -> float:
-        """Combine the scores of the parts that hold."""
-        return scorer.union(
-            [part.score(row, scorer) for part in self._parts if part.holds(row, scorer.meter)]
-        )
-
-    def word_places(self, row: Row, meter: WorkMeter) -> set[int] | None:
-        """Return those of all parts."""
-        found: set[int] = set()
-        for part in self._parts:
-            if (places := part.word_places(row, meter)) is None:
-                return None
-            found |= places
-        return found

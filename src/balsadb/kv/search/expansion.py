@@ -104,7 +104,7 @@ class Expansion:
             if abs(len(theirs) - len(letters)) > distance or len(distinct.difference(theirs)) > distance:
                 return False
             self._meter.add(1 + len(theirs) * len(letters) // 16)
-            return edit_distance(letters, theirs) <= distance
+            return bool(theirs) and edit_distance(letters, theirs) <= distance
 
         return self._word([], self._having(pieces), [b""], is_similar)
 

@@ -282,6 +282,11 @@ class Index:
 
     # ------------------------------------------------------------------ reads
 
+    @property
+    def document_trees(self) -> tuple[Tree, Tree, Tree]:
+        """The trees of the numbers, rows and entries, for a search that reads them by position."""
+        return self._numbers, self._rows, self._entries
+
     def row(self, number: int) -> Row:
         """Return the row of an indexed document."""
         return decode_row(self._rows.get(number.to_bytes(NUMBER_BYTES)))

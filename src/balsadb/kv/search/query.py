@@ -23,7 +23,6 @@ from balsadb.kv.search.options import QueryOptions, check_unlogged
 from balsadb.kv.search.scanner import NESTING_MAX, Scanner
 from balsadb.kv.search.schema import NO_INDEX, TEXT
 from balsadb.kv.search.scoring import Scorer
-from balsadb.kv.search.terms import Row
 from balsadb.kv.search.text_conditions import ANY_SLOP, Near
 from balsadb.kv.search.value_query import (
     NO_WILDCARDS,
@@ -62,11 +61,6 @@ class Query:
     distances: dict[bytes, VectorClause]
     """The clauses whose distances are part of each result, by name."""
     scorer: Scorer
-    has_words: bool
-
-    def score(self, row: Row) -> float:
-        """Return the score of a document that was found."""
-        return self.scorer.total(self.condition.score(row, self.scorer))
 
 
 def parse_query(text: bytes, space: Keyspace, index: Index, options: QueryOptions) -> Query:
@@ -87,7 +81,6 @@ class _Parser:
         """The fields of the words that come next, and those at the start of their parentheses."""
         self._words = WordParser(self._scanner, space, index, options)
         self._clauses: list[VectorClause] = []
-        self._has_words = False
 
     def whole(self) -> Query:
         scanner = self._scanner
@@ -100,8 +93,8 @@ class _Parser:
         for name in distances:
             if self._schema.find(name) is not None:
                 raise search_error(b"ERR Property `%b` already exists in schema", name)
-        scorer = Scorer(self._options.scorer, self._index, self._space.meter)
-        return Query(condition or NOTHING, nearest, distances, scorer, self._has_words)
+        scorer = Scorer(self._options.scorer, self._index)
+        return Query(condition or NOTHING, nearest, distances, scorer)
 
     # ------------------------------------------------------------------ combinations
 
@@ -218,5 +211,4 @@ class _Parser:
         if scanner.sees(WILDCARD):
             scanner.fail(NO_WILDCARDS)
         check_unlogged(self._space, b"a search by words")
-        self._has_words = True
         return self._words.parse(fields)

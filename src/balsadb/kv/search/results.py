@@ -16,7 +16,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.matching import Matcher
 from balsadb.kv.search.options import QueryOptions
 from balsadb.kv.search.query import parse_query
-from balsadb.kv.search.ranking import sort_by_rank
+from balsadb.kv.search.ranking import Order, sort_by_rank
 from balsadb.kv.search.schema import TEXT, UNNORMALIZED
 from balsadb.kv.search.terms import Row, values_of
 from balsadb.kv.search.text import lowered
@@ -47,7 +47,7 @@ class _Hit(NamedTuple):
 
 
 class Search:
-    """One FT.SEARCH. Its memory grows only with the page of results."""
+    """One FT.SEARCH."""
 
     def __init__(self, space: Keyspace, index: Index, arguments: Arguments) -> None:
         """`arguments` begin with the query. Raises CommandFailed."""
@@ -105,9 +105,12 @@ class Search:
     def _find(self) -> tuple[int, list[_Hit]]:
         """Return the number of matches, and a page of them."""
         space, query, value_of = self._space, self._query, self._order()
-        matcher = Matcher(space, self._index, None if self._keys is None else self._keys.__contains__)
+        is_scored = self._length > 0 and (
+            self._has_scores or (self._sorted_by, query.nearest) == (None, None)
+        )
+        matcher = Matcher(space, self._index, query, is_scored, self._keys)
         is_in_order = query.nearest is None and (self._sorted_by is None or not self._length)
-        if query.condition is not EVERYTHING or not is_in_order or not matcher.sees_all_rows:
+        if query.condition is not EVERYTHING or not is_in_order or not matcher.visibility.shows_all_rows:
             return self._rank(matcher, value_of)
         # `has_overdue` is true on some nodes only, so both ways must count the same steps (rule S4).
         looked = space.looked
@@ -119,33 +122,50 @@ class Search:
             self._scratch.track(hits)
             for row in islice(self._index.rows(self._offset), self._length):
                 space.meter.reserve(_HIT_BYTES + len(row.key))
-                hits.append(self._hit(row, value_of))
+                hits.append(self._hit(row, 0.0, value_of))
         space.looked = looked + len(hits)
         return total, hits
 
     def _rank(self, matcher: Matcher, value_of: Callable[[Row, float], Any]) -> tuple[int, list[_Hit]]:
-        end, meter, total = self._offset + self._length, self._space.meter, 0
+        meter = self._space.meter
+        order = self._indexed_order()
+        page = (
+            matcher.find()
+            if order is None
+            else matcher.find(order, self._offset, self._offset + self._length)
+        )
+        end = self._offset + self._length - page.before
+        total = 0
         best: list[_Hit] = []
         self._scratch.track(best)
         most = 2 * end + _SPARE_RESULTS
-        for row in matcher.matches(self._query):
+        for row, score in page.rows:
             total += 1
             if self._length:
                 if total <= most:
                     meter.reserve(_HIT_BYTES + len(row.key))
                 meter.add(2)
-                best.append(self._hit(row, value_of))
+                best.append(self._hit(row, score, value_of))
             if len(best) > most:
                 sort_by_rank(meter, best)
                 truncate(meter, best, end)
         sort_by_rank(meter, best)
         truncate(meter, best, end)
-        skip(meter, best, self._offset)
-        return total, best
+        skip(meter, best, self._offset - page.before)
+        return page.before + total + page.after, best
 
-    def _hit(self, row: Row, value_of: Callable[[Row, float], Any]) -> _Hit:
+    def _indexed_order(self) -> Order | None:
+        """Return the order of the results; None if it is by a text or a distance."""
+        if self._sorted_by is None or not self._length:
+            return Order()
+        field = self._schema.find(self._sorted_by)
+        return (
+            None if field is None or self._schema.fields[field].type == TEXT else Order(field, self._descends)
+        )
+
+    def _hit(self, row: Row, score: float, value_of: Callable[[Row, float], Any]) -> _Hit:
         query = self._query
-        score = query.score(row) if self._has_scores or (query.has_words and self._sorted_by is None) else 0.0
+        score = query.scorer.total(score)
         distances = {
             name: far for name, one in query.distances.items() if (far := one.distance(row)) is not None
         }

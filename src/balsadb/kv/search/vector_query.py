@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 from balsadb.kv.protocol.numbers import integer
@@ -12,6 +11,7 @@ from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import search_error, unsupported
 from balsadb.kv.search.conditions import Source
 from balsadb.kv.search.index import Index
+from balsadb.kv.search.numpy_import import require_numpy
 from balsadb.kv.search.options import check_unlogged
 from balsadb.kv.search.scanner import PARAMETER, Scanner
 from balsadb.kv.search.schema import VECTOR
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from balsadb.kv.search.vectors.search import Neighbourhood, VectorSearch
 
 NEAREST_MAX: Final = 1_000_000
-_IMPORT_UNITS: Final = 50_000
 _VALUE: Final = re.compile(rb"[^\s;\]}]+")
 _KNN: Final = re.compile(rb"\[\s*KNN\b", re.IGNORECASE)
 _WITHOUT_EFFECT: Final = b"EPSILON", b"HYBRID_POLICY", b"BATCH_SIZE"
@@ -155,31 +154,7 @@ def _parse_vector(scanner: Scanner, space: Keyspace, index: Index, name: bytes) 
         text = b"ERR query vector blob size (%d) does not match index's expected size (%d)"
         raise search_error(text % (len(data), format.size))
     check_unlogged(space, b"a search by vectors")
-    _load_numpy(space)
+    require_numpy(space, b"vectors")
     from balsadb.kv.search.vectors.search import VectorSearch
 
     return VectorSearch(space, index, field, format, data)
-
-
-def _load_numpy(space: Keyspace) -> None:
-    """Import numpy once. Raises CommandFailed if that has failed: it can't be tried twice in a process."""
-    cache = space.state.search_cache
-    if not cache.has_numpy and not cache.numpy_problem:
-        problem = space.meter.offload(_IMPORT_UNITS, _try_numpy)
-        cache.numpy_problem = cache.numpy_problem or problem  # another search may have tried meanwhile
-        cache.has_numpy = not cache.numpy_problem
-    if cache.numpy_problem:
-        raise search_error(
-            b"ERR a search by vectors needs numpy, which this node can't import: %b", cache.numpy_problem
-        )
-
-
-def _try_numpy(meter: WorkMeter) -> bytes:
-    """Return why numpy can't be imported, or nothing. Its wheels refuse processors below x86-64-v2."""
-    try:
-        import_module("numpy")
-        import_module("numpy.ma")  # which numpy.unique would import on the event loop
-        import_module("balsadb.kv.search.vectors.search")
-    except (ImportError, RuntimeError) as error:
-        return " ".join([f"{type(error).__name__}:", *str(error).split()]).encode(errors="replace")
-    return b""

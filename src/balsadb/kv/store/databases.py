@@ -143,6 +143,11 @@ class Databases:
         return row[kind] if kind < len(row) else 0
 
     @property
+    def has_index(self) -> bool:
+        """Tell whether any database has a search index."""
+        return any(len(row) > _SEARCH_INDEX and row[_SEARCH_INDEX] > 0 for row in self.kinds)
+
+    @property
     def has_unfinished_index(self) -> bool:
         """Tell whether any search index has yet to see some keys."""
         return any(len(row) > UNFINISHED_INDEX and row[UNFINISHED_INDEX] > 0 for row in self.kinds)

@@ -164,6 +164,11 @@ class ExpiryIndex:
         """Return up to `limit` entries that are due at `now_ms`, from memory only."""
         return self._near.before(_DEADLINE.pack(now_ms + 1), limit)
 
+    def all_due(self, now_ms: int) -> list[bytes] | None:
+        """Return all entries that are due at `now_ms`; None if some may be only on disk."""
+        limit = self._near.count + 1
+        return self.known_due(now_ms, limit) if self.unknown(now_ms, limit) is None else None
+
     def refill(self) -> None:
         """Cache the earliest expiry entries that are not cached yet, from disk and unwritten changes."""
         start = self._horizon

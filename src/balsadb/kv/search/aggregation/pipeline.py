@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.search.aggregation.cursors import COUNT, IDLE_MS_MAX, open_cursor, pack_row, page_of
@@ -18,6 +18,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.matching import Matcher
 from balsadb.kv.search.options import QueryOptions, check_unlogged
 from balsadb.kv.search.query import Query, parse_query
+from balsadb.kv.search.ranking import Order, Scored
 from balsadb.kv.search.scanner import Scanner
 from balsadb.kv.search.schema import NUMERIC
 from balsadb.kv.state.keyspace import Keyspace
@@ -28,7 +29,19 @@ STEPS_MAX: Final = 64
 _KEY: Final = b"__key"
 _SCORE: Final = b"__score"
 
-_Step: TypeAlias = Callable[[Rows], Rows]
+_Step: TypeAlias = Callable[..., Rows]
+
+
+class _Need(NamedTuple):
+    """The documents that a step needs. Of the others it needs only how many they are."""
+
+    order: Order | None = None
+    start: int = 0
+    end: int = 0
+
+
+_ALL: Final = _Need()
+_NONE: Final = _Need(Order())
 
 
 class Aggregation:
@@ -53,6 +66,8 @@ class Aggregation:
         """If the last step sorts, the most rows that it keeps; a LIMIT after it lowers that."""
         self._cursor: tuple[int, int] | None = None
         """The rows of a page, and the idle time."""
+        self._need = _ALL
+        """That of the step which was made last."""
         self._text = arguments.word()
         while arguments:
             self._take_option(arguments.option(), arguments)
@@ -82,7 +97,7 @@ class Aggregation:
             offset, count = arguments.count(), arguments.count()
             if self._sort is not None and count:
                 self._sort[0] = min(offset + count, self._sort[0] or offset + count)
-            self._plan(lambda this: partial(this._steps.limit, offset, count))
+            self._plan(lambda this: this._limit(offset, count))
         elif option != b"WITHCOUNT":
             self._options.take(option, arguments)
 
@@ -114,9 +129,7 @@ class Aggregation:
         while words:
             order.append((words.word(), words.take(b"ASC", b"DESC") == b"DESC"))
         most = [arguments.count() or None if arguments.take(b"MAX") else None]
-        self._plan(
-            lambda this: partial(this._steps.sort, [(this._use(name), down) for name, down in order], most[0])
-        )
+        self._plan(lambda this: this._sorted(order, most[0]))
         self._sort = most
 
     # ------------------------------------------------------------------ properties
@@ -142,12 +155,33 @@ class Aggregation:
         self._properties.add(name)
         return step
 
+    def _limit(self, offset: int, count: int) -> _Step:
+        self._need = _Need(None, offset) if count else _NONE
+        return partial(self._steps.limit, offset, count)
+
+    def _sorted(self, order: list[tuple[bytes, bool]], most: int | None) -> _Step:
+        order = [(self._use(name), descends) for name, descends in order]
+        schema = self._index.schema
+        if most is not None and len(order) == 1:
+            name, descends = order[0]
+            source = self._loads.get(name, name)
+            # The entries of other fields may be in another order than the values that are loaded.
+            field = schema.find(source) if schema.kind == HASH and source not in (_KEY, _SCORE) else None
+            if field is not None and schema.fields[field].type == NUMERIC:
+                self._need = _Need(Order(field, descends), 0, most)
+            elif source == _SCORE and self._has_scores and descends:
+                self._need = _Need(Order(), 0, most)
+        return partial(self._steps.sort, order, most)
+
     def _group(self, names: list[bytes], reducers: dict[bytes, tuple[bytes, list[bytes]]]) -> _Step:
         properties = [self._use(name) for name in names]
         makers: dict[bytes, Maker] = {
             name: parse_reducer(kind, Arguments(words), self._use) for name, (kind, words) in reducers.items()
         }
         self._properties, self._is_grouped = {*properties, *makers}, True
+        if not names and all(kind == b"COUNT" for kind, _ in reducers.values()):
+            self._need = _NONE
+            return partial(self._steps.count, list(makers))
         return partial(self._steps.group, properties, makers)
 
     # ------------------------------------------------------------------ rows
@@ -159,8 +193,13 @@ class Aggregation:
             space.state.search_cache.expire_cursors(space.now_ms, not space.state.is_view)
         query = parse_query(self._text, space, self._index, self._options)
         self._properties = {*self._loads, *query.distances, *[_SCORE] * self._has_scores}
-        steps = [plan(self) for plan in self._plans]
-        rows = self._documents(query)
+        steps = [plan(self) for plan in self._plans[:1]]
+        need = self._need
+        steps += [plan(self) for plan in self._plans[1:]]
+        found = Matcher(space, self._index, query, self._has_scores).find(*need)
+        if omitted := found.before + found.after:
+            steps[0] = partial(steps[0], omitted=omitted)
+        rows = self._documents(query, found.rows)
         for step in steps:
             rows = step(rows)
         with self._steps.scratch:
@@ -179,7 +218,7 @@ class Aggregation:
         self._space.meter.add(2 + len(packed) // 256)
         return packed
 
-    def _documents(self, query: Query) -> Rows:
+    def _documents(self, query: Query, matches: Iterator[Scored]) -> Rows:
         space, schema = self._space, self._index.schema
         computed = {_KEY, *query.distances, *[_SCORE] * self._has_scores}
         found = {
@@ -187,10 +226,10 @@ class Aggregation:
         }
         sources = {name: source for name, source in found.items() if source is not None}
         numeric = {field.identifier for field in schema.fields if field.type == NUMERIC}
-        for row in Matcher(space, self._index).matches(query):
+        for row, score in matches:
             values: Values = {name: clause.distance(row) for name, clause in query.distances.items()}
             if self._has_scores:
-                values[_SCORE] = query.score(row)
+                values[_SCORE] = query.scorer.total(score)
             content: Values = {}
             size = 0
             space.meter.add(4 + len(self._loads))

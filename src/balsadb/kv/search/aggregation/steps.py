@@ -47,7 +47,7 @@ def _rank(value: Value, descends: bool) -> tuple[bool, int, Any]:
 
 
 class Steps:
-    """Runs the steps of one aggregation."""
+    """Runs the steps of one aggregation. `omitted` is how many rows were not read, as the step drops them."""
 
     def __init__(self, meter: WorkMeter) -> None:
         self._meter = meter
@@ -72,11 +72,19 @@ class Steps:
             if is_true(expression(row)):
                 yield row
 
-    def limit(self, offset: int, count: int, rows: Rows) -> Rows:
+    def limit(self, offset: int, count: int, rows: Rows, omitted: int = 0) -> Rows:
         """Keep a page of the rows. An empty page counts them."""
         if not count:
-            self.total = sum(1 for _ in rows)
+            self.total = sum(1 for _ in rows) + omitted
+        offset = max(0, offset - omitted)
         yield from islice(rows, min(offset, 2**62), min(offset + count, 2**62))
+
+    def count(self, names: list[bytes], rows: Rows, omitted: int = 0) -> Rows:
+        """Replace the rows, if there are any, by one that has their number under some names."""
+        count = sum(1 for _ in rows) + omitted
+        self.total = min(count, 1)
+        if count:
+            yield dict.fromkeys(names, float(count))
 
     def group(self, names: list[bytes], makers: dict[bytes, Maker], rows: Rows) -> Rows:
         """Replace the rows by one for each combination of values. A row counts for each element of a list."""
@@ -116,9 +124,10 @@ class Steps:
             held -= share
             yield dict(zip([*names, *makers], [*values, *results], strict=True))
 
-    def sort(self, order: list[tuple[bytes, bool]], most: int | None, rows: Rows) -> Rows:
+    def sort(self, order: list[tuple[bytes, bool]], most: int | None, rows: Rows, omitted: int = 0) -> Rows:
         """Sort by properties, each perhaps descending, and keep at most `most` rows."""
-        meter, total = self._meter, 0
+        meter = self._meter
+        total = omitted
         kept: list[tuple[Any, Values, int]] = []
         self.scratch.track(kept)
         for row in rows:

@@ -1,0 +1,145 @@
+"""Turns the postings of a word into frequencies and positions, a window of segments at a time."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from balsadb.kv.search.evaluation.arrays import NO_NUMBERS, SORT_PASSES, Arrays, Numbers, Scores, contains
+from balsadb.kv.search.evaluation.parts import Part, Slots
+from balsadb.kv.search.schema import Schema
+from balsadb.kv.search.terms import FIELD_BYTES, field_of
+
+WINDOW_ITEMS: Final = 65_536
+"""A window is full with this many postings and slots, which take about a millisecond."""
+_POSTING_BYTES: Final = 4
+_HEADER: Final = np.dtype([("number", "<i8"), ("length", "<u4"), ("peak", "<u4")])
+_POSITION_BITS: Final = 32
+_SPAN_MAX: Final = 1 << _POSITION_BITS - 1
+"""More than two positions of a text differ, and less than those of two documents."""
+
+
+class Frequencies(NamedTuple):
+    """The documents of a window that have a word, in no order."""
+
+    numbers: Numbers
+    weighted: Scores
+    """How often each has it, times the weights of the fields."""
+    lengths: NDArray[Any]
+    peaks: NDArray[Any]
+
+
+class Window:
+    """The postings of one word in some segments, whose slots are numbered through."""
+
+    def __init__(self) -> None:
+        self._parts: list[Slots] = []
+        self._fields: defaultdict[bytes, list[tuple[bytearray, int, int]]] = defaultdict(list)
+        """For each field and segment: the postings, the first slot, and the bits of a position."""
+        self.slots = 0
+        self.postings = 0
+
+    def add(self, part: Part) -> None:
+        """Read the postings of a segment."""
+        slots, postings = part
+        fields: defaultdict[bytes, bytearray] = defaultdict(bytearray)
+        for term, data in postings:
+            fields[term[:FIELD_BYTES]] += data
+        for field, joined in fields.items():
+            self._fields[field].append((joined, self.slots, slots.position_bits))
+            self.postings += len(joined) // _POSTING_BYTES
+        if fields:
+            self._parts.append(slots)
+            self.slots += len(slots.live)
+
+    @property
+    def size(self) -> int:
+        """The work of a pass over it, in elements."""
+        return self.postings + self.slots // 8
+
+    def _unpack(self, field: bytes) -> tuple[Numbers, Numbers]:
+        """Return the slot and the position of each posting of a field."""
+        datas, firsts, bits = zip(*self._fields[field], strict=True)
+        postings = np.frombuffer(b"".join(datas), "<u4").astype(np.int64)
+        counts = [len(data) // _POSTING_BYTES for data in datas]
+        shifts = bits[0] if len(set(bits)) == 1 else np.repeat(bits, counts)
+        return (postings >> shifts) + np.repeat(firsts, counts), postings & (1 << shifts) - 1
+
+    def _live(self) -> NDArray[np.bool_]:
+        return np.frombuffer(b"".join([part.live for part in self._parts]), np.bool_)
+
+    def _header(self) -> NDArray[Any]:
+        return np.frombuffer(b"".join([part.header for part in self._parts]), _HEADER)
+
+    def frequencies(self, schema: Schema) -> Frequencies:
+        """Count the postings of each live text. No rounding depends on how texts are divided."""
+        fields = {field: self._unpack(field)[0] for field in sorted(self._fields)}
+        has_word = np.zeros(self.slots, np.bool_)
+        for slots in fields.values():
+            has_word[slots] = True
+        chosen = np.flatnonzero(has_word & self._live())
+        weighted = np.zeros(len(chosen))
+        for field, slots in fields.items():
+            weighted += schema.fields[field_of(field)].weight * np.bincount(slots, None, self.slots)[chosen]
+        header = self._header().take(chosen)
+        return Frequencies(header["number"], weighted, header["length"], header["peak"])
+
+    def positions(self, among: Numbers) -> Numbers:
+        """Return for each posting of some documents the document's place among them, and the position."""
+        numbers = self._header()["number"]
+        is_wanted = contains(among, numbers) & self._live()
+        found = []
+        for field in self._fields:
+            slots, positions = self._unpack(field)
+            kept = np.flatnonzero(is_wanted[slots])
+            found.append(among.searchsorted(numbers[slots[kept]]) << _POSITION_BITS | positions[kept])
+        return np.concatenate(found)
+
+
+def windows(parts: Iterable[Part]) -> Iterator[Window]:
+    """Read the postings of a word."""
+    window = Window()
+    for part in parts:
+        window.add(part)
+        if window.postings + window.slots >= WINDOW_ITEMS:
+            yield window
+            window = Window()
+    if window.postings:
+        yield window
+
+
+def positions_in(arrays: Arrays, some: Iterable[Window], among: Numbers) -> Numbers:
+    """Return the `Window.positions` of some windows in order."""
+    pieces = [NO_NUMBERS, *[arrays.run(one.size, one.positions, among, passes=2) for one in some]]
+    return arrays.run(sum(map(len, pieces)), lambda: np.sort(np.concatenate(pieces)), passes=2)
+
+
+def in_order(arrays: Arrays, words: Iterator[Numbers], span: int) -> Numbers:
+    """Return the places of the documents with a position of each word, rising by at most `span` in all."""
+    first = last = next(words)
+    for later in words:
+        if not len(first) or not len(later):
+            return NO_NUMBERS
+        first, last = arrays.run(len(first), _follow, first, last + 1, later, span, passes=SORT_PASSES)
+    return arrays.distinct([first >> _POSITION_BITS])
+
+
+def in_any_order(arrays: Arrays, words: list[Numbers], span: int) -> Numbers:
+    """Like `in_order`, where any word may be the first."""
+    if not all(map(len, words)):
+        return NO_NUMBERS
+    first = arrays.distinct(words)
+    for other in words:
+        first, _ = arrays.run(len(first), _follow, first, first, other, span, passes=SORT_PASSES)
+    return arrays.distinct([first >> _POSITION_BITS])
+
+
+def _follow(first: Numbers, least: Numbers, word: Numbers, span: int) -> tuple[Numbers, Numbers]:
+    """Return the starts that have a word from `least` on and within a span, and that word's positions."""
+    found = word.take(word.searchsorted(least), mode="clip")
+    kept = np.flatnonzero((found >= least) & (found - first <= min(span, _SPAN_MAX)))
+    return first[kept], found[kept]
