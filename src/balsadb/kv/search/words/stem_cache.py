@@ -32,9 +32,7 @@ def stem_table(space: Keyspace, index: Index) -> StemTable:
     # The oldest first, since writes go on while a search is suspended.
     for _ in range(len(table.new_keys)):
         if table.new_keys:
-            key = table.new_keys.popleft()
-            table.new_bytes -= _OBJECT_BYTES + len(key)
-            add(key)
+            add(table.take_new_key())
     return table
 
 

@@ -81,6 +81,12 @@ class StemTable:
         """The table's memory."""
         return self.new_bytes + self._word_bytes + len(self._buckets) * _BUCKET_BYTES
 
+    def take_new_key(self) -> bytes:
+        """Remove and return the oldest of `new_keys`."""
+        key = self.new_keys.popleft()
+        self.new_bytes -= _OBJECT_BYTES + len(key)
+        return key
+
     def add(self, key: bytes, stems_of: Stems) -> None:
         """Add the word of a vocabulary key."""
         ended = term_of(key)[FIELD_BYTES:]
