@@ -71,7 +71,7 @@ def keys_read(monkeypatch):
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-@pytest.mark.parametrize(("level", "tokenizer"), [(5, ASCII)])
+@pytest.mark.parametrize(("level", "tokenizer"), [(5, ASCII), (6, UNICODE)])
 def test_every_language_equals_brute_force(monkeypatch, language, level, tokenizer):
     fed = Fed(level)
     monkeypatch.setattr(stems, "NEW_BYTES_MAX", 200)

@@ -157,7 +157,7 @@ def test_no_stem_or_score_becomes_replicated_state(books):
     ("command", "words"),
     [
         ("FT.CREATE x SCHEMA t TEXT PHONETIC dm:en", "'PHONETIC' is unknown or not supported"),
-        ("FT.CREATE x LANGUAGE chinese SCHEMA t TEXT", "'chinese' is unknown or not supported"),
+        ("FT.CREATE x LANGUAGE klingon SCHEMA t TEXT", "'klingon' is unknown or not supported"),
         ("FT.CREATE x SCHEMA t GEOSHAPE", "'GEOSHAPE' is unknown or not supported"),
         ("FT.CREATE x SCHEMA t TEXT WEIGHT nan", "needs a number"),
     ],

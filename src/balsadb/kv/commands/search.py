@@ -77,7 +77,7 @@ def _change(space: Keyspace, old: Definition | None, new: Definition | None) -> 
 
 def _create(space: Keyspace, argv: list[bytes]) -> Reply:
     """Create an index on the hashes or JSON documents whose keys have some prefixes."""
-    schema = parse_schema(Arguments(argv[2:]))
+    schema = parse_schema(Arguments(argv[2:]), space.features.text_segments)
     if space.state.shards.slots[space.database] is not None:
         return _IS_SPREAD
     if catalog.find(space, argv[1]) is not None:

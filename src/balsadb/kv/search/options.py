@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from balsadb.kv.search.arguments import Arguments, search_error, unsupported
-from balsadb.kv.search.schema import TEXT, Schema, parse_language
+from balsadb.kv.search.index import Index
+from balsadb.kv.search.schema import TEXT, parse_language
 from balsadb.kv.search.scoring import BM25, SCORERS
 from balsadb.kv.search.text_conditions import ANY_SLOP
 from balsadb.kv.search.value_query import field_number
+from balsadb.kv.search.words.tokenizers import UNICODE
 from balsadb.kv.state.keyspace import Keyspace
 
 
@@ -24,8 +26,10 @@ def check_unlogged(space: Keyspace, what: bytes) -> None:
 class QueryOptions:
     """The defaults, until `take` changes them."""
 
-    def __init__(self, schema: Schema) -> None:
+    def __init__(self, index: Index) -> None:
+        schema = index.schema
         self._schema = schema
+        self._is_unicode = index.tokenizer is UNICODE
         self.parameters: dict[bytes, bytes] = {}
         self.dialect = 1
         self.language: bytes | None = schema.language
@@ -52,7 +56,7 @@ class QueryOptions:
         elif option == b"VERBATIM":
             self.language = None
         elif option == b"LANGUAGE":
-            language = parse_language(arguments)
+            language = parse_language(arguments, self._is_unicode)
             self.language = self.language and language
         elif option == b"NOSTOPWORDS":
             self.stop_words = ()

@@ -55,7 +55,7 @@ class Search:
         self._index = index
         self._scratch = Scratch(space.meter)
         self._schema = index.schema
-        self._options = QueryOptions(index.schema)
+        self._options = QueryOptions(index)
         self._offset, self._length = 0, 10
         self._sorted_by: bytes | None = None
         self._descends = self._has_scores = False

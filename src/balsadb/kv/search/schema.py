@@ -93,7 +93,7 @@ class Schema(msgspec.Struct, frozen=True, array_like=True):
         )
 
 
-def parse_schema(words: Arguments) -> Schema:
+def parse_schema(words: Arguments, is_unicode: bool) -> Schema:
     """Parse the arguments of FT.CREATE after the index's name."""
     kind, prefixes, stop_words, language = HASH, [b""], STOP_WORDS, ENGLISH
     while (option := words.option()) != b"SCHEMA":
@@ -106,7 +106,7 @@ def parse_schema(words: Arguments) -> Schema:
         elif option == b"STOPWORDS":
             stop_words = tuple(words.counted())
         elif option == b"LANGUAGE":
-            language = parse_language(words)
+            language = parse_language(words, is_unicode)
         elif option not in _WITHOUT_EFFECT and not (option == b"SCORE" and parse_score(words.word()) == 1):
             raise unsupported(option)
     if len(prefixes) > PREFIXES_MAX or max(map(len, prefixes)) > KEY_BYTES_MAX:
@@ -118,9 +118,9 @@ def parse_schema(words: Arguments) -> Schema:
     return with_fields(Schema(kind, tuple(prefixes), (), tuple(map(lowered, stop_words)), language), words)
 
 
-def parse_language(words: Arguments) -> bytes:
-    """Parse the value of the option LANGUAGE."""
-    if (language := words.option().lower()) not in LANGUAGES:
+def parse_language(words: Arguments, is_unicode: bool) -> bytes:
+    """Parse the value of the option LANGUAGE. Chinese needs an index with the Unicode tokenizer."""
+    if (language := words.option().lower()) not in LANGUAGES and not (is_unicode and language == CHINESE):
         raise search_error(b"ERR the language '%b' is unknown or not supported here", language)
     return language
 

@@ -17,7 +17,7 @@ from balsadb.kv.search.schema import INDEX_EMPTY
 from balsadb.kv.search.text import WORD, WORD_BYTES_MAX, normal_word, unescaped
 from balsadb.kv.search.text_conditions import Near, Word
 from balsadb.kv.search.value_query import NO_EMPTY
-from balsadb.kv.search.words.tokenizers import ASCII, escaped, paired_characters
+from balsadb.kv.search.words.tokenizers import ASCII, paired_characters
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.util.repetition import Repetition
 
@@ -37,6 +37,7 @@ _UNICODE_PUNCTUATION: Final = Repetition(
 _UNICODE_WORD: Final = Repetition(rb"\w+|(?!%b|%b)[\x80-\xff][\x80-\xbf]*|\\[^\0]" % _SPACES)
 _PROSE_ESCAPE: Final = re.compile(rb"""\\[ !"'(),:;?]|(?<=[^ ])\\[-.]""")
 """Escaped punctuation of sentences. That of `c\\+\\+`, `\\.net` and `\\-1` is part of their meaning."""
+_BEFORE_PUNCTUATION: Final = re.compile(rb"(?=[^\w\x80-\xff])")
 _WORD_OBJECT_BYTES: Final = 64
 
 
@@ -152,7 +153,8 @@ class WordParser:
         """Divide a fuzzy word or a part of a word. If it is a parameter, its ASCII punctuation is kept."""
         if self._is_ascii or text.isascii():
             return [[normal_word(text)]]
-        return self._units(self._words(escaped(unescaped(text[: 2 * WORD_BYTES_MAX]))))
+        pieces = _BEFORE_PUNCTUATION.split(unescaped(text[: 2 * WORD_BYTES_MAX])[:WORD_BYTES_MAX])
+        return self._units(self._words(b"\\".join(pieces)))
 
     # ------------------------------------------------------------------ words
 

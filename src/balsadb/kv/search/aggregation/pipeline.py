@@ -52,7 +52,7 @@ class Aggregation:
         check_unlogged(space, b"FT.AGGREGATE")
         self._space = space
         self._index = index
-        self._options = QueryOptions(index.schema)
+        self._options = QueryOptions(index)
         self._steps = Steps(space.meter)
         self._plans: list[Callable[[Aggregation], _Step]] = []
         """Each makes a step, once the parameters and the query's distances are known. None may refer to this

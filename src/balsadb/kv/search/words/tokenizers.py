@@ -20,10 +20,12 @@ PIECE_BYTES: Final = 2_048
 _HELD: Final = 32
 """The last characters of a piece wait for the next one, which may begin with their accents."""
 _FIELD_BYTES: Final = 3
-_ESCAPE: Final = re.compile(r"\\([\x01-\x7f]?)")
-_BEFORE_SEPARATOR: Final = re.compile(rb"(?=[^\w\x80-\xff])")
+_ESCAPE: Final = re.compile(rb"\\([\x01-\x7f]?)")
+_BEYOND_ASCII: Final = re.compile(r"([^\0-\x7f][^\0-\x7f]*)")
+"""Written with a first character, for which the search is quicker."""
 _SPACED: Final = re.sub(rb"[^\w\x80-\xff]", b" ", bytes(range(256))).lower()
 """For `bytes.translate`: ASCII in lower case, with a space for each separator."""
+_SEPARATED: Final = _SPACED.replace(b" ", SEPARATOR.encode())
 
 
 class Tokenizer(ABC):
@@ -123,11 +125,6 @@ def encoded(text: str) -> bytes:
     return text.encode(errors="surrogateescape")
 
 
-def escaped(word: bytes) -> bytes:
-    """Return a text in which the ASCII punctuation and spaces of a word separate nothing."""
-    return b"\\".join(_BEFORE_SEPARATOR.split(word))
-
-
 def paired_characters(word: bytes) -> int:
     """Return how many Han, kana or Hangul characters a word of `UNICODE` consists of: 0, 1 or 2."""
     run = None if word.isascii() else _paired_run().fullmatch(decoded(word))
@@ -146,7 +143,7 @@ def _paired_run() -> re.Pattern[str]:
 @lru_cache(maxsize=64)
 def _unicode_stop_words(listed: tuple[bytes, ...]) -> frozenset[bytes]:
     # A listed word has no escapes, so its ASCII punctuation is part of it.
-    words = [encoded(normalize("NFC", _spelled(decoded(escaped(one))))) for one in listed]
+    words = [encoded(normalize("NFC", _spelled_beyond_ascii(decoded(one)))) for one in listed]
     # Dropping a pair would hide the longer words that contain it.
     words = [word for word in words if not paired_characters(word)]
     return frozenset([*words, *map(UNICODE.folded, words)])
@@ -161,7 +158,7 @@ def _separated(text: bytes, meter: WorkMeter) -> Iterator[str]:
         meter.add(1 + (end - start) // 32)
         # Characters that are newer than the tables have become separators, or are ideographs. For all others
         # Unicode guarantees that its later versions, and so all Pythons, normalize alike.
-        piece = normalize("NFC", held + _spelled(decoded(text[start:end])))
+        piece = normalize("NFC", held + _spelled(text[start:end]))
         held = piece[-_HELD:]
         if end >= len(text):
             yield _paired(piece) + SEPARATOR
@@ -182,10 +179,19 @@ def _end_of_piece(text: bytes, start: int) -> int:
     return end
 
 
-def _spelled(text: str) -> str:
+def _spelled(text: bytes) -> str:
     """Apply SPELLINGS, except to escaped ASCII. A backslash before another character means nothing."""
-    parts = _ESCAPE.split(text)
-    return "".join([part.lower() if at % 2 else part.translate(SPELLINGS) for at, part in enumerate(parts)])
+    parts = enumerate(_ESCAPE.split(text) if b"\\" in text else [text])
+    spelled = [decoded(part.lower() if at % 2 else part.translate(_SEPARATED)) for at, part in parts]
+    return _spelled_beyond_ascii("".join(spelled))
+
+
+def _spelled_beyond_ascii(text: str) -> str:
+    if text.isascii():
+        return text
+    parts = _BEYOND_ASCII.split(text)
+    parts[1::2] = [part.translate(SPELLINGS) for part in parts[1::2]]
+    return "".join(parts)
 
 
 def _paired(text: str) -> str:
