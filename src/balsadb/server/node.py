@@ -189,6 +189,7 @@ class Node:
             self._sender.discard,
             self._driver.wake,
             self._data.count_sharers,
+            self._data.search_files,
         )
         # If both ends of a transfer share a disk, each must have counted the other by then.
         self._sender.on_offer = receiver.on_offer = self._disk_guard.look

@@ -14,7 +14,7 @@ from greenlet import getcurrent, greenlet
 from balsadb.kv.documents.joining import enclose
 from balsadb.kv.search import vector_format
 from balsadb.kv.search.index import Index
-from balsadb.kv.search.vectors import search
+from balsadb.kv.search.vectors import preparation
 from balsadb.kv.store.work_meter import WorkMeter
 from kv.conftest import Fed, plain, words
 
@@ -64,9 +64,10 @@ def store_document(fed):
 
 
 def test_first_searches_divide_the_loading_and_calibrate_once(fed, monkeypatch):
-    monkeypatch.setattr(search, "APPROXIMATE_MIN", 100)
+    monkeypatch.setattr(preparation, "APPROXIMATE_MIN", 100)
+    monkeypatch.setattr(preparation, "sample_size", lambda _: 64)
     loads = calls_of(monkeypatch, Index, "vector")
-    calibrations = calls_of(monkeypatch, search, "calibrate")
+    calibrations = calls_of(monkeypatch, preparation, "train")
     assert finish(*[begin(fed, NEAREST) for _ in range(4)]) == [FOUND] * 4
     assert len(loads) < 1.5 * COUNT
     assert len(calibrations) == 1

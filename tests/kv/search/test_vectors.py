@@ -11,7 +11,7 @@ import pytest
 
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.search import numpy_import, vector_format
-from balsadb.kv.search.vectors import search
+from balsadb.kv.search.vectors import preparation
 
 
 def create(fed, dimensions, metric="L2", type="FLOAT32", algorithm="FLAT", on="HASH", path="v"):
@@ -50,6 +50,7 @@ def distance(metric, one, other):
 @pytest.mark.parametrize("metric", ["L2", "IP", "COSINE"])
 def test_the_nearest_are_exact_while_vectors_change(fed, monkeypatch, metric, budget):
     monkeypatch.setattr(vector_format, "_BLOCK_SLOTS_MAX", 16)
+    monkeypatch.setattr(preparation, "TAIL_MIN", 16)
     rng, vectors, cache = random.Random(1), {}, fed.machine.state.search_cache
     create(fed, 4, metric)
     cache.bytes_max = budget
@@ -176,7 +177,7 @@ def test_an_unchanged_vector_is_not_stored_again(fed):
 @pytest.mark.slow
 @pytest.mark.parametrize("is_clustered", [True, False])
 def test_codes_are_used_only_where_a_sample_shows_their_recall(fed, monkeypatch, is_clustered):
-    monkeypatch.setattr(search, "APPROXIMATE_MIN", 1_000)
+    monkeypatch.setattr(preparation, "APPROXIMATE_MIN", 1_000)
     rng = np.random.default_rng(1)
     vectors = rng.normal(size=(2_520, 128)) + 5
     vectors += 2 * rng.normal(size=(120, 128))[np.arange(2_520) % 120] * is_clustered

@@ -25,7 +25,7 @@ SEARCH_BUGS = (
         "a search finds the deleted vectors of a block in memory",
         "X3",
         "kv/search/test_vectors.py::test_the_nearest_are_exact_while_vectors_change",
-        ("kv.search.vectors.blocks:Blocks.__init__", "if bits != block.held:", "if False:"),
+        ("kv.search.vectors.layout:Layout.__init__", "block.among(bitmaps[block.number])", "True"),
     ),
     scripted(
         "a connection's later reads overtake one that waits for a computation",

@@ -19,7 +19,6 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.ownership import Ownership
 from balsadb.kv.state.parts import Parts
-from balsadb.kv.state.search_cache import SearchCache
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
@@ -78,7 +77,7 @@ class _RecordCount(StatePart):
     def load(self, space: Keyspace, source: StoredState) -> None:
         space.store.restore(source.base, source.metadata.keys)
         # After a rollback or a repair, a vector's serial number may stand for another vector (rule X3).
-        space.change_state(search_cache=SearchCache(space.state.search_cache.bytes_max))
+        space.change_state(search_cache=space.state.search_cache.renewed())
 
     def digest(self, space: Keyspace) -> tuple[object, ...]:
         return (len(space.store),)

@@ -152,6 +152,8 @@ class Features:
         """A client for Redis Cluster can send FLUSHALL to each shard of database 0."""
         self.cbor_documents = level >= LENIENT
         """RESTORE accepts the JSON documents of Redis 8.8 and later, which are in CBOR."""
+        self.vector_digests = level >= LENIENT
+        """A search index stores a digest of each new block of vectors (rule X3)."""
         self.work_steps = level >= LENIENT
         """A step of background work ends by its work (`kv.state.steps`). Before, by a count of keys."""
         self.text_segments = level >= LENIENT

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from hashlib import blake2b
 from typing import Final
 
 from balsadb.errors import InvariantError
@@ -29,6 +30,8 @@ from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, UNFINISHED_INDEX
 from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.types.btree import ABSENT, Tree
 
+_DIGESTS: Final = 0x8000
+"""Added to a field's number in the tree `blocks`, for the keys of its blocks' digests."""
 _LEAF_ROWS: Final = 8
 """A search reads rows at random, and each cache miss decodes a whole leaf."""
 _NO_SEGMENTS: Final = layout.add_segments(layout.new_root(0), ASCII.number)
@@ -256,9 +259,10 @@ class Index:
                 serial = new[name] = serials[field]
                 serials[field] += 1
                 self._vectors.put(_numbered(field, serial), number + data)
-                self._flip(field, serial)
+                self._flip(field, serial, serial.to_bytes(NUMBER_BYTES) + number + name)
 
-    def _flip(self, field: int, serial: int) -> None:
+    def _flip(self, field: int, serial: int, added: bytes = b"") -> None:
+        """Change a vector's bit. A block's digest covers all that was `added` since the block was empty."""
         format = self.schema.fields[field].vector
         assert format is not None
         block, slot = divmod(serial, format.block_slots)
@@ -268,6 +272,12 @@ class Index:
             self._blocks.put(name, bits.to_bytes((bits.bit_length() + 7) // 8, "little"))
         else:
             self._blocks.pop(name)
+        if self._space.features.vector_digests:
+            name = _numbered(_DIGESTS + field, block)
+            if not bits:
+                self._blocks.pop(name)
+            elif added and (digest := b"" if before is ABSENT else self._blocks.get(name)) is not ABSENT:
+                self._blocks.put(name, blake2b(digest + added, digest_size=16).digest())
 
     def drop(self) -> None:
         """Delete the index, in constant time."""
@@ -344,7 +354,16 @@ class Index:
             for name, bits in zip(names, bitmaps, strict=True):
                 yield int.from_bytes(name[2:]), int.from_bytes(bits, "little")
 
-    def vector(self, field: int, serial: int) -> bytes | None:
-        """Return a vector's document number and bytes."""
-        found = self._vectors.get(_numbered(field, serial))
-        return None if found is ABSENT else found
+    def block_digests(self, field: int) -> Iterator[tuple[int, bytes]]:
+        """Yield the number and the digest of each block that was begun at feature level 6 or later."""
+        return ((block, digest.to_bytes(16, "little")) for block, digest in self.blocks(_DIGESTS + field))
+
+    @property
+    def vector_version(self) -> tuple[int, int]:
+        """How many vectors were ever stored, and how many still are. No change of them keeps both."""
+        return sum(self._root.extra[layout.SERIALS]), len(self._vectors)
+
+    def vector(self, field: int, serial: int) -> bytes:
+        """Return a stored vector's document number and bytes."""
+        found: bytes = self._vectors.get(_numbered(field, serial))
+        return found

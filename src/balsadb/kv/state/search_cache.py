@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from collections.abc import Callable, Iterable
+from typing import Any, Final, Protocol, TypeVar
 
 VECTOR_BYTES_MAX: Final = 1024 * 1024 * 1024
 """The default of `--vector-cache-bytes`."""
 
 _T = TypeVar("_T")
+
+
+class SearchFiles(Protocol):
+    """Keeps derived data across a restart. A file belongs to an index's root page and a field's number."""
+
+    def read(self, root: bytes, field: int) -> list[bytes]:
+        """Return a file's records; none if it is missing or damaged. Only a worker thread may wait for it."""
+
+    def write(self, root: bytes, field: int, size: int, records: Iterable[bytes]) -> None:
+        """Have another thread replace a file by about `size` bytes, if the disk has room."""
 
 
 class SearchCache:
@@ -25,6 +35,8 @@ class SearchCache:
         """Orders the states that searches read, for `stems`."""
         self.last_new_word = 0
         """`views_opened` when a word was last added to any vocabulary."""
+        self.files: SearchFiles | None = None
+        """Set by a server."""
         self.cursors: dict[int, Any] = {}
         self.cursors_opened = 0
         self._changes: dict[object, list[tuple[int, object, object]]] = {}
@@ -33,6 +45,12 @@ class SearchCache:
         """True once numpy is imported."""
         self.numpy_problem = b""
         """Why numpy can't be imported, once that has been tried."""
+
+    def renewed(self) -> SearchCache:
+        """Return an empty cache with the same settings."""
+        cache = SearchCache(self.bytes_max)
+        cache.files = self.files
+        return cache
 
     @property
     def vector_bytes(self) -> int:
@@ -47,11 +65,13 @@ class SearchCache:
     def shrink(self, size: int) -> int:
         """Free about `size` bytes that can be derived again, and return how many were freed.
 
-        Vectors go before codes, the least recently used field's first.
+        Vectors go first, then their rounded copies, then codes; each from the least recently used field on.
         """
         freed = 0
         for table in self.vectors.values():
             freed += table.drop_vectors(size - freed)
+        for table in self.vectors.values():
+            freed += table.drop_rounded(size - freed)
         for table in self.vectors.values():
             freed += table.drop_blocks(size - freed)
         while self.stems and freed < size:

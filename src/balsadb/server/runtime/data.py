@@ -27,6 +27,7 @@ from balsadb.server.runtime.driver import TICK_SECONDS
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.datadir import DataDirectory, check_permissions
 from balsadb.storage.directory.opening import open_log
+from balsadb.storage.directory.search_files import SearchDirectory
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.sharing import DiskShare, top_directory
 from balsadb.storage.state.rocksdb import StateDirectory
@@ -80,6 +81,8 @@ class NodeData:
             self.store.close()
             raise
         stack.callback(self.wal.close)
+        self.search_files = SearchDirectory(self.directory.search_path)
+        stack.callback(self.search_files.close)
 
     async def await_or_close(self, step: Awaitable[_T]) -> _T:
         """Await a step of the start. If it fails, close the store, so that this process can start again."""
@@ -185,6 +188,7 @@ class NodeData:
         presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))
         machine = StateMachine(ever, self.store, state, config.record_cache_bytes, presence)
         machine.state.search_cache.bytes_max = config.vector_cache_bytes
+        machine.state.search_cache.files = self.search_files
         return Replica(
             raft,
             machine,

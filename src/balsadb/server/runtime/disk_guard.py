@@ -14,6 +14,7 @@ from balsadb.server.runtime.disk_budget import Budget, must_close_views, plan, w
 from balsadb.server.runtime.live_size import LiveSize
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.event_log import event_log
+from balsadb.storage.directory.search_files import SearchDirectory
 from balsadb.storage.state.rocksdb import Compaction
 from balsadb.storage.state.usage import Usage
 from balsadb.storage.wal.log import Wal
@@ -57,6 +58,7 @@ class DiskGuard:
         discard_snapshot: Callable[[], None],
         wake: Callable[[], None],
         count_sharers: Callable[[ShardMap], int] = lambda shards: 1,
+        search_files: SearchDirectory | None = None,
     ) -> None:
         """`is_copied` tells whether a snapshot of the state is being sent, received or backed up.
 
@@ -72,6 +74,7 @@ class DiskGuard:
         self._discard_snapshot = discard_snapshot
         self._wake = wake
         self._count_sharers = count_sharers
+        self._search_files = search_files
         self.sharers = 1
         self._is_refusing = False
         self._reclaimed = self._sweep_end = self._copy_end = 0.0
@@ -127,6 +130,8 @@ class DiskGuard:
         try:
             checkpoints.store.save_space(budget.compaction, budget.is_tight)
             self._reclaim(usage, is_sweeping)
+            if self._search_files is not None:
+                self._search_files.limit(0 if budget.is_low else budget.spare, checkpoints.store.get_many)
         except LocalFault as error:
             event_log.say("disk", "warning", state=budget.state, message=str(error))
         self._tell(before, usage)

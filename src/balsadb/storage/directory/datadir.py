@@ -24,7 +24,7 @@ import msgspec
 from balsadb.errors import DataError, UsageError
 from balsadb.raft.types import NodeId
 from balsadb.storage.directory.meta import META_BYTES_MAX, STORE_ID_BYTES, Meta, decode_meta, encode_meta
-from balsadb.storage.io.files import Files, Lock
+from balsadb.storage.io.files import Files, Lock, free_bytes
 from balsadb.storage.wal import segments
 from balsadb.storage.wal.recovery import REPLACE, RESTORE
 
@@ -60,6 +60,8 @@ OURS = frozenset(
     }
 )
 """The entries allowed in a data directory; `lost+found` exists if it is a mount point."""
+_START_BYTES = 256 * 1024 * 1024
+"""With less free space, a starting node deletes the files that it can derive again."""
 RESTORING = "restoring"
 """The working directory of `storage.backup.restore` until the restore is complete."""
 
@@ -133,6 +135,7 @@ class DataDirectory:
         self.wal_path = f"{self.group_path}/wal"
         self.state_path = f"{self.group_path}/state"
         self.outgoing_path = f"{self.group_path}/outgoing"
+        self.search_path = f"{self.group_path}/search"
         self.meta: Meta
         """The contents of `META` on disk."""
         self._files = files
@@ -163,6 +166,8 @@ class DataDirectory:
             # A killed process leaves snapshots behind, which may hold the space that this start needs.
             if files.exists(directory.outgoing_path):
                 shutil.rmtree(directory.outgoing_path, ignore_errors=True)
+            if files.exists(directory.search_path) and free_bytes(path) < _START_BYTES:
+                shutil.rmtree(directory.search_path, ignore_errors=True)
             directory.update_meta(msgspec.structs.replace(meta, boot=meta.boot + 1))
         except BaseException:
             directory.close()

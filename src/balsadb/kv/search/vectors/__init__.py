@@ -1,8 +1,21 @@
-"""Searches by vectors. Only this package imports numpy, and a node imports it for its first such search.
+"""Searches by vectors. A node imports this package for its first such search.
 
-distances      the arithmetic
-table          what a node keeps in memory of a field's vectors
-blocks         those vectors as one search sees them, and their loading
-calibration    whether one bit for each dimension finds the nearest vectors
-search         one query vector
+Arithmetic:
+    distances      exact distances, their bounds, and one-bit codes
+    rounding       copies with one byte for each dimension
+    codebook       gives each vector a code and a cluster
+    calibration    how many codes must be compared, and how many candidates rescored
+
+In a node's memory:
+    block          the vectors with consecutive serial numbers
+    directory      many blocks' vectors by document and by cluster
+    layout         the blocks of one state, and which of their vectors count
+    table          all of that for one field
+
+For one search:
+    loader         reads blocks from the index
+    saved          keeps their codes across a restart
+    preparation    brings a table up to date
+    candidates     compares codes
+    search         one query vector
 """

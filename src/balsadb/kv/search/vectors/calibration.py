@@ -1,49 +1,45 @@
-"""Measures on a field's own vectors how many must be rescored if one-bit codes choose the candidates."""
+"""Measures on a field's own vectors how much a search by clusters and codes must look at."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
-from balsadb.kv.search.vectors.distances import (
-    Array,
-    codes_of,
-    directions,
-    from_products,
-    hamming,
-    products,
-    squares_of,
-)
+from balsadb.kv.search.vectors.codebook import Codebook, spread
+from balsadb.kv.search.vectors.distances import Array, from_products, hamming, products, squares_of
 from balsadb.kv.store.work_meter import WorkMeter
 
 NEIGHBOURS: Final = 10
 _QUERIES: Final = 100
 _RECALL: Final = 0.98
+_CLUSTER_RECALL: Final = 0.99
 _RESCORED_MIN: Final = 200
 _RESCORED_SHARE: Final = 40
 """Codes are not used if more than one of this many vectors would have to be rescored."""
 
 
-@dataclass(frozen=True, eq=False)
-class Calibration:
-    """What a sample has shown."""
+class Effort(NamedTuple):
+    """What a search for the `NEIGHBOURS` nearest vectors takes."""
 
-    centre: Array
-    """A code says on which side of this point a vector is, in each dimension."""
+    compared: int
+    """How many codes of the nearest clusters hold them."""
     rescored: int
-    """How many candidates hold the `NEIGHBOURS` nearest vectors; 0 if too many."""
+    """How many of the nearest codes hold them."""
     margin: int
     """By how many bits their codes may be farther than the `NEIGHBOURS` nearest codes. Where vectors are
     denser than in most of the sample, this admits more candidates."""
-    count: int
-    end_serial: int
-    """How many vectors the field had, and an upper bound of their serial numbers."""
 
-    def is_outdated(self, end_serial: int) -> bool:
-        """Tell whether an eighth of the vectors are new."""
-        return end_serial - self.end_serial > self.count // 8
+
+class Calibration(NamedTuple):
+    """What a sample has shown."""
+
+    codebook: Codebook | None
+    """None if codes would save no work."""
+    effort: Effort
+    measure_at: int
+    train_at: int
+    """Beyond these serial numbers, the effort and the codebook are outdated."""
 
 
 def sample_size(dimensions: int) -> int:
@@ -52,39 +48,40 @@ def sample_size(dimensions: int) -> int:
 
 
 def working_bytes(size: int, element_bytes: int) -> int:
-    """Return the memory that `calibrate` needs besides a sample of `size` vectors."""
+    """Return the memory that `measure` needs besides a sample of `size` vectors."""
     return 2 * size * _QUERIES * element_bytes
 
 
-def calibrate(
-    metric: bytes, sample: list[Array], count: int, end_serial: int, meter: WorkMeter
-) -> Calibration:
-    """Search for some vectors of a sample of `count` among its others, exactly and by their codes."""
-    size = sum(map(len, sample))
-    with np.errstate(all="ignore"):
-        centre = np.sum([np.nan_to_num(directions(metric, part)).sum(axis=0) for part in sample], 0) / size
-    step = max(1, size // _QUERIES)
-    starts = np.cumsum([0, *map(len, sample)])
-    queries = np.concatenate(
-        [part[-start % step :: step] for part, start in zip(sample, starts, strict=False)]
-    )
-    distances, codes = [], []
+def measure(codebook: Codebook, sample: list[Array], count: int, meter: WorkMeter) -> Effort | None:
+    """Search for some vectors of a sample of `count` among its others; None if codes would save no work."""
+    queries = spread(sample, _QUERIES)
+    distances = []
+    codes = []
     for part in sample:
-        meter.add(part.size // 512)
-        distances.append(
-            from_products(metric, products(part, queries.T), squares_of(part)[:, None], squares_of(queries))
-        )
-        codes.append(codes_of(metric, part, centre))
-    all_distances, all_codes, ranks = np.concatenate(distances).T, np.concatenate(codes, axis=1), []
+        meter.add(part.size // 256)
+        dots = products(part, queries.T)
+        distances.append(from_products(codebook.metric, dots, squares_of(part)[:, None], squares_of(queries)))
+        codes.append(codebook.encode(part))
+    all_bits = [one.bits for one in codes]
+    clusters = np.concatenate([one.clusters for one in codes])
+    sizes = np.bincount(clusters, minlength=len(codebook.centroids))
+    ranks: list[int] = []
     margins: list[int] = []
-    for exact, code in zip(all_distances, codes_of(metric, queries, centre).T, strict=True):
-        meter.add(size // 128)
-        bits = hamming(all_codes, code[:, None])
+    depths: list[int] = []
+    searches = zip(queries, np.concatenate(distances).T, codebook.encode(queries).bits.T, strict=True)
+    for query, exact, code in searches:
+        meter.add(len(clusters) // 128)
+        bits = hamming(all_bits, code[:, None])
         nearest = np.argpartition(exact, NEIGHBOURS)[: NEIGHBOURS + 1]
         others = nearest[np.argsort(exact[nearest])][1:]  # the first is the query itself
         margins += (bits[others].astype(int) - int(np.partition(bits, NEIGHBOURS)[NEIGHBOURS])).tolist()
         ranks += np.cumsum(np.bincount(bits))[bits[others]].tolist()
-    # Among more vectors the nearest are nearer, so the candidates grow more slowly than the vectors.
-    needed = int(np.quantile(ranks, _RECALL) * (count / size) ** 0.5)
-    rescored = max(_RESCORED_MIN, needed) if needed <= count // _RESCORED_SHARE else 0
-    return Calibration(centre, rescored, max(0, int(np.quantile(margins, _RECALL))), count, end_serial)
+        ranking = codebook.ranking(query)
+        depths += np.cumsum(sizes[ranking])[ranking.argsort()[clusters[others]]].tolist()
+    # Among more vectors the nearest are nearer, so the effort grows more slowly than the vectors.
+    growth = count / len(clusters)
+    rescored = int(np.quantile(ranks, _RECALL) * growth**0.5)
+    if rescored > count // _RESCORED_SHARE:
+        return None
+    compared = int(np.quantile(depths, _CLUSTER_RECALL) * growth**0.75)
+    return Effort(compared, max(_RESCORED_MIN, rescored), max(0, int(np.quantile(margins, _RECALL))))

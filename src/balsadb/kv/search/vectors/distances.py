@@ -15,6 +15,11 @@ _ERROR: Final = 2.0**-23
 """A bound of what each dimension adds to the error of a distance, relative to the vectors' squares."""
 
 
+def joined(arrays: list[Array]) -> Array:
+    """Return arrays as one."""
+    return np.concatenate(arrays) if arrays else np.zeros(0, np.int64)
+
+
 def element_type(format: VectorFormat) -> type:
     """Return the type of the elements in memory. Arithmetic on the narrow types would be slow."""
     return np.float64 if CODES[format.type] == "d" else np.float32
@@ -55,11 +60,16 @@ def from_products(metric: bytes, dots: Array, squares: Array, query_square: Any)
 
 
 @np.errstate(all="ignore")
-def bounds(format: VectorFormat, dots: Array, squares: Array, query_square: float) -> tuple[Array, Array]:
-    """Return a lower and an upper bound of each distance."""
-    metric, error = format.metric, _ERROR * (format.dimensions + 8)
+def bounds(
+    format: VectorFormat, dots: Array, squares: Array, query_square: float, slack: Array | None = None
+) -> tuple[Array, Array]:
+    """Return a lower and an upper bound of each distance. `slack` bounds an error of the dot products."""
+    metric = format.metric
+    error = _ERROR * (format.dimensions + 8)
     estimates = from_products(metric, dots, squares, query_square)
     errors: Any = error * (2 if metric == COSINE else squares + query_square + (metric != L2))
+    if slack is not None:
+        errors = errors + (from_products(metric, dots - slack, squares, query_square) - estimates)
     is_known = np.isfinite(estimates + errors + squares) & (squares > 1e-30) & (query_square > 1e-30)
     return np.where(is_known, estimates - errors, -np.inf), np.where(is_known, estimates + errors, np.inf)
 
@@ -95,7 +105,9 @@ def codes_of(metric: bytes, vectors: Array, centre: Array) -> Array:
     return np.ascontiguousarray(packed.view(np.uint64).T)
 
 
-def hamming(codes: Array, code: Array) -> Array:
-    """Return in how many bits each column of `codes` differs from a single column."""
-    found: Array = np.bitwise_count(codes ^ code).sum(axis=0, dtype=np.uint16)
+def hamming(parts: list[Array], code: Array) -> Array:
+    """Return in how many bits each column of some matrices of codes differs from a single column."""
+    codes = np.concatenate(parts, axis=1)
+    codes ^= code
+    found: Array = np.bitwise_count(codes).sum(axis=0, dtype=np.uint16)
     return found

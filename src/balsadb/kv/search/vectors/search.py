@@ -1,7 +1,7 @@
 """Finds the vectors of a field that are near one of a query.
 
-A scan of all blocks chooses candidates, and their exact distances decide. The scan bounds each distance by a
-dot product, which loses no result, or for HNSW compares one-bit codes.
+Exact distances decide among a few finalists. An exact search finds those by bounding the distance of every
+vector. An approximate one chooses candidates by their codes, and finalists by their rounded copies.
 """
 
 from __future__ import annotations
@@ -14,31 +14,21 @@ import numpy as np
 
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.terms import Row, field_of
-from balsadb.kv.search.vector_format import HNSW, VectorFormat
-from balsadb.kv.search.vectors.blocks import Blocks, joined
-from balsadb.kv.search.vectors.calibration import (
-    NEIGHBOURS,
-    Calibration,
-    calibrate,
-    sample_size,
-    working_bytes,
-)
-from balsadb.kv.search.vectors.distances import (
-    Array,
-    bounds,
-    codes_of,
-    decoded,
-    exact,
-    hamming,
-    products,
-    squares_of,
-)
-from balsadb.kv.search.vectors.table import Block
+from balsadb.kv.search.vector_format import VectorFormat
+from balsadb.kv.search.vectors.block import Block
+from balsadb.kv.search.vectors.calibration import NEIGHBOURS, Effort
+from balsadb.kv.search.vectors.candidates import UNIT_BITS, Probe
+from balsadb.kv.search.vectors.distances import Array, bounds, decoded, exact, joined, products, squares_of
+from balsadb.kv.search.vectors.loader import Loader
+from balsadb.kv.search.vectors.preparation import current_layout
+from balsadb.kv.search.vectors.rounding import HEADER_BYTES, estimates, likely_errors, worst_errors
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.work_meter import WorkMeter
 
-APPROXIMATE_MIN: Final = 20_000
-"""A field with fewer vectors is always searched exactly."""
+COMPARED_MIN: Final = 16_384
+"""A search by clusters compares at least this many codes, since queries may be unlike the stored vectors."""
+UNCODED_MAX: Final = 2_048
+"""If a filter leaves at most this many vectors, all are candidates."""
 _SCANNED_SHARE: Final = 50
 """If a filter leaves at most one of this many vectors, their distances are computed without a scan."""
 _RESCORED_SHARE: Final = 8
@@ -47,18 +37,17 @@ _SLICE_ELEMENTS: Final = 128 * 1024
 """Exact distances are computed for about this many numbers at a time."""
 _SLICE_PLACES: Final = 32 * 1024
 _UNIT_ELEMENTS: Final = 8_192
-"""A dot product of this many numbers is a unit of work. Comparing their codes takes a sixteenth of that."""
+"""A dot product of this many numbers is a unit of work."""
 _SORTED_MAX: Final = 4_096
 """A worker thread sorts more numbers than this, since numpy can't be suspended."""
 _CHOICE_BYTES: Final = 16
-_BOUNDS_BYTES: Final = 32
+_BOUNDS_BYTES: Final = 48
 _SORT_BYTES: Final = 48
 """The memory for each vector while candidates are chosen, distances are bounded, and results are sorted."""
 
 _T = TypeVar("_T")
-_Measure: TypeAlias = Callable[[Block, Array | None, bool], Array | None]
-"""Returns a number for each vector of a block, or None if it needs the vectors and was not given them. The
-last argument says whether what it derives from the vectors may be kept."""
+_Products: TypeAlias = tuple[Array, Array | int]
+"""A block's dot products with the query, and the steps to which its vectors were rounded for them."""
 
 
 class Neighbourhood(NamedTuple):
@@ -84,12 +73,16 @@ class VectorSearch:
     """One query vector, for the duration of one command."""
 
     def __init__(self, space: Keyspace, index: Index, field: int, format: VectorFormat, data: bytes) -> None:
-        self._field, self._format = field, format
+        self._field = field
+        self._format = format
         self._meter = space.meter
         self._step = min(2_048, max(1, _SLICE_ELEMENTS // format.dimensions))
-        self._query = decoded(format, data)
-        self._blocks = Blocks(space, index, field, format)
-        self.count = int(np.count_nonzero(self._blocks.alive))
+        query = decoded(format, data)
+        self._query = query[0]
+        self._square = float(squares_of(query)[0])
+        self._loader = Loader(space, index, field, format)
+        self._layout = current_layout(self._loader)
+        self.count = self._layout.count
         """The number of the field's vectors."""
         self.rescored_min = format.ef_runtime
 
@@ -98,15 +91,13 @@ class VectorSearch:
         own = [data for name, data in row.vectors.items() if field_of(name) == self._field]
         vectors = decoded(self._format, b"".join([data for data in own if isinstance(data, bytes)]))
         self._meter.add(8)
-        return float(exact(self._format, vectors, self._query[0]).min()) if own else None
+        return float(exact(self._format, vectors, self._query).min()) if own else None
 
     def within(self, radius: float) -> Neighbourhood:
         """Return the documents that have a vector within a radius."""
-        places = np.flatnonzero(self._blocks.alive & (self._bounds[0] <= radius))
-        distances = self._exact(places)
+        numbers, distances = self._exact(np.flatnonzero(self._layout.alive & (self._bounds[0] <= radius)))
         is_near = distances <= radius
-        numbers = self._blocks.numbers[places[is_near]]
-        return self._sort(len(numbers), partial(_neighbourhood, numbers, distances[is_near]))
+        return self._sort(len(numbers), partial(_neighbourhood, numbers[is_near], distances[is_near]))
 
     def _sort(self, count: int, work: Callable[[], _T]) -> _T:
         """Return the result of work that is like sorting `count` numbers."""
@@ -120,143 +111,156 @@ class VectorSearch:
 
         `among` restricts the documents, and has their numbers as `Index.numbers` returns them.
         """
-        chosen = self._blocks.alive
-        self._meter.reserve(_CHOICE_BYTES * len(chosen))
+        places = None
         if among is not None:
             wanted = np.frombuffer(among, ">i8").astype(np.int64)
-            is_wanted = partial(np.isin, self._blocks.numbers, wanted)
-            chosen = chosen & self._sort((len(chosen) + len(wanted)) // 8, is_wanted)
-        places = np.flatnonzero(chosen)
-        is_all = len(places) <= count
-        if not is_all and len(places) * _SCANNED_SHARE > self.count:
-            places = self._candidates(places, count)
-        distances, numbers = self._exact(places), self._blocks.numbers[places]
-        order = self._sort(len(places), lambda: np.lexsort((numbers, distances)))[:count]
-        self._meter.add(len(chosen) // 1_024 + len(places) // 32)
+            places = self._sort(len(wanted), partial(self._layout.places_of, wanted))
+        is_all = (self.count if places is None else len(places)) <= count
+        finalists = None if is_all else self._approximate(places, count)
+        numbers, distances = self._exact(self._scanned(places, count) if finalists is None else finalists)
+        order = self._sort(len(numbers), lambda: np.lexsort((numbers, distances)))[:count]
         return ((int(numbers[at]), float(distances[at])) for at in order), is_all
 
-    def _candidates(self, places: Array, count: int) -> Array:
-        """Return those of more than `count` places that may be among the `count` nearest."""
-        calibration, most = self._calibration, self.count // _RESCORED_SHARE
-        if calibration is not None and calibration.rescored:
-            rescored = max(calibration.rescored * max(count, NEIGHBOURS) // NEIGHBOURS, self.rescored_min)
-            if len(places) <= rescored <= most:
-                return places
-            if rescored <= most:
-                bits = self._bits if len(places) == len(self._bits) else self._bits[places]
-                within = np.cumsum(np.bincount(bits))
-                nearest, enough = np.searchsorted(within, [max(count, NEIGHBOURS), rescored])
-                chosen = np.flatnonzero(bits <= max(nearest + calibration.margin, enough))
-                if len(chosen) <= most:
-                    return places[chosen]
+    def _exact(self, places: Array) -> tuple[Array, Array]:
+        """Return the document numbers and distances at some places, which are in order."""
+        numbers = []
+        distances = []
+        self._meter.reserve(32 * len(places) + 16 * min(self._step, len(places)) * self._format.dimensions)
+        for start in range(0, len(places), self._step):
+            groups = list(self._layout.groups(places[start : start + self._step]))
+            numbers.append(joined([block.numbers[rows] for block, rows in groups]))
+            vectors = self._loader.vectors_at(groups)
+            distances.append(exact(self._format, vectors, self._query))
+            self._meter.add(len(groups) + len(vectors) // 16 + vectors.size // 1_024)
+        return joined(numbers), joined(distances)
+
+    # ------------------------------------------------------------------ approximate searches
+
+    def _approximate(self, places: Array | None, count: int) -> Array | None:
+        """Return the finalists of more than `count` places, or of all; None if the search must be exact."""
+        layout = self._layout
+        if layout.calibration is None or layout.calibration.codebook is None:
+            return None
+        usual = layout.calibration.effort
+        factor = max(1, count / NEIGHBOURS, self.rescored_min / usual.rescored)
+        compared = int(max(usual.compared, COMPARED_MIN) * factor**0.5)
+        effort = Effort(compared, round(usual.rescored * factor), usual.margin)
+        most = self.count // _RESCORED_SHARE
+        if effort.rescored > most:
+            return None
+        if places is None or len(places) > max(effort.rescored, UNCODED_MAX):
+            # A filter's codes are scattered, which makes each take longer.
+            size = (
+                compared + len(layout.alive) - layout.directory.count if places is None else 4 * len(places)
+            )
+            self._meter.reserve(_CHOICE_BYTES * size)
+            probe = Probe(layout, layout.calibration.codebook, self._query)
+            work = partial(probe.choose, places, max(count, NEIGHBOURS), effort)
+            places = self._meter.offload(size * max(256, self._format.dimensions) // UNIT_BITS, work)
+        return self._rescored(places, count) if count <= len(places) <= most else None
+
+    def _rescored(self, places: Array, count: int) -> Array:
+        """Return the candidates that their rounded copies don't rule out."""
+        blocks = self._layout.blocks
+        size = HEADER_BYTES + self._format.dimensions
+        unknown = bytes(size)  # it has no bounds, like any vector of zeros
+        self._meter.reserve(_BOUNDS_BYTES * len(places))
+        which, rows = self._layout.locate(places)
+        parts = []
+        for start in range(0, len(places), self._step):
+            some = slice(start, start + self._step)
+            records = [
+                unknown if (copies := blocks[at].rounded) is None else copies[offset : offset + size]
+                for at, offset in zip(which[some].tolist(), (rows[some] * size).tolist(), strict=True)
+            ]
+            copies = None  # the cache may evict them while the search is suspended
+            parts.append(estimates(b"".join(records), self._query))
+            self._meter.add(len(records) // 8 + len(records) * size // _UNIT_ELEMENTS)
+        dots, squares, steps = np.concatenate(parts, axis=1)
+        lower, upper = bounds(self._format, dots, squares, self._square, likely_errors(steps, self._query))
+        if not steps.all():
+            self._refill_one(which[steps == 0])
+        return _possible(places, lower, upper, count)
+
+    def _refill_one(self, lacking: Array) -> None:
+        """Load the block that lacks most candidates, so that searches fill the cache step by step."""
+        table = self._loader.table
+        for at in np.argsort(-np.bincount(lacking))[: len(table.loading) + 1].tolist():
+            block = self._layout.blocks[at]
+            is_due = block.rounded is None and table.has(block) and block.number not in table.loading
+            if is_due and self._loader.has_room(len(block.slots) * self._loader.vector_bytes):
+                with table.load(block.number):
+                    self._loader.refill(block, self._layout.bitmaps[block.number])
+                return
+
+    # ------------------------------------------------------------------ exact searches
+
+    def _scanned(self, places: Array | None, count: int) -> Array:
+        """Return those of some places, or of all, that may be among the `count` nearest."""
+        if places is None:
+            self._meter.reserve(_CHOICE_BYTES * self.count)
+            places = np.flatnonzero(self._layout.alive)
+        if len(places) <= max(count, self.count // _SCANNED_SHARE):
+            return places
         lower, upper = (bound[places] for bound in self._bounds)
         self._meter.add(len(places) // 256)
-        return places[np.flatnonzero(lower <= np.partition(upper, count - 1)[count - 1])]
-
-    def _exact(self, places: Array) -> Array:
-        step, found = self._step, []
-        self._meter.reserve(16 * (len(places) + min(step, len(places)) * self._format.dimensions))
-        for start in range(0, len(places), step):
-            vectors = self._blocks.vectors_at(places[start : start + step])
-            found.append(exact(self._format, vectors, self._query[0]))
-            self._meter.add(len(vectors) // 32 + vectors.size // 1_024)
-        return joined(found)
-
-    # ------------------------------------------------------------------ scans
+        return _possible(places, lower, upper, count)
 
     @cached_property
     def _bounds(self) -> tuple[Array, Array]:
         """A lower and an upper bound of the distance at each place."""
-        query, blocks = self._query[0], self._blocks.all
-        dots = self._scan(lambda _, vectors, __: None if vectors is None else products(vectors, query))
-        self._meter.reserve(_BOUNDS_BYTES * len(dots))
-        squares = joined([block.squares for block in blocks])
-        query_square = float(squares_of(self._query)[0])
-        lower = np.empty_like(squares)
-        upper = np.empty_like(squares)
+        layout = self._layout
+        scanned = self._scan()
+        self._meter.reserve(_BOUNDS_BYTES * len(layout.alive))
+        dots, squares, steps, lower, upper = (
+            np.zeros(len(layout.alive), self._query.dtype) for _ in range(5)
+        )
+        for start, block in zip(layout.starts.tolist(), layout.blocks, strict=True):
+            rows = slice(start, start + len(block.slots))
+            dots[rows], steps[rows] = scanned[block]
+            squares[rows] = block.squares
+            self._meter.add(4)
         for start in range(0, len(dots), _SLICE_PLACES):
             some = slice(start, start + _SLICE_PLACES)
-            lower[some], upper[some] = bounds(self._format, dots[some], squares[some], query_square)
+            slack = worst_errors(steps[some], self._query) if steps[some].any() else None
+            lower[some], upper[some] = bounds(self._format, dots[some], squares[some], self._square, slack)
             self._meter.add(len(dots[some]) // 256)
         return lower, upper
 
-    @cached_property
-    def _bits(self) -> Array:
-        """The Hamming distance of the code at each place."""
-        calibration, metric = self._calibration, self._format.metric
-        assert calibration is not None
-        code = codes_of(metric, self._query, calibration.centre)
-        table = self._blocks.table
+    def _scan(self) -> dict[Block, _Products]:
+        """Multiply all blocks. A worker thread takes those that are in memory, if that is much work."""
+        layout = self._layout
+        units = {one: 1 + len(one.slots) * self._format.dimensions // _UNIT_ELEMENTS for one in layout.blocks}
 
-        def measure(block: Block, vectors: Array | None, may_keep: bool) -> Array | None:
-            coded = block.codes
-            if coded is None or coded[0] is not calibration:
-                if vectors is None:
-                    return None
-                coded = calibration, codes_of(metric, vectors, calibration.centre)
-                if may_keep and table.has(block) and table.calibration is calibration:
-                    block.codes = coded
-            return hamming(coded[1], code)
-
-        is_coded = all(block.codes and block.codes[0] is calibration for block in self._blocks.all)
-        if not is_coded:
-            self._meter.reserve(self.count * code.nbytes)
-        return self._scan(measure, 16 if is_coded else 1)
-
-    def _scan(self, measure: _Measure, speed: int = 1) -> Array:
-        """Measure all blocks. A worker thread takes those that are in memory, if that is much work."""
-        blocks, divisor = self._blocks.all, _UNIT_ELEMENTS * speed
-        units = {block: 1 + len(block.serials) * self._format.dimensions // divisor for block in blocks}
-
-        def scan(meter: WorkMeter) -> dict[Block, Array | None]:
+        def scan(meter: WorkMeter) -> dict[Block, _Products]:
             found = {}
-            for block in blocks:
+            for block in layout.blocks:
                 meter.add(units[block])
-                found[block] = measure(block, block.vectors, True)
+                if (result := self._products(block)) is not None:
+                    found[block] = result
             return found
 
-        scanned, results = self._meter.offload(sum(units.values()), scan), []
-        for block in blocks:
-            if (result := scanned[block]) is None:  # it was not in memory, but may be by now
+        scanned = self._meter.offload(sum(units.values()), scan)
+        for block in layout.blocks:
+            if block not in scanned:  # it was not in memory, but may be by now
                 self._meter.add(units[block])
-                result = measure(block, block.vectors, True)
-            if result is None:
-                vectors, may_keep = self._blocks.vectors_of(block)
-                self._meter.add(units[block])
-                result = measure(block, vectors, may_keep)
-                if may_keep:
-                    self._blocks.keep(block, vectors)
-                del vectors  # before the next block is read
-            assert result is not None
-            results.append(result)
-        self._blocks.trim()
-        return joined(results)
+                if (result := self._products(block)) is None:
+                    result = (
+                        products(self._loader.refill(block, layout.bitmaps[block.number]), self._query),
+                        0,
+                    )
+                scanned[block] = result
+        return scanned
 
-    @cached_property
-    def _calibration(self) -> Calibration | None:
-        """None if the field is searched exactly, whatever its vectors are."""
-        blocks, format, count = self._blocks, self._format, self.count
-        if format.algorithm != HNSW or count < APPROXIMATE_MIN:
-            return None
-        table = blocks.table
-        is_due = table.calibration is None or table.calibration.is_outdated(blocks.end_serial)
-        if is_due and not table.is_calibrating:  # meanwhile other searches use the old one, or are exact
-            table.is_calibrating = True
-            try:
-                table.calibration = self._calibrate()
-            finally:
-                table.is_calibrating = False
-        return table.calibration
+    def _products(self, block: Block) -> _Products | None:
+        if (vectors := block.vectors) is not None:
+            return products(vectors, self._query), 0
+        if (copies := block.rounded) is not None:
+            dots, _, steps = estimates(copies, self._query)
+            return dots, steps
+        return None
 
-    def _calibrate(self) -> Calibration:
-        blocks = self._blocks
-        size = min(self.count, sample_size(self._format.dimensions))
-        self._meter.add(32 * size)  # so that the search moves to a read view before any work is wasted
-        places = np.flatnonzero(blocks.alive)[np.arange(size) * self.count // size]
-        self._meter.reserve(working_bytes(size, self._query.itemsize))
-        sample = []
-        for start in range(0, size, self._step):
-            self._meter.reserve(self._step * self._query.nbytes)
-            sample.append(blocks.vectors_at(places[start : start + self._step]))
-        work = partial(calibrate, self._format.metric, sample, self.count, blocks.end_serial)
-        return self._meter.offload(8 * size, work)
+
+def _possible(places: Array, lower: Array, upper: Array, count: int) -> Array:
+    """Return the places whose bounds allow them to be among the `count` nearest."""
+    return places[np.flatnonzero(lower <= np.partition(upper, count - 1)[count - 1])]
